@@ -604,6 +604,27 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
         "409": {$ref: "#/components/responses/Error"}
+  /pgregent/reset-damping:
+    post:
+      tags: [signed]
+      summary: do not count the failovers so far as a flapping link; sent by `pgregent drill`
+      security: [{signature: []}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [term]
+              properties:
+                term: {type: integer, description: the current term}
+      responses:
+        "202": {description: the failovers up to this term no longer count}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
   /pgregent/schedule:
     post:
       tags: [signed]

@@ -167,6 +167,14 @@ groups:
           summary: "{{ $labels.scope }}: the primary has changed, or the same member was promoted again"
           runbook: docs/troubleshooting.md#an-unexpected-failover
 
+      - alert: PgregentFailoverDamped
+        expr: max by (scope) (pgregent_failover_damped) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: the primary's link keeps failing, so a dead host would be replaced late"
+          runbook: docs/troubleshooting.md#failovers-are-damped
+
       - alert: PgregentPaused
         expr: max by (scope) (patroni_is_paused) == 1
         for: 1h

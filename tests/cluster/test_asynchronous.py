@@ -24,7 +24,11 @@ FILL = (
 @pytest.fixture(scope="module")
 def cluster(bin_dir: Path) -> Iterator[Cluster]:
     with Cluster(bin_dir) as found:
-        changes = ("synchronous_mode=false", f"maximum_lag_on_failover={1 << 30}")
+        changes = (
+            "synchronous_mode=false",
+            "primary_silence_timeout=1.3",
+            f"maximum_lag_on_failover={1 << 30}",
+        )
         options = [word for change in changes for word in ("-s", change)]
         done = found.cli("edit-config", *options, "--force", "-q")
         assert done.code == 0, done.message

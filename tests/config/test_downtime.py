@@ -1,10 +1,14 @@
 """The estimates of write downtime."""
 
+import re
+
 import pytest
 
 from pgregent.config.downtime import estimate_downtime
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import Pgregent
+from pgregent.config.timers import timing_settings
+from pgregent.core.tolerance import describe_tolerance
 
 WAITS = Dcs(synchronous_mode="on")
 
@@ -25,9 +29,32 @@ def test_silence_costs_suspect_after_and_a_kill_does_not() -> None:
     }
 
 
-def test_patronis_timers_change_nothing() -> None:
+def test_patronis_timers_do_not_delay_a_synchronous_failover() -> None:
     timers = Dcs(synchronous_mode="on", ttl=3600, loop_wait=3600, retry_timeout=3600)
     assert estimate_downtime(Pgregent(), timers) == estimate_downtime(Pgregent(), WAITS)
+
+
+@pytest.mark.parametrize(
+    ("own", "dcs", "rides_out", "loses"),
+    [
+        (Pgregent(), Dcs(), 20, 10),
+        (Pgregent(), Dcs(ttl=60, loop_wait=5, retry_timeout=25), 55, 25),
+        # Patroni raises ttl to 20, and lowers the others until they fit.
+        (Pgregent(), Dcs(ttl=10), 19, 9),
+        (Pgregent(), Dcs(ttl=30, loop_wait=20), 20, 10),
+        (Pgregent(suspect_after=1), Dcs(), 0.6, 1),
+        (Pgregent(lease=8), Dcs(), 0.6, 1),
+        (Pgregent(), Dcs(primary_silence_timeout=1.3), 0.6, 1),
+        (Pgregent(lease=8), Dcs(primary_silence_timeout=15.7), 15, 10),
+    ],
+)
+def test_the_tolerance_of_an_asynchronous_cluster(
+    own: Pgregent, dcs: Dcs, rides_out: float, loses: float
+) -> None:
+    line = describe_tolerance(timing_settings(own, dcs))
+    assert [float(n) for n in re.findall(r"([\d.]+) s\b", line)][:2] == [rides_out, loses]
+    downtime = bounds(own, dcs)["primary's host crashes, freezes or is cut off"]
+    assert downtime == pytest.approx(rides_out + 1.2, abs=0.02)
 
 
 def test_strict_mode_waits_for_the_only_standby() -> None:

@@ -12,6 +12,7 @@ TESTS = Path(__file__).parents[1]
 
 AGENT = "conformance/test_agent_settings.py::test_namespace_connect_addresses_and_log_level"
 NO_EFFECT = "config/test_warnings.py::test_keys_without_effect_are_validated_and_warned_about"
+TOLERANCE = "config/test_downtime.py::test_the_tolerance_of_an_asynchronous_cluster"
 CALLBACKS = "conformance/test_agent_callbacks.py::test_start_reload_promotion_and_stop"
 LIBPQ = (
     *("sslmode", "sslcert", "sslkey", "sslrootcert", "sslcrl", "sslcrldir"),
@@ -138,9 +139,13 @@ EFFECTS = {
         IGNORED, "config/test_consul_and_kubernetes.py::test_keys_without_effect_are_warned_about"
     ),
     "local.path": "cluster/test_cli.py::test_corrupt_register",
-    "bootstrap.dcs.ttl": "config/test_downtime.py::test_patronis_timers_change_nothing",
-    "bootstrap.dcs.loop_wait": "config/test_downtime.py::test_patronis_timers_change_nothing",
-    "bootstrap.dcs.retry_timeout": "config/test_downtime.py::test_patronis_timers_change_nothing",
+    "bootstrap.dcs.primary_silence_timeout": "stories/test_network_faults.py::"
+    "test_one_setting_chooses_the_tolerance",
+    "bootstrap.dcs.failover_damping_period": "stories/test_network_faults.py::"
+    "test_a_flapping_link_causes_two_failovers",
+    "bootstrap.dcs.ttl": TOLERANCE,
+    "bootstrap.dcs.loop_wait": TOLERANCE,
+    "bootstrap.dcs.retry_timeout": TOLERANCE,
     "bootstrap.dcs.maximum_lag_on_failover": "api/test_health.py::"
     "test_readiness_goes_by_the_configured_maximum",
     "bootstrap.dcs.synchronous_mode": "cli/test_config.py::"

@@ -90,7 +90,7 @@ async def test_the_device_is_fed_while_the_server_has_a_deadline(
     os.kill(pid, signal.SIGCONT)
     await guard.set_deadline(started.start, None)
     await until(lambda: device.written().endswith(b"V"))
-    await guard.set_deadline(started.start, boottime() + 0.3)
+    await guard.set_deadline(started.start, boottime() + 0.3, grace_s=3600)
     await until(site.empty)
     await until(lambda: device.written().endswith(b"V"))
     await guard.close()

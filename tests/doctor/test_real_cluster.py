@@ -184,7 +184,7 @@ def test_an_asynchronous_cluster_without_the_short_lease(cluster: Cluster) -> No
     primary, standby = cluster.primary(), cluster.standbys()[0]
     configure(cluster, "--set", "synchronous_mode=off")
     with edited(cluster, standby, lambda document: document["pgregent"].update(short_lease=False)):
-        text = f"would take 6.5 s: the configuration of {standby}"
+        text = f"would take 21.7 s: the configuration of {standby}"
         expect(cluster, ("asynchronous", None, ""), ("slow_failover", primary, text))
     configure(cluster, "--set", "synchronous_mode=quorum")
 

@@ -138,6 +138,12 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
         "2m",
         {"DurabilityReduced"},
     ),
+    "two failovers": (of("pgregent_failover_damped", ALWAYS, ALWAYS, NEVER), "10m", set()),
+    "a link keeps flapping": (
+        of("pgregent_failover_damped", ALWAYS, ALWAYS, NEVER),
+        "16m",
+        {"FailoverDamped"},
+    ),
     "all standbys lag": (of("pgregent_failover_lag", ALWAYS, NEVER, NEVER), "2m", {"FailoverLag"}),
     "a standby copies a new slot": (of("pgregent_slot_missing", NEVER, ALWAYS, NEVER), "2m", set()),
     "a disk is nearly full": (

@@ -4,6 +4,7 @@ wait for the recovery."""
 import itertools
 import random
 import re
+import time
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -13,7 +14,7 @@ from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.system import SITE_SLOT, TAGS, Cluster, System, eventually, say
 from tests.scenario.upgrades import Upgrades
 
-_FAILOVER_S = 12.0
+_FAILOVER_S = 25.0
 """How long a fault lasts if no other member takes over."""
 _ABSENCE = 3
 """For how many further operations a member stays down, or a consumer paused."""
@@ -110,6 +111,18 @@ class Operations:
         say(f"    {name}")
         with faults.frozen(sorted(belonging_to(site.base / name))):
             self._wait_for_successor(site, name)
+
+    def stall(self) -> None:
+        """The primary's host stalls for longer than its lease in synchronous mode, and than
+        retry_timeout in asynchronous mode. Its standbys stall with it in synchronous mode, where
+        they would take over. The same server has to go on."""
+        system, started = self._system, "SELECT pg_postmaster_start_time()"
+        site, name = system.active, system.primary()
+        before, hosts = system.sql(name, started), site.names if system.synchronous else [name]
+        say(f"    {', '.join(hosts)}")
+        with faults.frozen(sorted(set().union(*(belonging_to(site.base / h) for h in hosts)))):
+            time.sleep(6.0 if system.synchronous else 12.0)
+        assert system.execute(started) == before, f"{name} was replaced or restarted"
 
     def restart(self) -> None:
         site, name = self._victim()
@@ -340,6 +353,7 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "stop": (Operations.stop, 2),
     "kill": (Operations.kill, 5),
     "freeze": (Operations.freeze, 2),
+    "stall": (Operations.stall, 2),
     "restart": (Operations.restart, 2),
     "reinit": (Operations.reinit, 2),
     "rewind": (Operations.rewind, 2),

@@ -211,12 +211,12 @@ class SimAgent:
                 self._spawn(self.port.keep_slots(members, fed), lambda r, e: None)
             case Probe(name):
                 self._spawn(self._probe(name), lambda r, e: self.post(r))
-            case Deadline(at):
+            case Deadline(at, grace):
                 number = self.node.starts
                 asked_at = self.node.clock()
                 self._spawn(
-                    self.port.set_deadline(number, at),
-                    lambda r, e: None if e else self.post(DeadlineConfirmed(at, asked_at)),
+                    self.port.set_deadline(number, at, grace),
+                    lambda r, e: None if e else self.post(DeadlineConfirmed(at, asked_at, r)),
                 )
             case Suspend(at):
                 self._spawn(

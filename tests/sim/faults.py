@@ -324,6 +324,19 @@ def isolate(chaos: Chaos) -> bool:
     return bool(ways)
 
 
+@fault("blackout")
+def blackout(chaos: Chaos) -> bool:
+    """No member reaches another, or the DCS. The connections return one by one."""
+    names, lasts = [*chaos.cluster.nodes], chaos.world.between(0.02, chaos.longest)
+    links = [(kind, a, b) for kind in ("peers", "sql") for a in names for b in names if a < b]
+    for kind, a, b in (*links, *(("dcs", name, "dcs") for name in names)):
+        ways = {(kind, a, b), (kind, b, a)} - chaos.world.net.blocked
+        chaos.world.net.blocked |= ways
+        back = lasts + chaos.world.between(0.0, 0.5)
+        chaos.world.call(back, None, chaos.world.net.blocked.difference_update, ways)
+    return True
+
+
 @fault("mute agent")
 def mute(chaos: Chaos) -> bool:
     """The primary's heartbeats reach no peer, but it reaches the DCS, and WAL flows."""

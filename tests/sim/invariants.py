@@ -327,7 +327,8 @@ class Checker:
         self._thawed_at[node.name] = self.world.now
 
     def _deposed(self, term: int, thaws: dict[str, int]) -> None:
-        """One lease after a new primary began to serve, no primary of an earlier term may run."""
+        """One lease after a new primary began to serve, no primary of an earlier term may run.
+        A suspended one must stay so until it is killed."""
         opened = {(began, who) for _, began, who in self.openings}
         for name, node in self.nodes.items():
             server = node.server
@@ -338,6 +339,9 @@ class Checker:
             if thaws.get(name) != self._thaws.get(name) or server.timeline in self._rolled_back:
                 continue
             if server.state is PgState.PRIMARY and server.timeline < term:
+                if node.guard.suspended_since is not None:
+                    self.world.call(STALE_SLACK, None, self._deposed, term, thaws)
+                    continue
                 if self.world.now <= node.may_outlast_its_term:
                     after = node.may_outlast_its_term - self.world.now + STALE_SLACK
                     self.world.call(after, None, self._deposed, term, dict(self._thaws))

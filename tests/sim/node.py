@@ -32,6 +32,7 @@ class Guard:
         self.node = node
         self.proc = Proc(f"{node.name} guard")
         self.deadline: float | None = None
+        self.grace = self.kill_at = 0.0
         self.heard = 0
         """The last deadline that the guard received from an agent."""
         self.suspend_at: float | None = None
@@ -40,33 +41,57 @@ class Guard:
 
     def set_suspend_at(self, at: float | None) -> float:
         """Suspend the server from this time on; return the length of a suspension that ends."""
-        node = self.node
         self.check()
-        self.suspend_at, since = at, self.suspended_since
-        if at is not None:
-            node.world.call((at - node.clock()) / node.clock_rate, self.proc, self.check)
-        if since is None or node.server is None or (at is not None and at <= node.clock()):
+        self.suspend_at = at
+        return self._resume(at)
+
+    def set_deadline(self, at: float | None, grace: float = 0.0) -> float:
+        """Suspend the server that runs now at this time, and kill it `grace` later. Returns like
+        set_suspend_at."""
+        self.check()
+        self.deadline, self.grace = at, grace
+        return self._resume(at)
+
+    def lose_agent(self) -> None:
+        """Nobody could resume the server after its deadline."""
+        self.grace = 0.0
+        self._check_at(self.node.clock())
+
+    def _check_at(self, at: float) -> None:
+        node = self.node
+        node.world.call(max(0.0, at - node.clock()) / node.clock_rate, self.proc, self.check)
+
+    def _is_due(self, at: float | None, later: float = 0.0) -> bool:
+        return at is not None and self.node.clock() >= at + later - 1e-9
+
+    def _resume(self, new_time: float | None) -> float:
+        node, since = self.node, self.suspended_since
+        if new_time is not None:
+            self._check_at(new_time)
+        due = self._is_due(self.suspend_at) or self._is_due(self.deadline)
+        if since is None or node.server is None or due:
             return 0.0
         node.say("postgres is resumed")
         self.suspended_since = None
         node.world.thaw(node.server.proc)
         return node.clock() - since
 
-    def set_deadline(self, at: float | None) -> None:
-        """Stop the server that runs now at this time."""
-        self.deadline = at
-        if at is not None:
-            after = (at - self.node.clock()) / self.node.clock_rate
-            self.node.world.call(after, self.proc, self.check)
-
     def check(self) -> None:
         """Kill or suspend a server whose time has passed."""
         server = self.node.server
-        if self.deadline is not None and self.node.clock() >= self.deadline - 1e-9 and server:
+        if server is None:
+            return
+        if self._is_due(self.deadline, self.grace):
             self.deadline = None
             server.die("the lease has expired")
-        due = self.suspend_at is not None and self.node.clock() >= self.suspend_at - 1e-9
-        if due and server and self.suspended_since is None:
+            return
+        if self.deadline is not None and self._is_due(self.deadline):
+            if self.kill_at != self.deadline + self.grace:
+                self.kill_at = self.deadline + self.grace
+                self._check_at(self.kill_at)
+        elif not self._is_due(self.suspend_at):
+            return
+        if self.suspended_since is None:
             self.node.say("postgres is suspended")
             self.suspended_since = self.node.clock()
             server.proc.frozen += 1
@@ -215,6 +240,8 @@ class Node:
             agent, self.agent = self.agent, None
             agent.proc.alive = False
             self.say("agent dies")
+            if self.guard is not None:
+                self.guard.lose_agent()
             self.cluster_.channel.closed(self.name, silently)
 
     def kill_server(self) -> bool:

@@ -194,16 +194,17 @@ class Port:
             self.stopping = False
         self.gone()
 
-    def set_deadline(self, number: int, at: float | None) -> Work:
+    def set_deadline(self, number: int, at: float | None, grace: float) -> Work:
         self.node.deadlines += 1
         order = self.node.deadlines
         yield self.world.between(0.0002, 0.002)
         server = self.node.server
         if server is None or server.number != number or self.node.guard is None:
             raise Unavailable("guard", "another server runs")
-        if order > self.node.guard.heard:  # What is sent through a socket keeps its order.
-            self.node.guard.heard = order
-            self.node.guard.set_deadline(at)
+        if order < self.node.guard.heard:  # What is sent through a socket keeps its order.
+            return 0.0
+        self.node.guard.heard = order
+        return self.node.guard.set_deadline(at, grace)
 
     def suspend_at(self, start: int, at: float | None) -> Work:
         self.node.suspends += 1

@@ -6,6 +6,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from pgregent.config.dynamic import Dcs
+from pgregent.config.schema import Pgregent
+from pgregent.config.timers import timing_settings
 from tests.sim import faults, operators, sites, upgrades
 from tests.sim.chaos import Chaos
 from tests.sim.cluster import Cluster
@@ -33,6 +36,9 @@ LOSSES = "accepted losses"
 """The theme in which the operator accepts a loss once all missing members are surely stopped."""
 SHORT_LEASES = "short leases"
 """The theme in which replication is asynchronous, and the primary often loses contact."""
+SHORT_FAULTS = "short faults"
+"""The theme with Patroni's default timers, in which all network faults end within the tolerance."""
+TOLERANCE = 20.0
 THEMES: Mapping[str, tuple[str, ...]] = {
     "crashes": _CRASHES,
     "false alarms": _ALARMS,
@@ -75,6 +81,7 @@ THEMES: Mapping[str, tuple[str, ...]] = {
     "slow DCS": ("DCS slow", "mute agent", "isolate node", "freeze agent"),
     LOSSES: ("accept a loss", "DCS slow", "mute agent"),
     SHORT_LEASES: (*_ALARMS, *_DCS[:4], "isolate node", "isolate node", "freeze node"),
+    SHORT_FAULTS: ("isolate node", "blackout", "freeze node", "cut the DCS", "DCS away"),
 }
 SITES = "standby cluster"
 """The theme of a cluster that follows another one, is promoted, and is demoted again."""
@@ -92,6 +99,7 @@ _AT_SITES = (
 )
 UPGRADE = "upgrade"
 """The theme in which a major upgrade begins, and meets a few kinds of faults."""
+_TIMERS = ("suspect_after", "lease", "silence_timeout", "isolation_timeout")
 _KILLS = ("kill agent", "kill node", "kill primary's node", "leave")
 _SLOW = ("false alarms", "slow DCS", "hanging disks", SHORT_LEASES)
 """Here a primary that is given up goes on for as long as it can."""
@@ -157,6 +165,8 @@ class Schedule:
         self.upgrades: bool = mixed or self.theme == UPGRADE
         if self.theme == SHORT_LEASES:
             tape.choices.update(synchronous=False, short_lease=True)
+        if self.theme == SHORT_FAULTS:
+            tape.choices.update({"synchronous": False, "Patroni's timers": True})
         self.is_long: bool = tape.choose("long", *[False] * 15, True)
         self.cluster = self._cluster(tape, self.is_long, self.theme == SITES)
         self.world = self.cluster.world
@@ -169,6 +179,8 @@ class Schedule:
         self.cluster.changes_mode = tape.choose("operator's mode", False, False, False, True)
         if self.theme in _SLOW:
             self.chaos.longest, self.pace = 8.0, 0.1
+        if self.theme == SHORT_FAULTS:
+            self.chaos.longest, self.pace, self.pause = TOLERANCE, 1.0, 6.0
         if self.theme == UPGRADE:
             self.pounces, self.pace = self.draws.choice((0.2, 0.5)), 1.0
         self.seen = 0
@@ -205,6 +217,11 @@ class Schedule:
             "use_pg_rewind": tape.choose("use_pg_rewind", True, True, False),
         }
         settings["short_lease"] = tape.choose("short_lease", True, True, True, False)
+        if tape.choose("Patroni's timers", *[False] * 7, True):
+            defaults = timing_settings(Pgregent(), Dcs())
+            settings |= {key: getattr(defaults, key) for key in _TIMERS}
+        elif not is_long:
+            settings["kill_after"] = tape.choose("kill_after", 30.0, 3.0)
         if follows:
             # A rewound member whose source has failed over meanwhile is cloned only after this.
             settings["primary_start_timeout"] = HEAL_LIMIT / 2
@@ -249,7 +266,8 @@ class Schedule:
         cluster = self.cluster
         problem = self._begin()
         if not problem:
-            problem = self._one_fault() if self.theme == ONE_FAULT else self._many_faults()
+            special = {ONE_FAULT: self._one_fault, SHORT_FAULTS: self._short_faults}
+            problem = special.get(self.theme, self._many_faults)()
         if not problem:
             cluster.checker.at_the_end()
         violations = cluster.checker.violations
@@ -275,7 +293,7 @@ class Schedule:
             restore(self.cluster)
         self.cluster.pace = CALM_PACE
         self.cluster.start()
-        if beginning == "at once" and self.theme != ONE_FAULT:
+        if beginning == "at once" and self.theme not in (ONE_FAULT, SHORT_FAULTS):
             return ""
         return self.cluster.settle(steadily=1.0 if self.is_long else 0.1)
 
@@ -321,6 +339,19 @@ class Schedule:
             cluster.checker.broken(f"L2: {failovers} failovers after one fault: {struck}")
         if failovers and struck == [RESTART_AGENT]:
             cluster.checker.broken("L2: a failover after a restart of an agent that was announced")
+        return problem
+
+    def _short_faults(self) -> str:
+        """S10: no failover loses commits. L4: the primary keeps its server, and so its sessions."""
+        cluster, chaos = self.cluster, self.chaos
+        term, server = max(cluster.checker.appointed), cluster.primary.server
+        self._trouble(self.tape.choose("seconds", 3.0, 9.0, 15.0, TOLERANCE))
+        self._apart("heal", lambda: chaos.heal({n.name: n for n in chaos.nodes()}))
+        problem = cluster.settle(HEAL_LIMIT)
+        if chaos.register and any(t.lossy and t.term > term for t in chaos.register.terms):
+            cluster.checker.broken("S10: a failover could lose commits, within the tolerance")
+        elif cluster.primary.server is not server and cluster.primary.settings.short_lease:
+            cluster.checker.broken("L4: the primary's sessions ended, within the tolerance")
         return problem
 
     def _apart(self, what: str, do: Callable[[], T]) -> T:

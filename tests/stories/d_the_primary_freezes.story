@@ -5,5 +5,5 @@ freeze old
   new primary
 wait 15
 thaw old
-  old says the lease has expired
+  old says postgres is suspended
 settle

@@ -61,6 +61,11 @@ class Story:
         running = server is not None and server.state is PgState.PRIMARY
         return agent is not None and running and serving(agent.state)
 
+    def is_suspended(self, name: str) -> bool:
+        """Whether this member's guard has suspended its server."""
+        guard = self[name].guard
+        return guard is not None and guard.suspended_since is not None
+
     def primary_is(self, name: str, within: float) -> float:
         return self.until(f"{name} serves", lambda: self.serves(name), within)
 

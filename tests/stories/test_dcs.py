@@ -89,7 +89,7 @@ def test_grants_of_a_sync_set_dropped_without_a_reply_do_not_count() -> None:
     net.blocked |= {("sql", "n1", "n3"), ("sql", "n3", "n1")}
     net.blocked |= {("dcs", a, "dcs") for a in ("n1", "n2")} | {("dcs", "dcs", "n2")}
     story.primary_is("n3", within=5.0)
-    story.until("the guard stops n1", lambda: story["n1"].server is None, 3.0)
+    story.until("the guard suspends n1", lambda: story.is_suspended("n1"), 3.0)
     story.heal()
     story.well()
 
@@ -111,13 +111,13 @@ def test_a_heartbeat_of_an_earlier_agent_run_does_not_count_for_this_one() -> No
 
 
 def test_outage_with_both_standbys_gone() -> None:
-    """Without DCS reads or grants, the lease expires and the guard stops the server."""
+    """Without DCS reads or grants, the lease expires and the guard suspends the server."""
     story = Story(lease=2.0)
     story.dcs.away = True
     story["n2"].kill()
     story["n3"].kill()
     story.never_acknowledges("n1", for_seconds=2.5)
-    story.until("the guard stops n1", lambda: story["n1"].server is None, 3.0)
+    story.until("the guard suspends n1", lambda: story.is_suspended("n1"), 3.0)
     story.heal()
     story["n2"].start_agent()
     story["n3"].start_agent()

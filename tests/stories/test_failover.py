@@ -62,7 +62,7 @@ def test_cut_off_primary_is_fenced_and_the_others_continue() -> None:
     story.isolate("n1")
     story.primary_is("n2", within=4.0)
     story.never_acknowledges("n1", for_seconds=3.0)
-    story.until("the guard stops n1", lambda: story["n1"].server is None, 4.0)
+    story.until("the guard suspends n1", lambda: story.is_suspended("n1"), 4.0)
     story.heal()
     story.well()
 

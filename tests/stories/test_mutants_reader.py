@@ -198,8 +198,8 @@ def test_no_failover_while_the_guard_has_not_confirmed_its_deadline() -> None:
     guard, agent = story["n1"].guard, story["n1"].agent
     assert guard is not None and agent is not None and guard.deadline is None
 
-    def deaf(number: int, at: float | None) -> Work:
-        del number, at
+    def deaf(number: int, at: float | None, grace: float) -> Work:
+        del number, at, grace
         yield 1.0
         raise Unavailable("guard", "it does not answer")
 

@@ -168,7 +168,7 @@ def test_a_node_that_is_cut_off_is_fenced_though_paused() -> None:
     story = Story()
     pause(story)
     story.isolate("n1")
-    story.until("n1 is stopped", lambda: story["n1"].server is None, 10.0)
+    story.until("n1 is suspended", lambda: story.is_suspended("n1"), 10.0)
     story.run(5.0)
     story.heal()
     story.primary_is("n1", within=10.0)

@@ -111,8 +111,8 @@ def test_lease_bounds_how_long_a_primary_that_is_cut_off_serves() -> None:
     story = Story(clients=False, **settings("{lease: 9}"))
     story.isolate("n1")
     story.run(8.0)
-    assert story["n1"].server is not None
-    story.until("the guard stops n1", lambda: story["n1"].server is None, 3.0)
+    assert not story.is_suspended("n1")
+    story.until("the guard suspends n1", lambda: story.is_suspended("n1"), 3.0)
     story.heal()
     story.well()
 

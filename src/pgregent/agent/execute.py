@@ -102,8 +102,8 @@ class Executor:
         match effect:
             case Slots():
                 spawn(self._others, self._update_slots(effect))
-            case Deadline(at):
-                spawn(self._others, self._set_deadline(at))
+            case Deadline():
+                spawn(self._others, self._set_deadline(effect))
             case Suspend():
                 spawn(self._others, self._suspend(effect))
             case Probe():
@@ -277,11 +277,11 @@ class Executor:
         except Exception as error:
             log.warning("could not update the members' replication slots: %s", error)
 
-    async def _set_deadline(self, at: float | None) -> None:
+    async def _set_deadline(self, effect: Deadline) -> None:
         asked_at = self._clock.now()
         try:
-            await self._server.set_deadline(at)
-            self._post(DeadlineConfirmed(at, asked_at))
+            suspended_for = await self._server.set_deadline(effect.at, effect.grace)
+            self._post(DeadlineConfirmed(effect.at, asked_at, suspended_for))
         except Exception as error:
             log.warning(
                 "could not extend the primary's lease, so it may be stopped soon: %s", error

@@ -36,10 +36,10 @@ from pgregent.core.doctor.maintenance import UNSAFE
 from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state import State
+from pgregent.core.timing import replaced_after
 
 SERVER_S, FILES_S, DCS_S = 3.0, 2.0, 5.0
 """Time limits. The files are read after the server has answered, and the DCS is asked meanwhile."""
-_ELECTION_S = 0.5
 _THREAD = "doctor"
 _TLS_FILES = ("ssl_cert_file", "ssl_ca_file")
 _PARAMETERS = (
@@ -83,7 +83,9 @@ async def gather_facts(
         access=access_facts(config, access),
         short_lease_allowed=settings.short_lease,
         short_lease_standbys=len(state.published.short_lease_for) if state.published else 0,
-        failover_without_short_lease=settings.suspect_after + settings.lease + _ELECTION_S,
+        failover_without_short_lease=round(
+            replaced_after(replace(settings, short_lease=False, synchronous=False)), 1
+        ),
         unchecked=(*unchecked, *facts.unchecked),
     )
 

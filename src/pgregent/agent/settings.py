@@ -3,6 +3,7 @@
 import os
 import pwd
 import shlex
+from dataclasses import replace
 from pathlib import Path
 
 from pgregent.adapters.postgres.conf_format import read_custom_conf
@@ -19,6 +20,7 @@ from pgregent.config.dynamic import Dcs
 from pgregent.config.initdb_hba import initdb_hba
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.slots import ignored_names, physical_slots
+from pgregent.config.timers import member_timing
 from pgregent.core.errors import Refused
 from pgregent.core.types import Settings
 
@@ -139,16 +141,11 @@ def build_settings(config: AgentConfig, dynamic: Dcs) -> Settings:
     own, count = config.pgregent, dynamic.synchronous_node_count
     synchronous = dynamic.synchronous_mode != "off"
     address, api = config.postgresql.address, config.restapi.address
-    return Settings(
-        name=config.name,
-        suspect_after=own.suspect_after,
-        lease=own.lease,
-        # A watchdog protects against a hanging guard, but only at the end of the full lease.
-        short_lease=own.short_lease and config.watchdog.mode != "required",
+    return replace(
+        member_timing(config, dynamic),
         standby_grace=own.standby_grace,
         synchronous_node_count=count,
         minimum_k=1 if dynamic.synchronous_mode_strict and synchronous else 0,
-        synchronous=synchronous,
         maximum_lag=dynamic.maximum_lag_on_failover,
         primary_start_timeout=max(START_TIMEOUT_MIN, dynamic.primary_start_timeout),
         slot_ttl=dynamic.slot_ttl,

@@ -9,7 +9,9 @@ from pgregent import __version__
 from pgregent.api.node import Node
 from pgregent.api.patroni_documents import COMPATIBLE_VERSION
 from pgregent.core import types
+from pgregent.core.failover.damping import is_damped
 from pgregent.core.heartbeat import record_of
+from pgregent.core.tolerance import silence_timeout
 from pgregent.core.types import PgState
 
 STATES = {
@@ -138,6 +140,10 @@ def _own(node: Node) -> Iterator[Metric]:
     holders = len(state.published.short_lease_for) if state.published else 0
     help_text = "Standbys that could replace this asynchronous primary after its short lease."
     yield "pgregent_short_lease_standbys", "gauge", help_text, holders
+    help_text = "Seconds of silence after which the primary's host would be replaced now."
+    yield "pgregent_silence_timeout_seconds", "gauge", help_text, round(silence_timeout(state), 2)
+    help_text = "1 if repeated failovers have raised that timeout."
+    yield "pgregent_failover_damped", "gauge", help_text, is_damped(state)
     yield "pgregent_dcs_up", "gauge", "1 if the last DCS request succeeded.", state.dcs_ok
     if register is None:
         return

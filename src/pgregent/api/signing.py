@@ -21,6 +21,7 @@ REINITIALIZE = "/pgregent/reinitialize"
 SCHEDULE = "/pgregent/schedule"
 WAL = "/pgregent/wal"
 DRILL = "/pgregent/drill"
+RESET_DAMPING = "/pgregent/reset-damping"
 FACTS = "/pgregent/facts"
 UNLOGGED_TABLES = "/pgregent/unlogged-tables"
 PROBES = "/pgregent/probes"
@@ -31,7 +32,7 @@ BIN_DIR = "/pgregent/bin-dir"
 SIGNED = frozenset(
     {SWITCHOVER, ACCEPT_LOSS, REMOVE, RESTORE_DCS, SHOW_CONFIG, EDIT_CONFIG, RELOAD, RESTART}
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES}
-    | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR}
+    | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING}
 )
 """The paths of all signed requests."""
 

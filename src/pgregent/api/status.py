@@ -14,6 +14,7 @@ from pgregent.core.codec import plain
 from pgregent.core.effects import Clone, RemoveOldVersion
 from pgregent.core.heartbeat import record_of, serving
 from pgregent.core.state import State
+from pgregent.core.tolerance import explain_tolerance
 from pgregent.core.types import CANCELLED, PgState, Record, Register
 
 VERSION = 1
@@ -45,6 +46,7 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "term": register.term if register else 0,
         "why": explain.explain_cluster(state, own),
         "succession": explain.explain_failover(state, own),
+        "tolerance": explain_tolerance(state),
         "candidates": explain.failover_candidates(state, own, frozenset()),
         "if_dies": explain.explain_failures(state, own),
         "forgotten": {

@@ -9,7 +9,7 @@ import click
 
 from pgregent.api.examine import examine
 from pgregent.cli.options import format_option, print_json
-from pgregent.cli.target import Target, target_options
+from pgregent.cli.target import Target, poll_agents, target_options
 from pgregent.config.closest_name import did_you_mean
 from pgregent.core.doctor.findings import CRITICAL, KINDS, OK, UNKNOWN, WARNING
 from pgregent.core.doctor.report import report
@@ -65,6 +65,7 @@ def command(target: Target, form: str, ignore: tuple[str, ...]) -> None:
             )
     findings = asyncio.run(examine(target.agents, target.key(), target.tls))
     document = report(target.scope, findings, ignore)
+    document["tolerance"] = (poll_agents(target).best or {}).get("tolerance") or None
     if form == "json":
         print_json(document)
     else:
@@ -84,6 +85,8 @@ def _lines(document: dict[str, Any]) -> Iterator[str]:
         for severity, n in counts.items()
     )
     yield f"{document['status'].upper()}: {document['scope']}: {summary or 'no findings'}"
+    if document["tolerance"]:
+        yield document["tolerance"]
     for (severity, kind, text, remedy), names in members.items():
         where = f"{', '.join(names)}: " if names else ""
         yield f"\n{severity}: {where}{text} [{kind}]\n  remedy: {remedy}"

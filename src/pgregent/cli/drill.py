@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pgregent.api.signing import SWITCHOVER
+from pgregent.api.signing import RESET_DAMPING, SWITCHOVER
 from pgregent.cli.agent_requests import call_agent
 from pgregent.cli.options import print_table
 from pgregent.cli.target import Target, poll_agents, target_options
@@ -111,9 +111,15 @@ def _cluster(target: Target) -> "LocalCluster | StagingCluster":
         term = (poll().best or {}).get("term")
         call_agent(target, primary, SWITCHOVER, {"term": term, "candidate": ""})
 
+    def reset_damping() -> None:
+        for name, status in poll().by_node.items():
+            # An older release has neither the damping nor this route.
+            if status and "tolerance" in status:
+                call_agent(target, name, RESET_DAMPING, {"term": status["term"]})
+
     if target.directory is None:
-        return StagingCluster(poll, partial(call_agent, target), switch_over)
-    return LocalCluster(target.directory, poll, switch_over)
+        return StagingCluster(poll, partial(call_agent, target), switch_over, reset_damping)
+    return LocalCluster(target.directory, poll, switch_over, reset_damping)
 
 
 def _client_conninfo(target: Target) -> str:

@@ -28,7 +28,7 @@ def command(target: Target, form: str) -> None:
 
 def _summary(statuses: Statuses) -> dict[str, Any]:
     best = statuses.best or {}
-    keys = ("primary", "serving", "term", "why", "succession", "if_dies", "dcs")
+    keys = ("primary", "serving", "term", "why", "succession", "tolerance", "if_dies", "dcs")
     problems = statuses.problems
     members = {
         m["name"]: {"state": m.get("state"), "why": m.get("why"), "problems": problems[m["name"]]}
@@ -45,7 +45,7 @@ def _summary(statuses: Statuses) -> dict[str, Any]:
 def _lines(statuses: Statuses) -> list[str]:
     summary = _summary(statuses)
     why = summary["why"] or "the agents have not reported a cluster state yet"
-    lines = [why, summary["succession"] or "", ""]
+    lines = [why, summary["succession"] or "", *filter(None, [summary["tolerance"]]), ""]
     for name, member in summary["members"].items():
         parts = (member["state"], member["why"])
         lines.append(f"{name}: {': '.join(str(part) for part in parts if part)}")

@@ -5,12 +5,12 @@ from dataclasses import dataclass
 
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import Pgregent
-from pgregent.core.failover.asynchronous import GUARD_TIME
+from pgregent.config.timers import timing_settings
 from pgregent.core.failover.election import STUCK_LIMIT
 from pgregent.core.health import FAULT_LIMIT
-from pgregent.core.lease import DRIFT
 from pgregent.core.primary import FAILOVER_WAIT, UNANSWERED_LIMIT
 from pgregent.core.state import MIN_SHORT_LEASE
+from pgregent.core.timing import GUARD_TIME, replaced_after
 
 PROBE_S = 0.2
 """Seconds to probe a server that has closed its connections."""
@@ -24,10 +24,6 @@ SYNC_SET_CHANGE_S = 0.5
 TAKEOVER_NOTE = (
     "takeover: election, WAL replay, promotion and the first acknowledged commit, about "
     f"{TAKEOVER_S:g} s; longer if the standby has much WAL to replay"
-)
-PATRONI_TIMERS_NOTE = (
-    "ttl, loop_wait and retry_timeout do not affect downtime (suspect_after and lease do what ttl "
-    "does in Patroni)"
 )
 HAPROXY_NOTE = (
     "behind HAProxy with `inter 3s fall 3 rise 2`, add 3 to 9 s: HAProxy needs 3 to 6 s to mark "
@@ -60,14 +56,16 @@ _SWITCHOVER = Downtime(
 )
 
 _STANDBY_AND_DCS = Downtime(
-    "a standby fails while the DCS is unavailable", "until one of them responds again", None
+    "a standby fails while the DCS is unavailable",
+    "if that outlasts the lease, until one of them responds again",
+    None,
 )
 
 
 def estimate_downtime(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
     """Return the downtime of each single fault, assuming that an up-to-date standby exists."""
     if dcs.synchronous_mode == "off":
-        return _asynchronous(own)
+        return _asynchronous(own, dcs)
     hung = max(3 * own.suspect_after, STUCK_LIMIT)
     silence = own.suspect_after
     return (
@@ -104,18 +102,19 @@ def estimate_downtime(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
     )
 
 
-def _asynchronous(own: Pgregent) -> tuple[Downtime, ...]:
+def _asynchronous(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
     """Return the downtime with asynchronous replication. To prevent split brain, a failover waits
     until the old primary is known to have stopped."""
-    silence = own.suspect_after
-    if own.short_lease:
-        seconds = max(MIN_SHORT_LEASE, silence)
-        lease = lost = f"max(suspect_after, {MIN_SHORT_LEASE:g} s) + {GUARD_TIME:g} s"
-        silence = 0.0
+    settings = timing_settings(own, dcs)
+    silence = 0.0 if own.short_lease else own.suspect_after
+    stopped_after = replaced_after(settings) - silence
+    if settings.silence_timeout:
+        lease = f"primary_silence_timeout {settings.silence_timeout:g} s"
+    elif own.short_lease:
+        lease = f"max(suspect_after, {MIN_SHORT_LEASE:g} s) + {GUARD_TIME:g} s"
     else:
-        seconds, lease = own.lease, f"lease {own.lease:g} s"
-        lost = f"suspect_after {silence:g} s + {lease}"
-    stopped_after = seconds * DRIFT + GUARD_TIME
+        lease = f"lease {own.lease:g} s"
+    lost = f"suspect_after {silence:g} s + {lease}" if silence else lease
     return (
         Downtime(
             "primary's PostgreSQL crashes, its agent still runs",
@@ -129,7 +128,7 @@ def _asynchronous(own: Pgregent) -> tuple[Downtime, ...]:
         ),
         _disk_hang(own, f" + {lease}", stopped_after),
         Downtime("a standby fails", "commits do not wait for standbys", 0),
-        *((_STANDBY_AND_DCS,) if own.short_lease else ()),
+        _STANDBY_AND_DCS,
         _SWITCHOVER,
         Downtime("DCS is unavailable", "writes continue while all standbys respond", 0),
     )

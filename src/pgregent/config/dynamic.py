@@ -59,16 +59,30 @@ class Dcs(Section):
 
     ttl: Annotated[float, seconds(1, 3600)] = Field(
         default=30,
-        description="seconds after which a silent member is no longer listed; does not delay "
-        "failover",
+        description="seconds after which a silent member is no longer listed, and after which a "
+        "primary without contact is killed instead of suspended; also see "
+        "`primary_silence_timeout`",
     )
     loop_wait: Annotated[float, seconds(0.1, 3600)] = Field(
-        default=10, description="accepted for compatibility with Patroni; agents do not poll"
+        default=10, description="only sets the default of `primary_silence_timeout`"
     )
     retry_timeout: Annotated[float, seconds(0.1, 3600)] = Field(
         default=10,
-        description="accepted for compatibility with Patroni; a primary keeps running without the "
-        "DCS while its standbys respond",
+        description="seconds for which an asynchronous primary serves its clients while it reaches "
+        "neither the DCS nor a majority of the members; a failover loses these commits",
+    )
+    primary_silence_timeout: Annotated[float, seconds(1.3, 3600)] | None = Field(
+        default=None,
+        description="seconds after which an asynchronous primary whose host is silent is replaced; "
+        "default: ttl − loop_wait + 0.7, unless `pgregent.suspect_after` or `pgregent.lease` is "
+        "set. A lower value shortens the downtime after a host has died, but any network fault "
+        "that lasts as long then loses acknowledged commits",
+    )
+    failover_damping_period: Annotated[float, seconds(0, 86400)] = Field(
+        default=600,
+        description="after two failovers for silence within this many seconds, the next one waits "
+        "for ttl − loop_wait, until the primary's link has been stable for as long; 0: never wait "
+        "longer",
     )
     maximum_lag_on_failover: Annotated[int, integer(0, 2**62)] = Field(
         default=1048576,

@@ -391,7 +391,8 @@ class Pgregent(Section):
 
     suspect_after: Annotated[float, seconds(0.2, 60), RELOADED] = Field(
         default=1.0,
-        description="seconds of silence after which standbys suspect that the primary has failed",
+        description="seconds of silence after which standbys suspect that the primary has failed. "
+        "If this or `lease` is set, an asynchronous failover does not wait for Patroni's timers",
     )
     lease: Annotated[float, seconds(1, 300), RELOADED] = Field(
         default=5.0,
@@ -400,8 +401,8 @@ class Pgregent(Section):
     )
     short_lease: Annotated[Flag, RELOADED] = Field(
         default=True,
-        description="in asynchronous mode, suspend a primary that has lost contact for "
-        "suspect_after (at least 1 s), so that a failover need not wait for `lease`; off on any "
+        description="in asynchronous mode, let a failover count from the primary's last heartbeat, "
+        "instead of waiting for a whole lease after the start of the election; off on any "
         "member, or a required watchdog, turns it off for the cluster",
     )
     standby_grace: Annotated[float, seconds(0, 86400), RELOADED] = Field(

@@ -8,7 +8,9 @@ The seals keep commits safe, however long that is.
 
 from pgregent.core.effects import Detach
 from pgregent.core.lease import AGENT_RESTART_LIMIT, lease_end
+from pgregent.core.short_lease import ELECTION_LEAD, promised_seconds
 from pgregent.core.state import State
+from pgregent.core.types import Register
 
 ANNOUNCE_LIMIT = 3.0
 """Seconds that an agent waits for answers to its announcement before it ends without them."""
@@ -43,14 +45,17 @@ def may_be_suspended(state: State) -> bool:
     return in_use and (reported or peer.probed_ok_at > peer.heard_at)
 
 
-def suspicion_timeouts(state: State) -> tuple[float, float]:
+def suspicion_timeouts(state: State, register: Register) -> tuple[float, float]:
     """The seconds after which a primary is suspected: without any response from its agent or its
-    PostgreSQL; and without a heartbeat from its agent."""
+    PostgreSQL; and without a heartbeat from its agent. An election ends replication, so it begins
+    no earlier than it has to."""
+    settings = state.settings
+    lease = max(settings.lease, register.sync_set.lease)
     if awaited_term(state):
-        return max(ANSWER_LIMIT, state.settings.suspect_after), AGENT_RESTART_LIMIT
+        return max(ANSWER_LIMIT, settings.suspect_after), AGENT_RESTART_LIMIT
     if may_be_suspended(state):
-        return state.settings.lease, state.settings.lease
-    return state.settings.suspect_after, state.settings.lease
+        return lease, lease
+    return max(settings.suspect_after, promised_seconds(state, register) - ELECTION_LEAD), lease
 
 
 def plan_agent_restart(state: State) -> None:

@@ -6,6 +6,7 @@ from pgregent.core.agent_restart import awaited_term, may_be_suspended
 from pgregent.core.cascading import streams_from_primary
 from pgregent.core.events import CasAnswer, PeerClosed, Probed
 from pgregent.core.failover.asynchronous import note_reported_wal_ends
+from pgregent.core.failover.damping import note_heartbeat
 from pgregent.core.operations.removal import forget_removed
 from pgregent.core.rejoin import MAX_TERMS
 from pgregent.core.short_lease import note_promise
@@ -226,6 +227,7 @@ def handle_peer_record(state: State, record: Record) -> None:
         record.replay_lsn > last.replay_lsn or record.promotion_steps > last.promotion_steps
     ):
         peer.not_primary_since = state.now
+    note_heartbeat(state, record.incarnation.name, peer)
     peer.update(record, state.now)
     peer.heard_at, peer.closed = state.now, False
     peer.agent_restarts = record.agent_restarts

@@ -253,9 +253,11 @@ class Probe:
 
 @dataclass(frozen=True, slots=True)
 class Deadline:
-    """Have the guard stop PostgreSQL at `at` (None: never)."""
+    """Have the guard suspend PostgreSQL at `at` (None: never), and let it run until then. The guard
+    kills it `grace` seconds after that, or when this agent ends."""
 
     at: float | None
+    grace: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

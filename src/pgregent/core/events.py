@@ -83,6 +83,13 @@ class CheckPoolers:
 
 
 @dataclass(frozen=True, slots=True)
+class ResetDamping:
+    """The failovers up to `term` were caused by a drill, and not by a flapping link."""
+
+    term: int
+
+
+@dataclass(frozen=True, slots=True)
 class Probed:
     """How a new connection to a peer's PostgreSQL, begun at `asked_at`, ended. `refused`: the
     peer's kernel said that nobody listens. If it neither answered nor refused, it was silent."""
@@ -95,10 +102,12 @@ class Probed:
 
 @dataclass(frozen=True, slots=True)
 class DeadlineConfirmed:
-    """The guard confirms that it stops the server at `at` (None: never); sent at `asked_at`."""
+    """The guard confirms that it stops the server at `at` (None: never); sent at `asked_at`. If
+    that has resumed the server, `suspended_for` is the length of the suspension."""
 
     at: float | None
     asked_at: float
+    suspended_for: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -311,6 +320,7 @@ Request = (
     | RestoreDcs
     | AcceptLoss
     | Remove
+    | ResetDamping
     | CheckPoolers
     | StartUpgrade
     | AbortUpgrade

@@ -3,6 +3,7 @@
 from pgregent.core.failover.replay_lag import BACKLOG, backlog
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import can_elect
+from pgregent.core.tolerance import silence_timeout
 from pgregent.core.types import (
     DURABILITY_REDUCED,
     FAILOVER_LAG,
@@ -113,9 +114,7 @@ def explain_failures(state: State, own: Record) -> dict[str, str]:
             if _is_durability_reduced(state, own):
                 lost = "but a setting allows commits to be lost: see the warnings"
             if register.sync_set.asynchronous:
-                primary = all_records(state, own)[name]
-                lease = primary.short_lease or register.sync_set.lease
-                lost = f"after {lease:.0f} s, and the last commits could be lost"
+                lost = f"after {silence_timeout(state):.1f} s, and the last commits could be lost"
             found[name] = (
                 f"{' or '.join(able)} would take over, {lost}"
                 if able

@@ -8,8 +8,8 @@ from pgregent.core.health import is_eligible, is_stalled
 from pgregent.core.lease import grant_for, has_lease
 from pgregent.core.poolers import pause_request
 from pgregent.core.problems import problems
-from pgregent.core.short_lease import has_short_lease_expired
 from pgregent.core.state import State
+from pgregent.core.suspension import has_short_lease_expired, unresponsive_for
 from pgregent.core.types import NOBODY, PgState, Position, Record, Register
 
 PUT_EVERY = 5.0
@@ -65,7 +65,7 @@ def record_of(state: State) -> Record:
     }
     answered_ago = 0.0
     if postgres.answered_at and postgres.state is not PgState.STOPPED:
-        answered_ago = round(max(0.0, state.now - postgres.answered_at), 1)
+        answered_ago = round(unresponsive_for(state), 1)
     # A walreceiver that came back to a new primary by itself may have left a gap in the WAL. Only
     # once `Follow` has closed the gap may commits rest on this member.
     turned = state.register is not None and state.server.upstream_term == state.register.term

@@ -1,11 +1,13 @@
-"""The primary's lease. It runs from the time of the request that the DCS or standbys answered."""
+"""The primary's lease. It runs from the time of the request that the DCS or standbys answered.
+
+When it ends, the guard suspends PostgreSQL. A renewal resumes it with its sessions: that is as safe
+as a renewal in time, since it too shows that nobody had been elected (tests/model/lease.py).
+"""
 
 from pgregent.core.effects import Deadline, Promote, Start
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, PgState, Register
 
-DRIFT = 1.05
-"""An upper bound for the ratio of two machines' clock speeds."""
 DEADLINE_STEP = 0.25
 DEADLINE_EVERY = 1.0
 """Seconds. The guard gets a new deadline once it has moved by DEADLINE_STEP. It gets the same one
@@ -38,10 +40,18 @@ def lease_end(state: State) -> float | None:
     # In asynchronous mode others rely on the lease, so a read that shows an election renews none.
     relied_on = any(sync_set.asynchronous for sync_set in register.rules)
     read_at = state.confirmed_at if relied_on else state.read_at
-    return max(read_at, _renewed_by_standbys_at(state, register)) + _lease_duration(state, register)
+    sync_set = register.sync_set
+    needed = len(sync_set.members) if sync_set.asynchronous else sync_set.k
+    end = max(read_at, _granted_at_least(state, register, needed)) + lease_duration(state, register)
+    if not sync_set.asynchronous or state.now >= state.agent_restart_since:
+        return end
+    # A primary in the minority will probably be replaced, and lose what it acknowledges. So it
+    # stops early. One in the majority needs the rest of its lease for the DCS to elect a leader.
+    majority_at = _granted_at_least(state, register, (len(sync_set.members) + 1) // 2)
+    return min(end, max(read_at, majority_at) + state.settings.isolation_timeout)
 
 
-def _lease_duration(state: State, register: Register) -> float:
+def lease_duration(state: State, register: Register) -> float:
     """How long a renewal lasts. In asynchronous mode the sync sets state that, since others rely on
     it. The shortest counts, because any of the sets may have been dropped."""
     leases = [sync_set.lease for sync_set in register.rules if sync_set.lease]
@@ -60,13 +70,15 @@ def guard_deadline(state: State) -> float | None:
         return until
     if register.sync_set.asynchronous:
         return until
-    awaited = _renewed_by_standbys_at(state, register, awaited=True)
+    awaited = _granted_at_least(state, register, register.sync_set.k, awaited=True)
     return max(until, awaited + AGENT_RESTART_LIMIT)
 
 
-def _renewed_by_standbys_at(state: State, register: Register, *, awaited: bool = False) -> float:
+def _granted_at_least(
+    state: State, register: Register, needed: int, *, awaited: bool = False
+) -> float:
+    """The newest time that `needed` members of the last sync set have granted."""
     sync_set = register.sync_set
-    needed = len(sync_set.members) if sync_set.asynchronous else sync_set.k
     if needed == 0 or sync_set.writer != state.me:
         return float("-inf")
     times = (granted_at(state, register, m, awaited=awaited) for m in sync_set.members)
@@ -110,7 +122,7 @@ def set_deadline(state: State) -> None:
     refuses = running is PgState.UNKNOWN and bool(state.postgres.login_error)
     refuses = refuses and state.durable.promoted == register.term
     # A new agent has just resumed its server, and the deadline may be too near to await a response.
-    resumed = state.now - state.server.short_lease.resumed_at < DEADLINE_EVERY
+    resumed = state.now - state.server.resumed_at < DEADLINE_EVERY
     resumed = resumed and running is PgState.UNKNOWN
     serves = running is PgState.PRIMARY or left_alone or refuses or resumed
     if not state.is_primary or not (serves or promoting or starting):
@@ -126,5 +138,22 @@ def set_deadline(state: State) -> None:
         at is None or state.deadline is None or abs(at - state.deadline) >= DEADLINE_STEP
     )
     if moved or not sent:
+        if has_deadline_passed(state):
+            state.server.resumed_at = state.now  # An observation may come before the guard's reply.
         state.deadline, state.deadline_sent_at = at, state.now
-        state.out.append(Deadline(at))
+        state.out.append(Deadline(at, _grace(state, register) if serves else 0.0))
+
+
+def _grace(state: State, register: Register) -> float:
+    """For how long the server stays suspended. Not forever: clients that can reach a new primary
+    learn of it only when their sessions here end."""
+    lease = lease_duration(state, register)
+    if register.sync_set.asynchronous:
+        lease = min(lease, state.settings.isolation_timeout)
+    return max(0.0, state.settings.kill_after - lease)
+
+
+def has_deadline_passed(state: State) -> bool:
+    """Whether the last deadline that this agent sent for the running server has passed."""
+    is_current = state.deadline_sent_at > state.exited_at
+    return is_current and state.deadline is not None and state.deadline <= state.now

@@ -38,9 +38,9 @@ from pgregent.core.requests import (
     restart_if_sessions_fail,
     write_register,
 )
-from pgregent.core.short_lease import has_short_lease_expired, is_suspended
 from pgregent.core.slots import maintain_slots
 from pgregent.core.state import State
+from pgregent.core.suspension import has_short_lease_expired, is_suspended
 from pgregent.core.synchronous_standbys import (
     can_elect,
     desired_sync_set,
@@ -172,8 +172,8 @@ def _run_primary(state: State, register: Register) -> None:
         state.why = f"primary of term {register.term}; {sync_set.effect}"
         if not has_lease(state):
             state.why = (
-                "the lease has expired: this primary reaches neither the DCS nor its standbys, "
-                "and is being stopped"
+                "the lease has expired: PostgreSQL is suspended until the DCS or the standbys "
+                "respond"
             )
         elif has_short_lease_expired(state):
             state.why = (

@@ -1,8 +1,9 @@
-"""The short lease, which lets an asynchronous failover begin without waiting for `lease`.
+"""The short lease, which lets an asynchronous failover count from the last heartbeat. The lease
+counts from the start of the election, since the DCS may have renewed it until then.
 
 In its heartbeats, an asynchronous primary promises each responsive standby that the guard suspends
-PostgreSQL `suspect_after` seconds after the last heartbeat that this standby has granted. By the
-time the standby detects a failure, the old primary has therefore stopped acknowledging commits.
+PostgreSQL one short lease after the last heartbeat that this standby has granted. A standby that
+has heard nothing for that long therefore knows that the old primary acknowledges no commits.
 A suspended server keeps its sessions, and resumes once the lease is renewed.
 
 A promise holds only for an election that replaces the register it was made under. So when a standby
@@ -16,10 +17,12 @@ from dataclasses import replace
 
 from pgregent.core.effects import Suspend
 from pgregent.core.events import SuspendConfirmed
-from pgregent.core.lease import DRIFT, granted_at
+from pgregent.core.lease import granted_at
 from pgregent.core.requests import write_register
-from pgregent.core.state import MIN_SHORT_LEASE, Peer, Promise, ShortLease, State
-from pgregent.core.types import Incarnation, PgState, Record, Register, Settings
+from pgregent.core.state import Peer, Promise, ShortLease, State
+from pgregent.core.suspension import note_resumption
+from pgregent.core.timing import DRIFT, short_lease_seconds
+from pgregent.core.types import Incarnation, PgState, Record, Register
 
 VALID_BEYOND_LEASE = 2.0
 """A promise is valid for `lease` and this many seconds: the election that follows the loss of only
@@ -31,13 +34,8 @@ SUSPEND_STEP = 0.18
 RESEND_AFTER = 1.0
 """Seconds. The guard gets a new time once it has moved by SUSPEND_STEP, and the same one again if
 it has not confirmed it after RESEND_AFTER."""
-RESPONSE_GAP = 2.0
-"""Seconds within which the agent notes a response from a healthy server."""
-
-
-def short_lease_seconds(settings: Settings) -> float:
-    """How long a renewal lasts with these settings."""
-    return max(MIN_SHORT_LEASE, settings.suspect_after)
+ELECTION_LEAD = 3.0
+"""Seconds before the end of a short lease at which the standbys may begin an election."""
 
 
 # --- the primary -------------------------------------------------------------------------------
@@ -99,11 +97,12 @@ def _forget_void_promises(state: State, register: Register, lease: ShortLease) -
         lease.seq, lease.promised_at = register.seq, {}
     for member, promised_at in list(lease.promised_at.items()):
         no_election_at = max(state.confirmed_at, granted_at(state, register, member))
-        if no_election_at > promised_at + _valid_for(register) * DRIFT:
+        if no_election_at > promised_at + promise_validity(register) * DRIFT:
             del lease.promised_at[member]
 
 
-def _valid_for(register: Register) -> float:
+def promise_validity(register: Register) -> float:
+    """Seconds for which a promise is valid."""
     return register.sync_set.lease + VALID_BEYOND_LEASE
 
 
@@ -135,29 +134,7 @@ def handle_suspend_confirmed(state: State, event: SuspendConfirmed) -> None:
     lease = state.server.short_lease
     if event.effect == lease.pending:
         lease.pending, lease.confirmed = None, event.effect.at is not None
-    if event.suspended_for:
-        lease.resumed_at = state.now
-        state.announce(
-            "suspended",
-            f"PostgreSQL was suspended for {event.suspended_for:.2f} s to prevent split brain, "
-            "because the short lease was not renewed in time",
-        )
-
-
-def has_short_lease_expired(state: State) -> bool:
-    """Whether the last time that this agent sent its guard has passed."""
-    at = state.server.short_lease.suspend_at
-    return at is not None and float("-inf") < at <= state.now
-
-
-def is_suspended(state: State) -> bool:
-    """Whether a suspension explains why this primary's server does not respond."""
-    lease = state.server.short_lease
-    if state.now - lease.resumed_at < RESPONSE_GAP:
-        return True
-    if lease.suspend_at is None or state.now < lease.suspend_at:
-        return False
-    return state.postgres.answered_at >= lease.suspend_at - lease.seconds - RESPONSE_GAP
+    note_resumption(state, event.suspended_for, "short lease")
 
 
 # --- a standby ---------------------------------------------------------------------------------
@@ -168,7 +145,7 @@ def note_promise(state: State, peer: Peer, record: Record, echo_sent_at: float) 
     it echoes, which was certainly sent before the promise."""
     register = record.register
     if register is not None and state.me.id in record.short_lease_for:
-        until = echo_sent_at + _valid_for(register)
+        until = echo_sent_at + promise_validity(register)
         peer.promise = Promise(register.seq, record.short_lease, until)
 
 
@@ -181,3 +158,10 @@ def promised_suspension(state: State, register: Register) -> float:
         return float("inf")
     granted = min(max(peer.heard_at, peer.beat_changed_at), state.register_seen_at)
     return granted + promise.seconds * DRIFT
+
+
+def promised_seconds(state: State, register: Register) -> float:
+    """The length of the short lease that would count in an election begun now; 0 if none would."""
+    promise = state.peer(register.primary.name).promise
+    valid = promise is not None and promise.seq == register.seq and state.now <= promise.until
+    return promise.seconds if promise is not None and valid else 0.0

@@ -76,7 +76,6 @@ class ShortLease:
     sent_at: float = float("-inf")
     silent_at: dict[str, float] = field(default_factory=dict[str, float])
     """When each standby's promise was revoked, or when it was last silent after that."""
-    resumed_at: float = float("-inf")
 
     @classmethod
     def inherited(cls, durable: Durable, now: float) -> "ShortLease":
@@ -97,6 +96,8 @@ class Peer:
     voted_at: float = float("-inf")
     """When its newest vote was first heard."""
     heard_at: float = float("-inf")
+    returned_at: float = float("-inf")
+    """When a heartbeat last ended a silence of `suspect_after` or more."""
     closed: bool = False
     """Whether the peer's kernel closed the channel, and the peer has not been heard since."""
     closed_at: float = float("-inf")
@@ -182,6 +183,8 @@ class ServerRun:
     confirmed_deadline: float | None = None
     """The last deadline that the guard has confirmed."""
     short_lease: ShortLease = field(default_factory=ShortLease)
+    resumed_at: float = float("-inf")
+    """When the guard last ended a suspension."""
     vote: Vote | None = None
     archive_read: bool = False
     """Whether the Seal behind the vote first took all WAL from the upstream cluster's archive."""
@@ -215,6 +218,13 @@ class State:
     now: float = 0.0
     awake_since: float = float("-inf")
     """When this process last resumed after being frozen: silence before that means nothing."""
+    contact_at: float = float("-inf")
+    """When a peer or the DCS last responded."""
+    isolated: tuple[float, float] = (float("-inf"), float("-inf"))
+    """The start and end of the last long interval in which none of them did."""
+    damped_until: float = float("-inf")
+    undamped_term: int = 0
+    """See core/failover/damping.py."""
     epoch: float = 0.0
     postgres: Postgres = field(default_factory=Postgres)
     peers: dict[str, Peer] = field(default_factory=dict[str, Peer])
@@ -502,8 +512,7 @@ class State:
     @property
     def observing_since(self) -> float:
         """Since when this agent could have received a response from its server."""
-        resumed_at = self.server.short_lease.resumed_at
-        return max(self.started_at, self.exited_at, self.awake_since, resumed_at)
+        return max(self.started_at, self.exited_at, self.awake_since, self.server.resumed_at)
 
     @property
     def running(self) -> bool:

@@ -52,6 +52,7 @@ from pgregent.core.events import (
     Reinitialize,
     Remove,
     Request,
+    ResetDamping,
     Restart,
     RestartAgent,
     RestoreDcs,
@@ -62,7 +63,9 @@ from pgregent.core.events import (
     Tick,
     UpgradeEnded,
 )
+from pgregent.core.failover.damping import note_failovers, reset_damping
 from pgregent.core.heartbeat import publish
+from pgregent.core.isolation import note_contact
 from pgregent.core.lease import set_deadline
 from pgregent.core.operations.accepted_loss import begin_accepted_loss, plan_accepted_loss
 from pgregent.core.operations.reinitialize import begin_reinitialize, plan_reinitialize
@@ -78,10 +81,11 @@ from pgregent.core.pace import is_routine, is_settled
 from pgregent.core.poolers import forget_silent_poolers, handle_pooler_report
 from pgregent.core.primary import plan_primary
 from pgregent.core.problems import note_problems
-from pgregent.core.short_lease import handle_suspend_confirmed, is_suspended, renew_short_lease
+from pgregent.core.short_lease import handle_suspend_confirmed, renew_short_lease
 from pgregent.core.standby import plan_standby
 from pgregent.core.standby_cluster import STAYS_STOPPED, plan_demotion, plan_standby_cluster
 from pgregent.core.state import State
+from pgregent.core.suspension import is_suspended, note_resumption
 from pgregent.core.synchronous_standbys import check_standby_names, note_walsenders
 from pgregent.core.types import PgState, Postgres, Register, Stage
 from pgregent.core.upgrade.member import handle_upgrade_result
@@ -119,6 +123,7 @@ def step(state: State, event: Event, now: float, epoch: float = 0.0) -> list[Eff
 def _decide(state: State) -> None:
     register = state.register
     forget_silent_poolers(state)
+    note_failovers(state)
     if state.register_lost:
         plan_restore(state)
     if register is not None and plan_upgrade(state, register):
@@ -176,12 +181,14 @@ def _apply_event(state: State, event: Event) -> None:
         case RegisterRead() | DcsFailed() | MemberPut() | CasAnswer():
             _apply_dcs_event(state, event)
         case PeerHeard(record):
+            note_contact(state)
             handle_peer_record(state, record)
         case PeerClosed() | Probed():
             handle_peer_evidence(state, event)
         case PoolerHeard(report):
             handle_pooler_report(state, report)
-        case DeadlineConfirmed(at, asked_at):
+        case DeadlineConfirmed(at, asked_at, suspended_for):
+            note_resumption(state, suspended_for, "lease")
             if asked_at >= max(state.exited_at, state.server_started_at):
                 state.server.confirmed_deadline = at
         case SuspendConfirmed():
@@ -203,6 +210,7 @@ def _apply_event(state: State, event: Event) -> None:
 def _apply_dcs_event(state: State, event: RegisterRead | DcsFailed | MemberPut | CasAnswer) -> None:
     match event:
         case RegisterRead(register, asked_at, members):
+            note_contact(state)
             handle_register_read(state, register, asked_at, members)
         case DcsFailed(reason):
             state.dcs_ok, state.dcs_error, state.dcs_reads = False, reason, False
@@ -234,6 +242,8 @@ def _apply_request(state: State, event: Request) -> None:
             begin_restart(state, event)
         case Reinitialize(from_leader):
             begin_reinitialize(state, from_leader)
+        case ResetDamping(term):
+            reset_damping(state, term)
         case CheckPoolers(number):
             state.pooler_check = number
 

@@ -3,8 +3,10 @@
 from dataclasses import replace
 
 from pgregent.core.health import is_stalled
+from pgregent.core.isolation import explains_silence
 from pgregent.core.lease import AGENT_RESTART_LIMIT
 from pgregent.core.state import State
+from pgregent.core.timing import asynchronous_lease
 from pgregent.core.types import (
     ANALYZING,
     PLACEHOLDER,
@@ -73,7 +75,7 @@ def _asynchronous_set(
     if not members or not (writer == state.me or knows):
         return SyncSet(writer, 0, ())
     restarts = writer == state.me and state.now >= state.agent_restart_since
-    lease = AGENT_RESTART_LIMIT if restarts else state.settings.lease
+    lease = max(asynchronous_lease(state.settings), AGENT_RESTART_LIMIT if restarts else 0.0)
     return SyncSet(writer, 0, tuple(sorted(members)), lease=lease)
 
 
@@ -306,6 +308,17 @@ def _starts_new_version(state: State, record: Record) -> bool:
     return just_started and (upgrade.phase == ANALYZING or record.upgrade is not None)
 
 
+def _is_connecting(state: State, member: Incarnation) -> bool:
+    """Whether this primary has yet to open, and the member is a healthy standby that needs no
+    rewind. It needs about ten round trips to stream from a new primary."""
+    record, register = state.recent_record(member.name), state.register
+    if state.server.opened or record is None or record.position is None or register is None:
+        return False
+    fork = next((t.start for t in register.terms if t.term == register.term), 0)
+    can_follow = record.position.timeline == register.term or record.position.lsn <= fork
+    return can_follow and record.state is PgState.STANDBY and not record.stalled
+
+
 def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
     missing = state.now - state.server.missing_since.setdefault(member, state.now)
     peer = state.peers.get(member.name)
@@ -316,9 +329,11 @@ def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
         return True
     if not _may_be_synchronous(state, member):
         return True
+    if explains_silence(state, member.name):
+        return False
     if met and _silent(state, member) >= state.settings.standby_grace:
         return True
-    if met or (record is not None and _starts_new_version(state, record)):
+    if met or _is_connecting(state, member) or (record and _starts_new_version(state, record)):
         return missing >= state.settings.standby_grace
     if _reports_fault(state, member):
         # Its agent has noticed that later than this one would notice silence.

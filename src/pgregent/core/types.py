@@ -127,6 +127,8 @@ class Term(Stored):
     at: float = 0.0
     lossy: bool = False
     """Whether the writer may lack commits of its predecessor's (asynchronous replication)."""
+    after_silence: bool = False
+    """Whether its predecessor was replaced only because it did not respond."""
 
 
 PREPARING, UPGRADING, CANCELLED = "preparing", "upgrading", "cancelled"
@@ -576,6 +578,15 @@ class Settings:
     suspect_after: float = 1.0
     lease: float = 5.0
     short_lease: bool = True
+    silence_timeout: float = 0.0
+    """The least silence after which an asynchronous primary is replaced."""
+    isolation_timeout: float = float("inf")
+    """The longest that an asynchronous primary serves without the DCS or a majority of members."""
+    kill_after: float = 30.0
+    """The time without contact after which a suspended primary is killed."""
+    damped_timeout: float = 20.7
+    damping_period: float = 600.0
+    """See core/failover/damping.py."""
     standby_grace: float = 5.0
     synchronous_node_count: int = 1
     minimum_k: int = 0

@@ -19,6 +19,7 @@ class LocalCluster:
     statuses: Callable[[], Statuses]
     switch_over: Callable[[str], None]
     """Asks the named primary to switch over."""
+    reset_damping: Callable[[], None]
 
     def check(self) -> None:
         """Raise Unavailable unless `pgregent up` is running to restart what a drill kills."""

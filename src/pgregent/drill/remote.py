@@ -18,6 +18,7 @@ class StagingCluster:
     """Sends a signed request to a member's agent. Arguments: member name, path, request body."""
     switch_over: Callable[[str], None]
     """Asks the named primary to switch over."""
+    reset_damping: Callable[[], None]
 
     def check(self) -> None:
         """Raise Refused unless all members allow drills, or Unavailable if one does not respond."""

@@ -27,6 +27,10 @@ class Cluster(Protocol):
         """Return the current status of every agent."""
         ...
 
+    def reset_damping(self) -> None:
+        """Tell the agents that the failovers so far are no sign of a flapping link."""
+        ...
+
     def inject(self, what: str, member: str) -> AbstractContextManager[object]:
         """Inject a fault into a member. Leaving the context ends the fault."""
         ...
@@ -67,6 +71,7 @@ class RoundRunner:
         fault, self._fault = FAULTS[name], name
         self._started.clear()
         self.wait_until_redundant()
+        self.cluster.reset_damping()
         before = time.monotonic()
         self._wait_for_commit()
         at, moment = time.time(), time.monotonic()
@@ -76,6 +81,7 @@ class RoundRunner:
         redundant_at = self.wait_until_redundant()
         self._wait_for_commit()
         seen = self.writers.since(before)
+        self.cluster.reset_damping()
         return Round(
             fault=name,
             members=hit,

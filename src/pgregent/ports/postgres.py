@@ -272,8 +272,9 @@ class PostgresServer(Protocol):
         `primary` (None: from the server that this one streams from)."""
         ...
 
-    async def set_deadline(self, at: float | None) -> None:
-        """Have the guard stop the server that runs now at `at` (CLOCK_BOOTTIME; None: never)."""
+    async def set_deadline(self, at: float | None, grace: float) -> float:
+        """Have the guard suspend the server that runs now at `at` (CLOCK_BOOTTIME; None: never),
+        and kill it `grace` seconds later. Return the seconds of the suspension that this ends."""
         ...
 
     async def suspend_at(self, at: float | None) -> float | None:

@@ -34,6 +34,8 @@ class Settings:
     standby_grace: float = 60.0
     use_pg_rewind: bool = True
     synchronous: bool = True
+    default_timers: bool = False
+    """Whether the files leave out `suspect_after` and `lease`."""
 
 
 def drawn(rng: random.Random, nodes: int | None = None, dcs: str | None = None) -> Settings:
@@ -69,6 +71,7 @@ def agent_yaml(
     def listening(port: int) -> dict[str, str]:
         return {"listen": f"{address}:{port}", "connect_address": f"{address}:{port}"}
 
+    timers = {"suspect_after": settings.suspect_after, "lease": settings.lease}
     content: dict[str, Any] = {
         "scope": SCOPE,
         "name": name,
@@ -91,8 +94,7 @@ def agent_yaml(
         },
         "pgregent": {
             "hold_timeout": HOLD_S,
-            "suspect_after": settings.suspect_after,
-            "lease": settings.lease,
+            **({} if settings.default_timers else timers),
             "standby_grace": settings.standby_grace,
             "peers": {n: f"{a}:{REST_PORT}" for n, a in nodes.items() if n != name},
         },
@@ -106,6 +108,7 @@ def _dynamic(settings: Settings) -> dict[str, Any]:
         "synchronous_mode": "quorum" if settings.synchronous else "off",
         "synchronous_mode_strict": settings.strict,
         "synchronous_node_count": settings.count,
+        "failover_damping_period": 0,
         "postgresql": {
             "use_pg_rewind": settings.use_pg_rewind,
             "use_slots": True,

@@ -232,8 +232,8 @@ class LocalServer:
         self._archiving.stop()
         await self._supervisor.stop(guard, immediate)
 
-    async def set_deadline(self, at: float | None) -> None:
-        await self._supervisor.set_deadline(at)
+    async def set_deadline(self, at: float | None, grace: float) -> float:
+        return await self._supervisor.set_deadline(at, grace)
 
     async def suspend_at(self, at: float | None) -> float | None:
         return await self._supervisor.suspend_at(at)

@@ -211,11 +211,12 @@ class Supervisor:
                     return await slot_queries.consumer_pids(conn)
         return frozenset()
 
-    async def set_deadline(self, at: float | None) -> None:
-        """Set the time at which the guard kills the running server."""
+    async def set_deadline(self, at: float | None, grace: float) -> float:
+        """See ports.postgres.PostgresServer."""
         guard = await self.connect()
-        if self._observer.postmaster is not None:
-            await guard.set_deadline(self._start_number, self.watchdog.guard_deadline(at))
+        if self._observer.postmaster is None:
+            return 0.0
+        return await guard.set_deadline(self._start_number, self.watchdog.guard_deadline(at), grace)
 
     async def suspend_at(self, at: float | None) -> float | None:
         """See ports.postgres.PostgresServer."""

@@ -13,7 +13,7 @@ from pgregent.api.server import error_response, json_errors, started_response
 from pgregent.api.status import run_id
 from pgregent.api.switchover import SwitchoverService, parse_request
 from pgregent.core.errors import Refused
-from pgregent.core.events import AcceptLoss, Event, Remove, RestoreDcs, Switchover
+from pgregent.core.events import AcceptLoss, Event, Remove, ResetDamping, RestoreDcs, Switchover
 from pgregent.core.operations.accepted_loss import loss_refusal
 from pgregent.core.operations.removal import removal_refusal
 from pgregent.ports.keyring import Key
@@ -42,6 +42,7 @@ class SignedOperations:
             signing.ACCEPT_LOSS: self._accept_loss,
             signing.REMOVE: self._remove,
             signing.RESTORE_DCS: self._restore,
+            signing.RESET_DAMPING: self._reset_damping,
         }
         return [web.post(path, json_errors(handler)) for path, handler in handlers.items()]
 
@@ -51,6 +52,14 @@ class SignedOperations:
         ended = self.node.state.switchovers_ended
         self.switchovers.start(Switchover(body["term"], body["candidate"], terminate))
         return started_response(switchovers_ended=ended)
+
+    async def _reset_damping(self, request: web.Request) -> web.Response:
+        term = (await read_signed(request, self.key, term=int))["term"]
+        register = self.node.state.register
+        if register is None or term != register.term:
+            raise Refused("the primary has changed in the meantime")
+        self.post(ResetDamping(term))
+        return started_response()
 
     async def _restart(self, request: web.Request) -> web.Response:
         body = await read_signed(request, self.key, started_at=str)

@@ -72,6 +72,7 @@ def _print_summary(file: str, result: "CheckResult", config: "AgentConfig") -> N
     click.echo(f"              {result.test_start}")
     click.echo(f"  agent       {config.restapi.address}")
     click.echo(f"  commits     {_describe_commit_mode(config)}")
+    click.echo(f"  network     {_describe_tolerance(config)}")
     if variables := set(result.parsed.document.variables.values()):
         click.echo(f"  environment {', '.join(sorted(variables))}")
     for warning in result.warnings:
@@ -93,7 +94,6 @@ def _print_settings(result: "CheckResult", config: "AgentConfig") -> None:
 def _print_downtime(config: "AgentConfig") -> None:
     from pgregent.config.downtime import (
         HAPROXY_NOTE,
-        PATRONI_TIMERS_NOTE,
         TAKEOVER_NOTE,
         estimate_downtime,
     )
@@ -101,7 +101,7 @@ def _print_downtime(config: "AgentConfig") -> None:
     click.echo("  typical write downtime with these settings, for one failure at a time:")
     for outage in estimate_downtime(config.pgregent, config.bootstrap.dcs):
         click.echo(f"    {outage.estimate:>11}  {outage.fault}: {outage.formula}")
-    for note in (TAKEOVER_NOTE, HAPROXY_NOTE, PATRONI_TIMERS_NOTE):
+    for note in (TAKEOVER_NOTE, HAPROXY_NOTE):
         click.echo(f"    {note}")
 
 
@@ -115,6 +115,13 @@ def _describe_dcs(config: "AgentConfig") -> str:
     if config.kubernetes is not None:
         return f"Kubernetes, ConfigMaps in the namespace {config.kubernetes.namespace}"
     return f"SQLite file {config.local.path}" if config.local is not None else ""
+
+
+def _describe_tolerance(config: "AgentConfig") -> str:
+    from pgregent.config.timers import member_timing
+    from pgregent.core.tolerance import describe_tolerance
+
+    return describe_tolerance(member_timing(config, config.bootstrap.dcs))
 
 
 def _describe_commit_mode(config: "AgentConfig") -> str:

@@ -36,6 +36,7 @@ async def show_changes(file: str) -> None:
             click.echo(f"{title}:")
             for line in tuple(lines) or ("nothing",):
                 click.echo(f"  {line}")
+        click.echo(plan.tolerance)
         for line in _lag_warnings(plan.maximum_lag, lag):
             click.echo(f"warning: {line}")
 

@@ -14,6 +14,7 @@ from pgregent.cli.patroni.scope import Scope
 from pgregent.cli.patroni.stale_keys import find_stopped_patronis
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.parameters import is_weak_commit
+from pgregent.config.timers import member_timing
 from pgregent.core.errors import Refused
 from pgregent.core.migration.adoption import (
     DataDir,
@@ -24,6 +25,7 @@ from pgregent.core.migration.adoption import (
     adopt,
 )
 from pgregent.core.migration.standby_adoption import adopt_standby
+from pgregent.core.tolerance import describe_tolerance
 from pgregent.core.types import Durable
 
 UNLIMITED = {"max_slot_wal_keep_size": -1}
@@ -46,6 +48,8 @@ class AdoptionPlan:
     synchronous: bool
     maximum_lag: int | None
     """maximum_lag_on_failover, if it applies: only with asynchronous replication."""
+    tolerance: str
+    """Which network faults the cluster rides out."""
 
     @property
     def role(self) -> str:
@@ -77,8 +81,9 @@ async def plan_adoption(scope: Scope, *, patroni_runs: bool = False) -> Adoption
     synchronous = dynamic.dcs.synchronous_mode != "off"
     unlimited = synchronous or _is_standby_cluster(scope, dynamic.dcs)
     limit = None if unlimited else dynamic.dcs.maximum_lag_on_failover
+    line = describe_tolerance(member_timing(scope.config, dynamic.dcs))
     return AdoptionPlan(
-        plan, server, changed, dynamic.warnings, seen.standbys, stopped, synchronous, limit
+        plan, server, changed, dynamic.warnings, seen.standbys, stopped, synchronous, limit, line
     )
 
 

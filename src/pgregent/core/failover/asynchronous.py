@@ -11,14 +11,12 @@ wait much earlier.
 from collections.abc import Mapping
 from dataclasses import replace
 
-from pgregent.core.lease import DRIFT
 from pgregent.core.requests import probe
 from pgregent.core.short_lease import promised_suspension
 from pgregent.core.state import State
+from pgregent.core.timing import DRIFT, GUARD_TIME
 from pgregent.core.types import Incarnation, PgState, Record, Register, Stage, SyncSet, Vote
 
-GUARD_TIME = 0.25
-"""Seconds within which a guard has killed or suspended every process of a server."""
 PROBE_AGE = 0.5
 """Seconds before the end of a lease from which a failed probe shows that the server is down."""
 VOTE_LIMIT = 20.0
@@ -26,9 +24,9 @@ VOTE_LIMIT = 20.0
 DISK_VOTE_LIMIT = 5.0
 """Seconds after the beginning of an election from which a former primary starts its server, to be a
 candidate itself."""
-COMPLETION_LIMIT = 20.0
-"""Seconds after the beginning of an election in which a candidate may complete its WAL from a voter
-that cannot be the primary."""
+COMPLETION_LIMIT = 15.0
+"""Seconds of an election, in addition to the lease, in which a candidate may complete its WAL from
+a voter that cannot be the primary."""
 
 
 def note_reported_wal_ends(state: State, record: Record) -> None:
@@ -119,7 +117,8 @@ def can_fetch_from(state: State, source: Incarnation) -> bool:
     """Whether a candidate may still get what it lacks from this voter, which cannot be the primary
     itself. Only asynchronous elections have to choose between that and a loss."""
     heard = source == state.me or state.recent_record_or_dcs(source.name) is not None
-    return heard and state.now - state.register_seen_at < COMPLETION_LIMIT
+    lease = max((r.lease for r in state.register.rules), default=0.0) if state.register else 0.0
+    return heard and state.now - state.register_seen_at < lease + COMPLETION_LIMIT
 
 
 def _voted_at(state: State, sync_set: SyncSet, cast: Mapping[Incarnation, Vote]) -> float:
@@ -142,7 +141,7 @@ def _why_wait_for_primary(
             continue  # It may never be able to read its disk.
         recovers = record.state is PgState.STARTING
         limit = state.settings.primary_start_timeout if recovers else VOTE_LIMIT
-        if state.now - began < limit:
+        if state.now - max(began, state.peer(writer.name).returned_at) < limit:
             return f"waiting for the vote of {writer.name}, which has all commits"
     over = began + max(sync_set.lease for sync_set in lost) * DRIFT
     over = min(over, promised_suspension(state, register)) + GUARD_TIME

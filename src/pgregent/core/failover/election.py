@@ -4,7 +4,9 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from pgregent.core.agent_restart import suspicion_timeouts
+from pgregent.core.failover.damping import is_damped, was_only_silent
 from pgregent.core.health import why_unfit
+from pgregent.core.isolation import explains_silence
 from pgregent.core.rejoin import MAX_TERMS, extends
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import (
@@ -63,7 +65,10 @@ def suspicion(state: State) -> Suspicion | None:
     heard = max(first, state.awake_since)
     answered = peer.probed_ok_at
     silent = state.now - max(heard, answered)
-    answer_limit, heartbeat_limit = suspicion_timeouts(state)
+    answer_limit, heartbeat_limit = suspicion_timeouts(state, register)
+    if is_damped(state):
+        answer_limit = max(answer_limit, state.settings.damped_timeout)
+        heartbeat_limit = max(heartbeat_limit, state.settings.damped_timeout)
     if silent >= answer_limit:
         return Suspicion(term, False, f"no response from primary {name} for {silent:.1f} s")
     if state.now - heard >= heartbeat_limit:
@@ -132,6 +137,8 @@ def pre_vote(state: State) -> frozenset[Incarnation] | None:
             eligible = eligible or record.eligible
     holders = frozenset(agree)
     if not eligible or not can_elect(register, holders):
+        return None
+    if not positive and explains_silence(state, register.primary.name):
         return None
     nodes = {register.primary, *register.sync_set.members}
     decided = positive or len(holders & nodes) * 2 > len(nodes)
@@ -254,10 +261,10 @@ def with_winner(
         and _may_count(state, m)
     )
     lossy = any(s.asynchronous and s.writer not in cast for s in register.rules)
-    start = vote.position
+    start, silent = vote.position, was_only_silent(state, register)
     # The history keeps the cause of the election with its result.
     both = why if why == register.why else f"{register.why}; {why}"
-    entry = Term(term, winner, start.timeline, start.lsn, both, state.epoch, lossy)
+    entry = Term(term, winner, start.timeline, start.lsn, both, state.epoch, lossy, silent)
     return replace(
         register,
         seq=register.seq + 1,

@@ -12,12 +12,12 @@ from dataclasses import replace
 
 from pgregent.core.effects import Start, Stop
 from pgregent.core.events import RollBackUpgrade
-from pgregent.core.lease import DRIFT
 from pgregent.core.operations.accepted_loss import with_loss_accepted
 from pgregent.core.operations.switchover import why_dcs_unavailable
 from pgregent.core.requests import request, write_register
 from pgregent.core.running_operations import RollingBack
 from pgregent.core.state import State
+from pgregent.core.timing import DRIFT, asynchronous_lease
 from pgregent.core.types import (
     ANALYZING,
     PgState,
@@ -139,10 +139,12 @@ def awaits_new_version(state: State, upgrade: Upgrade) -> bool:
     """Whether the rollback's primary still waits for the new version's servers to stop.
     A silent member gets the time of a lease; beyond that, the operator has vouched for it."""
     waited = state.now - max(state.register_seen_at, state.started_at)
+    settings = state.settings
+    lease = settings.lease if settings.synchronous else asynchronous_lease(settings)
     for name in sorted(state.peers):
         record = state.recent_record(name)
         if record is None:
-            may_write = waited < state.settings.lease * DRIFT
+            may_write = waited < lease * DRIFT
         else:
             informed = record.register is not None and record.register.seq >= upgrade.id
             may_write = not informed or record.state in (PgState.PRIMARY, PgState.UNKNOWN)

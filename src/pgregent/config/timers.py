@@ -1,0 +1,55 @@
+"""How long a network fault may last: derived from Patroni's timers, unless it is set."""
+
+from dataclasses import replace
+
+from pgregent.config.dynamic import Dcs
+from pgregent.config.schema import AgentConfig, Pgregent
+from pgregent.core.timing import RECONNECT_TIME
+from pgregent.core.types import Settings
+
+PATRONI_MIN_TTL, PATRONI_MIN_LOOP_WAIT, PATRONI_MIN_RETRY_TIMEOUT = 20.0, 1.0, 3.0
+
+
+def patroni_timers(dcs: Dcs) -> tuple[float, float, float]:
+    """Return ttl, loop_wait and retry_timeout as Patroni adjusts them: each has a minimum, and
+    loop_wait + 2 × retry_timeout must not exceed ttl."""
+    ttl = max(dcs.ttl, PATRONI_MIN_TTL)
+    retry_timeout = max(dcs.retry_timeout, PATRONI_MIN_RETRY_TIMEOUT)
+    if PATRONI_MIN_LOOP_WAIT + 2 * retry_timeout > ttl:
+        return ttl, PATRONI_MIN_LOOP_WAIT, (ttl - PATRONI_MIN_LOOP_WAIT) // 2
+    loop_wait = min(max(dcs.loop_wait, PATRONI_MIN_LOOP_WAIT), ttl - 2 * retry_timeout)
+    return ttl, loop_wait, retry_timeout
+
+
+def timing_settings(own: Pgregent, dcs: Dcs) -> Settings:
+    """Return the core's settings with the timing of this configuration, and defaults otherwise."""
+    ttl, loop_wait, retry_timeout = patroni_timers(dcs)
+    like_patroni = ttl - loop_wait + RECONNECT_TIME
+    settings = Settings(
+        "",
+        suspect_after=own.suspect_after,
+        lease=own.lease,
+        short_lease=own.short_lease,
+        synchronous=dcs.synchronous_mode != "off",
+        kill_after=ttl,
+        damped_timeout=like_patroni,
+        damping_period=dcs.failover_damping_period,
+    )
+    chosen = dcs.primary_silence_timeout
+    if chosen is None and own.model_fields_set & {"suspect_after", "lease"}:
+        return settings
+    timeout = like_patroni if chosen is None else chosen
+    return replace(
+        settings,
+        silence_timeout=timeout,
+        isolation_timeout=retry_timeout,
+        kill_after=max(ttl, timeout + loop_wait - RECONNECT_TIME),
+    )
+
+
+def member_timing(config: AgentConfig, dcs: Dcs) -> Settings:
+    """Return `timing_settings` for this member. A watchdog protects against a hanging guard, but
+    only at the end of the full lease."""
+    settings = timing_settings(config.pgregent, dcs)
+    short_lease = settings.short_lease and config.watchdog.mode != "required"
+    return replace(settings, name=config.name, short_lease=short_lease)

@@ -1,0 +1,55 @@
+"""Damps repeated failovers on a flapping link.
+
+After FAILOVERS failovers for mere silence within `damping_period`, the next one needs
+`damped_timeout` of silence. That lasts until the primary's link has had no interruption for a whole
+period. Evidence of a crash is never damped.
+"""
+
+from pgregent.core.state import Peer, State
+from pgregent.core.types import Register
+
+FAILOVERS = 2
+
+
+def is_damped(state: State) -> bool:
+    """Whether a failover for silence is delayed now."""
+    return state.settings.damping_period > 0.0 and state.now < state.damped_until
+
+
+def note_failovers(state: State) -> None:
+    """Begin damping if the register shows repeated failovers. Their times are from other members'
+    wall clocks; an error there changes only how long the damping lasts."""
+    register, period = state.register, state.settings.damping_period
+    if register is None or is_damped(state):
+        return
+    counted = (t for t in register.terms if t.after_silence and t.term > state.undamped_term)
+    ages = [abs(state.epoch - term.at) for term in counted]
+    if len(ages) >= FAILOVERS and max(ages[-FAILOVERS:]) < period:
+        state.damped_until = state.now + period - ages[-1]
+
+
+def reset_damping(state: State, term: int) -> None:
+    """Stop counting the failovers up to this term."""
+    if term > state.undamped_term:
+        state.undamped_term, state.damped_until = term, float("-inf")
+
+
+def note_heartbeat(state: State, name: str, peer: Peer) -> None:
+    """Prolong the damping if this heartbeat ends an interruption of the primary's link."""
+    register, heard_at = state.register, max(peer.heard_at, state.awake_since)
+    if register is None or peer.closed or peer.heard_at < state.started_at:
+        return
+    if state.now - heard_at >= state.settings.suspect_after:
+        peer.returned_at = state.now
+        if is_damped(state) and register.primary.name in (name, state.me.name):
+            state.damped_until = state.now + state.settings.damping_period
+
+
+def was_only_silent(state: State, register: Register) -> bool:
+    """Whether nothing but silence speaks against the primary that this election replaces."""
+    if not register.electing or state.is_primary:
+        return False
+    peer = state.peer(register.primary.name)
+    shortly_before = state.register_seen_at - state.settings.suspect_after / 2
+    silent = peer.heard_at < shortly_before or peer.returned_at >= shortly_before
+    return silent and not peer.closed

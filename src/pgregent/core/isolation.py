@@ -1,0 +1,34 @@
+"""Notices that this member was cut off itself, so that another one's silence proves nothing.
+
+After a fault of the whole network, every member has heard nothing for long, and the connections
+return one by one. Whoever acted on the first of them would replace a healthy primary, or stop
+waiting for a healthy standby.
+"""
+
+from pgregent.core.state import State
+
+ISOLATED_AFTER = 0.8
+"""Seconds without a response from any peer or the DCS. A member that misses a peer writes to the
+DCS more often than that."""
+RECONNECT_GRACE = 1.0
+"""Seconds that the other connections get after the first one has returned."""
+
+
+def note_contact(state: State) -> None:
+    """Record that a peer or the DCS has responded."""
+    if state.now - state.contact_at >= ISOLATED_AFTER and state.contact_at >= state.started_at:
+        state.isolated = (state.contact_at, state.now)
+    state.contact_at = state.now
+
+
+def explains_silence(state: State, name: str) -> bool:
+    """Whether this member was cut off for most of the time since it last heard that peer, and still
+    is or just was. Shorter gaps do not count: a slow DCS would otherwise prevent any action."""
+    peer = state.peer(name)
+    if peer.closed or state.recent_record(name, ISOLATED_AFTER) is not None:
+        return False
+    began, ended = state.isolated
+    if state.now - state.contact_at >= ISOLATED_AFTER:
+        began, ended = state.contact_at, state.now
+    silent = ended - max(peer.heard_at, state.started_at)
+    return state.now - ended < RECONNECT_GRACE and 0.0 < silent <= 2 * (ended - began)

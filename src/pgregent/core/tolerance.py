@@ -1,0 +1,55 @@
+"""Which network faults a cluster rides out, for `why`, `doctor` and the configuration checks."""
+
+from pgregent.core.failover.damping import is_damped
+from pgregent.core.short_lease import promise_validity
+from pgregent.core.state import State
+from pgregent.core.timing import (
+    RECONNECT_TIME,
+    asynchronous_lease,
+    replaced_after,
+    short_lease_seconds,
+    surely_expired,
+)
+from pgregent.core.types import Settings
+
+
+def silence_timeout(state: State) -> float:
+    """Seconds of silence after which the primary's host would be replaced now."""
+    register, seconds = state.register, state.settings.suspect_after
+    damped = state.settings.damped_timeout if is_damped(state) else 0.0
+    if register is None or not register.rules or not register.sync_set.asynchronous:
+        return max(seconds, damped)
+    record = state.published if state.is_primary else state.peer(register.primary.name).record
+    if record is not None and record.short_lease and damped <= promise_validity(register):
+        return max(surely_expired(record.short_lease), damped)
+    return max(seconds, damped) + surely_expired(register.sync_set.lease)
+
+
+def describe_tolerance(settings: Settings, timeout: float | None = None) -> str:
+    """One line: the longest fault that causes no failover, and what a longer one can lose.
+    `timeout` is the silence timeout in force, if that may differ from the settings'."""
+    timeout = replaced_after(settings) if timeout is None else timeout
+    rides_out = f"a network fault of up to {_seconds(timeout - RECONNECT_TIME)} causes no failover"
+    if settings.synchronous:
+        return f"{rides_out}; a longer one can, but that loses no commit that a standby confirmed"
+    lease = short_lease_seconds(settings) if settings.short_lease else asynchronous_lease(settings)
+    return (
+        f"{rides_out}; a longer one can lose the commits of its first "
+        f"{_seconds(min(lease, settings.isolation_timeout))}, and what had not been replicated; "
+        f"`synchronous_mode: on` loses none, and fails over after {settings.suspect_after:g} s"
+    )
+
+
+def explain_tolerance(state: State) -> str:
+    """`describe_tolerance` for the timing in force; empty if there is no primary to replace."""
+    if state.register is None or state.register.term == 0:
+        return ""
+    text = describe_tolerance(state.settings, silence_timeout(state))
+    if not is_damped(state):
+        return text
+    left = state.damped_until - state.now
+    return f"after repeated failovers, and until the link has been stable for {left:.0f} s: {text}"
+
+
+def _seconds(value: float) -> str:
+    return f"{max(0.1, round(value, 1)):g} s"
