@@ -200,6 +200,17 @@ def test_the_reason_for_canceling_is_kept_for_the_operator() -> None:
     assert shown is not None and "n1" in shown["given_up"]
 
 
+def test_either_of_two_members_with_the_same_wal_can_be_chosen() -> None:
+    story = Story()
+    story.run(1.0)
+    lose_the_only_copy(story, "n2", "n3")
+    for name in ("n2", "n3"):
+        story[name].start_agent()
+    story.run(PATIENCE)
+    assert ask(story, "n3") == ""
+    story.primary_is("n3", within=8.0)
+
+
 def restore_dcs(story: Story, of: str) -> None:
     """`pgregent dcs restore --accept-loss`."""
     agent = story[of].agent

@@ -231,11 +231,14 @@ def _why_not_best(state: State, register: Register) -> str:
     """Why this member should not be the primary, by the WAL of all voters; empty if it should."""
     assert state.server.vote is not None
     only_mine = replace(register, rules=(make_sync_set(state, state.me, ()),))
-    best = choose_winner(only_mine, votes(state, register))
+    cast = votes(state, register)
+    best = choose_winner(only_mine, cast)
     if best is None:
         unknown = "this member's WAL is on a timeline that no known primary wrote"
         return state.server.vote.reason or unknown
-    return "" if best == state.me else f"{best.name} has more WAL: make {best.name} the primary"
+    if state.server.vote.eligible and cast[best].position == state.server.vote.position:
+        return ""
+    return f"{best.name} has more WAL: make {best.name} the primary"
 
 
 def _cancel(state: State, why: str) -> None:
