@@ -13,6 +13,7 @@ from tests.cluster.faults import kill_node
 from tests.cluster.pair import Pair
 from tests.cluster.processes import wait_for
 from tests.cluster.production.page import DOCS, blocks, output_differences
+from tests.conformance.zookeeper_servers import operator
 
 pytestmark = pytest.mark.needs("haproxy", "zookeeper")
 
@@ -96,3 +97,36 @@ def test_failover_with_accepted_loss(pair: Pair) -> None:
     (aside,) = pair.events.named("set_aside", member=old)
     assert (Path(str(aside.body["path"])) / "PG_VERSION").exists()
     assert not pair.events.named("rejoin", member=old, how="rewind")
+
+
+def test_dcs_restore_promotes_a_standby_that_lacks_commits(pair: Pair) -> None:
+    old = pair.wait_healthy()
+    (new,) = pair.standbys()
+    execute(pair, old, "CREATE TABLE replicated (n int)")
+    kill_node(pair, new)
+    execute(pair, old, "CREATE TABLE alone (n int)")
+    # The standby must learn that the primary went on alone, but not get its WAL.
+    kill_node(pair, old)
+    pair.start_agent(new)
+
+    def knows() -> bool:
+        loss = (pair.status(new) or {}).get("loss")
+        return bool(loss and loss["lsn"] and f"{old}: the primary alone" in loss["rules"])
+
+    wait_for("the standby knows that it may lack commits", knows, timeout=ASK_AGAIN)
+    with operator(pair.zookeeper.host) as client:  # pyright: ignore
+        client.delete(f"/service/{pair.scope()}/pgregent/register", recursive=True)  # pyright: ignore
+    wait_for("the loss is seen", lambda: (pair.status(new) or {})["dcs"]["lost"], timeout=20)
+
+    shown = pair.cli_of(new, "dcs", "restore")
+    assert shown.code == 2 and "nothing was changed" in shown.err, shown.message
+    assert pair.writable([new]) == []
+
+    done = pair.cli_of(new, "dcs", "restore", "--accept-loss", timeout=90)
+    assert done.code == 0, f"{done.message}\n{pair.tail()}"
+    execute(pair, new, "INSERT INTO replicated VALUES (1)")
+    assert f"{new} is the primary and accepts writes" in done.out
+    assert f"{new} would be promoted" in shown.out
+    assert f"the old primary {old} does not answer: it has to be stopped" in shown.out
+    pair.start_agent(old)
+    assert pair.wait_healthy() == new

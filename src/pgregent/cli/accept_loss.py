@@ -9,10 +9,12 @@ import click
 from pgregent.api.signing import ACCEPT_LOSS
 from pgregent.cli.agent_requests import Progress, call_agent, follow_operation, state_message
 from pgregent.cli.options import confirm
+from pgregent.cli.succession import longest_lease
 from pgregent.cli.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 60.0
+"""Seconds to wait for the promotion, in addition to the old primary's lease."""
 
 
 def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
@@ -39,7 +41,8 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
         f"Will {names} stay stopped or isolated until {candidate} is primary? Accept the loss?"
     )
     confirm(question, force)
-    _promote(target, candidate, {"seq": status["register"]["seq"], "missing": missing})
+    payload = {"seq": status["register"]["seq"], "missing": missing}
+    _promote(target, candidate, payload, _TIMEOUT_S + longest_lease(status))
 
 
 def _print_possible_loss(candidate: str, loss: Mapping[str, Any]) -> None:
@@ -70,7 +73,7 @@ def _describe_wal(member: Mapping[str, Any], candidate: str) -> str:
     return f"at its last report{ago}, its WAL ended at {_format_position(member)}: {more}"
 
 
-def _promote(target: Target, candidate: str, payload: Mapping[str, object]) -> None:
+def _promote(target: Target, candidate: str, payload: Mapping[str, object], timeout: float) -> None:
     call_agent(target, candidate, ACCEPT_LOSS, payload)
     click.echo(f"{candidate}: promotion requested")
     progress = Progress()
@@ -83,5 +86,5 @@ def _promote(target: Target, candidate: str, payload: Mapping[str, object]) -> N
             raise Unavailable(f"member {candidate}", f"promotion was canceled: {why}")
         return False
 
-    seconds = follow_operation(target, candidate, is_over, _TIMEOUT_S)
+    seconds = follow_operation(target, candidate, is_over, timeout)
     click.echo(f"Successfully failed over to {candidate!r} after {seconds:.1f} s")

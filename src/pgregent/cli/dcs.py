@@ -5,10 +5,12 @@ from typing import Any
 import click
 
 from pgregent.api.client import Statuses
-from pgregent.api.signing import RESTORE_DCS
-from pgregent.cli.agent_requests import call_agent
+from pgregent.cli.agent_requests import Steps
+from pgregent.cli.restored_primary import PrimarySearch, describe_refusals, restore_register
+from pgregent.cli.succession import Succession, longest_lease
 from pgregent.cli.target import Target, poll_agents_or_fail, target_options
 from pgregent.core.errors import Refused
+from pgregent.core.synchronous_standbys import satisfies_all
 
 
 @click.group("dcs")
@@ -21,14 +23,21 @@ def command() -> None:
 @click.option(
     "--member", metavar="NAME", help="Restore from this member [default: the most recent]."
 )
-@click.option("--accept-loss", is_flag=True, help="Restore even if commits may be lost.")
+@click.option(
+    "--accept-loss", is_flag=True, help="Restore and get a primary, even if commits may be lost."
+)
 def restore(target: Target, member: str | None, accept_loss: bool) -> None:
     """Restore the cluster's state after the DCS has lost its data.
 
     Every member keeps a copy of the register, the DCS key that names the primary. The agents
     restore it automatically if that cannot lose a commit. Otherwise they report what they are
-    waiting for, and this command shows what could be lost. It changes nothing without
-    --accept-loss.
+    waiting for, and this command shows what could be lost and who would become the primary. It
+    changes nothing without --accept-loss.
+
+    With --accept-loss, the command restores the register, and waits until a primary accepts writes.
+    If neither the old primary nor an election can provide one, it promotes the eligible member with
+    the most WAL. Stop or isolate the unreachable members first: an old primary that is still
+    running keeps acknowledging commits (split brain), and those are lost too.
     """
     statuses = poll_agents_or_fail(target)
     chosen = member or statuses.best_name or ""
@@ -40,24 +49,35 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
         raise Refused(f"{chosen} has no saved cluster state; choose another member with --member")
     if not status["dcs"].get("lost"):
         raise Refused(f"nothing to restore: {chosen} has detected no data loss in the DCS")
-    _print_possible_loss(chosen, status, _unreachable_members(register, statuses))
+    cluster, unreachable = Succession.of(statuses, status), _unreachable_members(status, statuses)
+    _print_possible_loss(chosen, status, cluster, unreachable)
+    if cluster.register.term:
+        _print_next_primary(status, cluster, unreachable)
     if not accept_loss:
         raise Refused("nothing was changed; add --accept-loss to restore this copy")
-    call_agent(target, chosen, RESTORE_DCS, {"seq": register["seq"]})
-    click.echo(f"{chosen} is restoring the DCS keys; check with `pgregent list`")
+    steps = Steps()
+    restore_register(target, chosen, register["seq"], steps)
+    restored = PrimarySearch(target, unreachable, steps).run().register
+    role = "the standby leader" if restored.follows else "the primary and accepts writes"
+    click.echo(
+        f"Successfully restored after {steps.seconds:.1f} s: {restored.primary.name} is {role}"
+    )
 
 
-def _unreachable_members(register: Any, statuses: Statuses) -> list[str]:
+def _unreachable_members(status: Any, statuses: Statuses) -> list[str]:
     """Return the members that do not answer, including those named only in this copy of the
     register, whose addresses were lost with the DCS."""
-    named = {register["primary"]["name"]}
+    register = status["register"]
+    named = {register["primary"]["name"], *(m["name"] for m in status.get("members") or ())}
     for rule in register["rules"]:
         named |= {m["name"] for m in (rule["writer"], *rule["members"])}
     answering = {name for name, status in statuses.by_node.items() if status is not None}
     return sorted((named | statuses.by_node.keys()) - answering)
 
 
-def _print_possible_loss(chosen: str, status: Any, unreachable: list[str]) -> None:
+def _print_possible_loss(
+    chosen: str, status: Any, cluster: Succession, unreachable: list[str]
+) -> None:
     register = status["register"]
     primary = register["primary"]["name"]
     click.echo(f"cluster state saved on {chosen}: term {register['term']}, primary {primary}")
@@ -68,5 +88,31 @@ def _print_possible_loss(chosen: str, status: Any, unreachable: list[str]) -> No
             f"possible data loss: commits that exist only on {names}, made in a later term or "
             f"without a synchronous standby; first make sure that {names} is stopped"
         )
+    elif cluster.register.term and not satisfies_all(cluster.register, cluster.voters):
+        click.echo("possible data loss: all known members answer, but some have lost their data")
     else:
         click.echo("all known members answer: no commit that they acknowledged can be lost")
+
+
+def _print_next_primary(status: Any, cluster: Succession, unreachable: list[str]) -> None:
+    old = cluster.register.primary.name
+    if old in unreachable:
+        click.echo(
+            f"the old primary {old} does not answer: it has to be stopped or isolated until there "
+            "is a new one, or both would accept writes"
+        )
+    if cluster.has_old_primary:
+        click.echo(f"{old} would remain the primary, unless its PostgreSQL cannot run")
+        return
+    if not cluster.candidates:
+        click.echo(f"no member could be promoted now ({describe_refusals(cluster)})")
+        return
+    new = cluster.candidates[0]
+    end = cluster.answers[new]["loss"]
+    how = "promoted" if cluster.needs_accepted_loss else "elected"
+    if not cluster.needs_accepted_loss and (lease := longest_lease(status)):
+        how = f"promoted after the lease of {old} (about {lease:.0f} s)"
+    click.echo(
+        f"{new} would be {how}: of the eligible members, it has the most WAL "
+        f"({end['lsn']} on timeline {end['timeline']})"
+    )

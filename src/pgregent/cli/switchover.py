@@ -5,8 +5,9 @@ from typing import Any
 
 import click
 
+from pgregent.api.client import Statuses
 from pgregent.api.signing import SWITCHOVER
-from pgregent.cli.agent_requests import Steps, call_agent, find_member
+from pgregent.cli.agent_requests import Steps, call_agent, find_member, state_message
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.schedule import (
     check_terminate,
@@ -15,6 +16,7 @@ from pgregent.cli.schedule import (
     scheduled_option,
     terminate_option,
 )
+from pgregent.cli.succession import Succession, longest_lease
 from pgregent.cli.target import (
     Target,
     cluster_argument,
@@ -26,6 +28,7 @@ from pgregent.cli.unlogged import warn_of_unlogged_tables
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 60.0
+"""Seconds to wait for a new primary, in addition to the old primary's lease."""
 _POLL_S = 0.05
 
 
@@ -98,6 +101,7 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
     While the primary is running, this works like `switchover`, with the same short write downtime,
     and only unlogged tables lose their rows. If the primary has failed, you do not need this
     command: the cluster fails over automatically, and the command only reports what prevents that.
+    If an asynchronous election is waiting for the old primary's lease, the command waits for it.
 
     With --accept-loss, the candidate is promoted even if it lacks acknowledged commits. Use this
     when the members that have all commits are permanently lost. Stop or isolate them first: a
@@ -110,6 +114,12 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
         make_primary(target, candidate, force)
         return
     statuses = poll_agents_or_fail(target)
+    if _is_asynchronous_election(statuses):
+        steps = Steps()
+        statuses = _wait_for_election(target, statuses, steps)
+        if statuses.primary == candidate:
+            click.echo(f"Successfully failed over to {candidate!r} after {steps.seconds:.1f} s")
+            return
     status: Any = statuses.best or {}
     primary = status.get("primary") or status.get("standby_leader")
     register: dict[str, Any] = status.get("register") or {}
@@ -128,6 +138,32 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
     switch_over(target, status, candidate, "failed over")
 
 
+def _is_asynchronous_election(statuses: Statuses) -> bool:
+    status: Any = statuses.best or {}
+    return longest_lease(status) > 0 and bool(status["register"].get("electing"))
+
+
+def _wait_for_election(target: Target, statuses: Statuses, steps: Steps) -> Statuses:
+    """Return the statuses once the election has led to a primary that serves. Raises Unavailable
+    if it takes too long, or cannot end without an accepted loss."""
+    timeout = _TIMEOUT_S + longest_lease(statuses.best or {})
+    while steps.seconds < timeout:
+        if (status := statuses.best) is not None and status.get("register"):
+            cluster = Succession.of(statuses, status)
+            if cluster.is_served:
+                steps.show(f"{status['primary']} accepts writes")
+                return statuses
+            said = [state_message(cluster.answers[name]) for name in cluster.candidates]
+            steps.show(said[0] if said else state_message(status))
+            if cluster.needs_accepted_loss:
+                break
+        time.sleep(_POLL_S)
+        statuses = poll_agents(target)
+    succession = (statuses.best or {}).get("succession") or "no agent answers"
+    why = f"waiting for a primary to be elected: {steps.last}; {succession}"
+    raise Unavailable(f"cluster {target.scope}", why)
+
+
 def switch_over(
     target: Target, status: Any, candidate: str, done: str, *, terminate: bool = False
 ) -> None:
@@ -140,16 +176,19 @@ def switch_over(
     answer = call_agent(target, primary, SWITCHOVER, payload)
     steps.show(f"switchover requested from {primary}")
     ended = answer.get("switchovers_ended", 0)
-    new = _wait_for_new_primary(target, primary, term, ended, steps)
+    timeout = _TIMEOUT_S + longest_lease(status)
+    new = _wait_for_new_primary(target, primary, term, ended, steps, timeout=timeout)
     if candidate not in ("", new):
         raise Unavailable("candidate", f"{new} became the primary instead of {candidate}")
     click.echo(f"Successfully {done} to {new!r} after {steps.seconds:.1f} s")
 
 
-def _wait_for_new_primary(target: Target, primary: str, term: int, ended: int, steps: Steps) -> str:
+def _wait_for_new_primary(
+    target: Target, primary: str, term: int, ended: int, steps: Steps, *, timeout: float
+) -> str:
     """Wait until a new primary accepts writes, or a standby cluster has a new leader, and return
     its name. `ended` is the number of switchovers that had ended before this one."""
-    while steps.seconds < _TIMEOUT_S:
+    while steps.seconds < timeout:
         statuses = poll_agents(target)
         status: Any = statuses.best or {}
         of_primary: Any = statuses.by_node.get(primary) or {}
@@ -162,6 +201,8 @@ def _wait_for_new_primary(target: Target, primary: str, term: int, ended: int, s
             if serving:
                 steps.show(f"{new} accepts writes")
                 return new
+        elif _is_asynchronous_election(statuses):
+            steps.show(f"write downtime: {state_message(status)}")
         elif not serving and not status.get("standby_leader"):
             steps.show(f"write downtime: {_primary_message(status, primary)}")
         elif of_primary.get("switchovers_ended", 0) > ended:
@@ -171,7 +212,7 @@ def _wait_for_new_primary(target: Target, primary: str, term: int, ended: int, s
         elif of_primary.get("switchover"):
             steps.show(f"in progress: {_primary_message(status, primary)}")
         time.sleep(_POLL_S)
-    raise Unavailable("switchover", f"not finished after {_TIMEOUT_S:.0f} s: {steps.last}")
+    raise Unavailable("switchover", f"not finished after {timeout:.0f} s: {steps.last}")
 
 
 def _primary_message(status: Any, primary: str) -> str:

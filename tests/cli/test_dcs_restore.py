@@ -1,0 +1,126 @@
+"""What `pgregent dcs restore --accept-loss` requests after the restore, and when it gives up."""
+
+from collections.abc import Mapping
+from typing import Any
+
+import pytest
+
+from pgregent.api.client import Statuses
+from pgregent.cli import restored_primary
+from pgregent.cli.agent_requests import Steps
+from pgregent.cli.restored_primary import PrimarySearch
+from pgregent.cli.target import Target
+from pgregent.core.codec import plain
+from pgregent.core.errors import Unavailable
+from pgregent.core.types import Incarnation, Register, SyncSet
+
+N1, N2, N3 = (Incarnation(name, f"id-{name}") for name in ("n1", "n2", "n3"))
+ALONE = SyncSet(N1, 0, ())
+ANY_1 = SyncSet(N1, 1, (N2, N3))
+ASYNCHRONOUS = SyncSet(N1, 0, (N2, N3), lease=20.0)
+LAG = "failover is blocked: the standbys lack 9 bytes; run `pgregent failover --accept-loss`"
+
+
+def status(me: Incarnation, sync_set: SyncSet, **changed: Any) -> dict[str, Any]:
+    """The status of a standby whose primary n1 is missing; `changed` replaces fields anywhere."""
+    register = Register(7, 7, 1, N1, (sync_set,), False, "1", ())
+    own = {"name": me.name, "incarnation": me.id, "state": "running", "serving": False, "why": ""}
+    loss = {"refusal": "", "under_way": False, "given_up": "", "timeline": 1, "lsn": "0/9"}
+    loss = {**loss, "missing": [{"name": "n1"}]}
+    return {
+        "name": me.name,
+        "register": plain(register),
+        "primary": "n1",
+        "term": 1,
+        "serving": True,  # As n1 last reported.
+        "paused": changed.get("paused", False),
+        "dcs": {"lost": ""},
+        "members": [{key: changed.get(key, value) for key, value in own.items()}],
+        "loss": {key: changed.get(key, value) for key, value in loss.items()},
+    }
+
+
+class Agents:
+    """Agents whose statuses never change, and a clock that only `sleep` advances."""
+
+    def __init__(self) -> None:
+        self.now = 0.0
+        self.statuses: dict[str, Any] = {}
+        self.asked: list[str] = []
+
+    def monotonic(self) -> float:
+        return self.now
+
+    def sleep(self, seconds: float) -> None:
+        self.now += seconds
+
+    def poll(self, _target: Target) -> Statuses:
+        return Statuses(self.statuses)
+
+    def call(self, _target: Target, name: str, *_request: object) -> None:
+        self.asked.append(name)
+
+    def failure(self, *statuses: Mapping[str, Any], given_up: tuple[str, ...] = ("n1",)) -> str:
+        self.statuses = {s["name"]: s for s in statuses}
+        with pytest.raises(Unavailable) as caught:
+            PrimarySearch(Target("demo", "test", {}, str), given_up, Steps()).run()
+        return str(caught.value)
+
+
+@pytest.fixture
+def agents(monkeypatch: pytest.MonkeyPatch) -> Agents:
+    found = Agents()
+    monkeypatch.setattr("pgregent.cli.agent_requests.time", found)
+    monkeypatch.setattr(restored_primary, "time", found)
+    monkeypatch.setattr(restored_primary, "poll_agents", found.poll)
+    monkeypatch.setattr(restored_primary, "call_agent", found.call)
+    return found
+
+
+@pytest.mark.parametrize(("sync_set", "why"), [(ALONE, ""), (ASYNCHRONOUS, LAG)])
+def test_the_member_with_the_most_wal_is_promoted(agents: Agents, sync_set: SyncSet, why: str):
+    agents.failure(status(N2, sync_set, why=why), status(N3, sync_set, why=why, lsn="0/10"))
+    assert set(agents.asked) == {"n3"}
+
+
+def test_too_few_voters(agents: Agents):
+    missing = [{"name": "n1"}, {"name": "n3"}]
+    agents.failure(status(N2, ANY_1, missing=missing), given_up=("n1", "n3"))
+    assert set(agents.asked) == {"n2"}
+
+
+@pytest.mark.parametrize("sync_set", [ANY_1, ASYNCHRONOUS])
+def test_an_election_is_not_overtaken(agents: Agents, sync_set: SyncSet):
+    assert "waiting for an election" in agents.failure(status(N2, sync_set), status(N3, sync_set))
+    assert not agents.asked and agents.now > 60 + sync_set.lease
+
+
+def test_the_old_primary_is_waited_for(agents: Agents):
+    old = status(N1, ALONE, state="stopped", why="the last start failed")
+    said = agents.failure(old, status(N2, ALONE, missing=[]), given_up=())
+    assert "the last start failed; see PostgreSQL's log on n1" in said and not agents.asked
+
+
+def test_a_member_that_vanishes_after_the_preview_is_not_given_up(agents: Agents):
+    said = agents.failure(status(N2, ALONE, missing=[{"name": "n1"}, {"name": "n3"}]))
+    assert "does not hear from n3, which may have more commits" in said and not agents.asked
+
+
+def test_an_ineligible_member_with_more_wal_is_not_passed_over(agents: Agents):
+    tagged = status(N3, ALONE, lsn="1/0", refusal="n3 cannot be promoted: tagged nofailover")
+    said = agents.failure(status(N2, ALONE, refusal="n3 has more WAL"), tagged)
+    assert "n3 has more WAL; n3 cannot be promoted: tagged nofailover" in said and not agents.asked
+
+
+def test_a_live_primarys_objection_stands(agents: Agents):
+    said = agents.failure(status(N2, ALONE, given_up="election cancelled: n1 is healthy"))
+    assert "make sure that the old primary is stopped" in said and agents.asked == ["n2"]
+
+
+def test_a_paused_cluster_is_reported_early(agents: Agents):
+    said = agents.failure(status(N2, ANY_1, paused=True), status(N3, ANY_1, paused=True))
+    assert "run `pgregent resume`" in said and agents.now < 15
+
+
+def test_a_primary_whose_commits_are_blocked_is_no_success(agents: Agents):
+    assert "synchronous_mode_strict" in agents.failure(status(N1, ANY_1, serving=True))
