@@ -38,6 +38,7 @@ pytestmark = pytest.mark.filterwarnings("ignore:Overriding the .event_loop_polic
 KEY = auth.derive_key("a secret of the tests", "demo")
 OTHER_KEY = auth.derive_key("another secret", "demo")
 DEADLINE_S = 10.0
+QUIET_S = 60.0
 
 
 async def until(condition: Callable[[], object], what: str, deadline_s: float = DEADLINE_S):
@@ -64,12 +65,12 @@ class Node:
         self.events.append(event)
         self.times.append(time.monotonic())
 
-    async def start(self, port: int = 0) -> "Node":
+    async def start(self, port: int = 0, host: str = "127.0.0.1") -> "Node":
         app = web.Application()
         app.add_routes(self.channel.routes())
         self.runner = web.AppRunner(app, access_log=None, shutdown_timeout=1)
         await self.runner.setup()
-        site = web.TCPSite(self.runner, "127.0.0.1", port)
+        site = web.TCPSite(self.runner, host, port)
         await site.start()
         self.port = self.runner.addresses[0][1]
         await self.channel.start()
@@ -102,6 +103,12 @@ class Node:
 def event_loop_policy(request: pytest.FixtureRequest):
     policies = {"asyncio": asyncio.DefaultEventLoopPolicy, "uvloop": uvloop.EventLoopPolicy}
     return policies[request.param]()
+
+
+@pytest.fixture(autouse=True)
+def quiet_links_stay(monkeypatch: pytest.MonkeyPatch) -> None:
+    """These peers do not publish all the time. test_reconnect.py has those that do."""
+    monkeypatch.setattr(channel, "STUCK_AFTER_S", QUIET_S)
 
 
 @pytest.fixture
@@ -192,6 +199,7 @@ async def child_main(config: dict) -> None:
             fact["evidence"] = event.evidence.name
         print(json.dumps(fact), flush=True)
 
+    channel.STUCK_AFTER_S = QUIET_S
     node = Node(config["name"], bytes.fromhex(config["key"]))
     node.channel._on_event = (lambda _: None) if config.get("quiet") else tell
     node.know(**config["peers"])

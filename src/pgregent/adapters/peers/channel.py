@@ -2,6 +2,9 @@
 
 The agent whose name sorts first connects (dials). A gate or watcher joins as a subscriber: it
 dials every agent, and does not count as a peer. Only a pooler's watcher sends anything.
+
+After a network fault, TCP retransmits only after a pause that is as long as the fault was. So the
+dialer keeps opening new connections while its own is stuck, and the first that works replaces it.
 """
 
 import asyncio
@@ -10,6 +13,7 @@ import math
 import random
 import ssl
 import time
+from collections import defaultdict
 from collections.abc import Collection, Generator, Mapping
 from functools import partial
 
@@ -17,7 +21,7 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from pgregent.adapters import dns, http
+from pgregent.adapters import dns, http, round_trips
 from pgregent.adapters.peers import auth
 from pgregent.adapters.peers.auth import Role
 from pgregent.adapters.peers.websocket import CLOSE_TIMEOUT_S, MAX_FRAME_BYTES, Ended, Wire
@@ -36,9 +40,14 @@ PATH = "/pgregent/channel"
 MAX_PAYLOAD_BYTES = MAX_FRAME_BYTES - auth.MAC_BYTES
 MAX_UNAUTHENTICATED = 64
 MAX_SUBSCRIBERS = 64
-CONNECT_S = 1.0
+CONNECT_S = 2.0
+"""For TCP, TLS and the upgrade to a WebSocket: up to four round trips."""
 HANDSHAKE_S = 2.0
 RETRY_S = (0.1, 0.2)
+STUCK_AFTER_S = 0.5
+"""Agents publish ten times a second."""
+REDIAL_S = 0.4
+"""The interval between attempts that get no answer. They overlap, each for up to CONNECT_S."""
 STALLED_S = 10.0
 UNSENT_POLL_S = 0.02
 # A subscriber may send nothing, so its kernel never learns that the agent's host lost power.
@@ -62,6 +71,24 @@ class _Link:
         self.received_at = time.monotonic()
         self.sending_since = math.inf
         self.task = asyncio.current_task()
+
+    def stuck_in(self) -> float:
+        """Return the seconds until it counts as stuck, in either direction; at most 0 if it is."""
+        if self.wire.is_backing_off():
+            return 0.0
+        return self.received_at + STUCK_AFTER_S - time.monotonic()
+
+
+class _Hellos:
+    """The hellos sent to one member. It keeps the connection whose hello it has read last, and
+    closes the others, which can look like a crash here."""
+
+    def __init__(self) -> None:
+        self.last_sent_at = -math.inf
+        self.open = 0
+        """How many connections have sent a hello, and have neither become the link nor ended."""
+        self.failures = 0
+        """Selects which key to try next."""
 
 
 class PeerChannel:
@@ -89,8 +116,7 @@ class PeerChannel:
         self._unauthenticated: dict[asyncio.Transport, None] = {}
         self._why: dict[str, str] = {}
         self._last_refusal = ""
-        self._attempts: dict[str, int] = {}
-        """Consecutive failed handshakes per member; selects which key to try next."""
+        self._hellos: defaultdict[str, _Hellos] = defaultdict(_Hellos)
         self._latest: bytes | None = None
         self._session: aiohttp.ClientSession | None = None
 
@@ -120,6 +146,8 @@ class PeerChannel:
         for name in before.keys() - self._peers.keys():
             self._drop(name, f"{name} is no longer a member")
             self._why.pop(name, None)
+            self._hellos.pop(name, None)
+            round_trips.forget(name)
         for name in before.keys() & self._peers.keys():
             if self._dials(name) and before[name] != self._peers[name]:
                 self._drop(name, f"the address of {name} changed")
@@ -177,14 +205,30 @@ class PeerChannel:
 
     async def _dial_forever(self, session: aiohttp.ClientSession, name: str) -> None:
         host, port = self._peers[name]
-        while True:
-            reason = await self._dial(session, name, host, port)
-            self._why[name] = f"{name} at {host}:{port}: {reason}"
-            await asyncio.sleep(random.uniform(*RETRY_S))
+
+        async def attempt() -> None:
+            if reason := await self._dial(session, name, host, port):
+                self._why[name] = f"{name} at {host}:{port}: {reason}"
+
+        running: set[asyncio.Task[None]] = set()
+        async with asyncio.TaskGroup() as group:
+            while True:
+                if (wait := self._needs_link_in(name)) <= 0:
+                    running.add(group.create_task(attempt()))
+                    wait = REDIAL_S
+                _, running = await asyncio.wait(running, timeout=wait)
+                if not running:
+                    await asyncio.sleep(random.uniform(*RETRY_S))
+
+    def _needs_link_in(self, name: str) -> float:
+        link = self._links.get((Role.PEER, name))
+        return 0.0 if link is None else link.stuck_in()
 
     async def _dial(self, session: aiohttp.ClientSession, name: str, host: str, port: int) -> str:
+        """Open a connection and run it to its end. Return why it ended; "" if it was not needed."""
         scheme = "http" if self._tls is None else "https"
         await dns.resolve_first([host])
+        began = time.monotonic()
         try:
             async with asyncio.timeout(CONNECT_S):
                 ws = await session.ws_connect(
@@ -206,24 +250,44 @@ class PeerChannel:
             return f"could not connect ({error})"
         reason = f"{self._me} closed the connection"
         try:
-            reason = await self._serve(await self._handshake(name, wire))
+            if (link := await self._handshake(name, wire, began)) is None:
+                return ""
+            reason = await self._serve(link)
         except (Ended, Refused, ConnectionError) as error:
             reason = str(error)
         finally:
             await wire.close(reason)
         return reason
 
-    async def _handshake(self, name: str, wire: Wire) -> _Link:
-        claim = auth.Hello(self._me, name, self._role)
+    async def _handshake(self, name: str, wire: Wire, began: float) -> _Link | None:
+        """Return the new link; None if another connection makes this one unnecessary."""
+        hellos = self._hellos[name]
         challenge = await wire.receive(HANDSHAKE_S)
-        attempt = self._attempts.get(name, 0)
-        key, self._attempts[name] = await key_for_attempt(self._key, attempt), attempt + 1
-        hello = auth.make_hello(key, claim, challenge)
-        await wire.send(hello)
-        auth.check_welcome(key, challenge, hello, await wire.receive(HANDSHAKE_S))
-        session = auth.dialer_session(key, challenge, hello)
-        self._attempts[name] = attempt
-        return _Link(Role.PEER, name, wire, session)
+        failures = hellos.failures
+        key = await key_for_attempt(self._key, failures)
+        hello = auth.make_hello(key, auth.Hello(self._me, name, self._role), challenge)
+        # A hello from before this attempt has had two round trips for its welcome. Later ones have
+        # not, and overtaking them could go on forever.
+        if self._needs_link_in(name) > 0 or hellos.last_sent_at > began:
+            return None
+        hellos.last_sent_at = sent_at = time.monotonic()
+        hellos.open += 1
+        try:
+            await wire.send(hello)
+            # The member may use this connection from now on, and would take a reset for a crash.
+            # So it stays open until the member closes it, or has given up on it.
+            patience_s = HANDSHAKE_S + PEER_SILENCE_S
+            auth.check_welcome(key, challenge, hello, await wire.receive(patience_s))
+            if hellos.last_sent_at != sent_at:
+                await wire.discard_until_closed(patience_s)
+                return None
+        except (Ended, Refused):
+            if hellos.last_sent_at == sent_at:
+                hellos.failures = failures + 1
+            raise
+        finally:
+            hellos.open -= 1
+        return _Link(Role.PEER, name, wire, auth.dialer_session(key, challenge, hello))
 
     # Accepting
 
@@ -309,6 +373,7 @@ class PeerChannel:
             self._end(older, Evidence.LOCAL, f"replaced by a newer connection of {link.name}")
         self._links[key] = link
         if link.role is Role.PEER:
+            round_trips.note(link.name, *link.wire.round_trip())
             self._on_event(PeerConnected(link.name))
         if self._latest is not None and self._role is Role.PEER:
             link.unsent.set()
@@ -340,15 +405,27 @@ class PeerChannel:
         try:
             while True:
                 payload = link.verifier.verify(await link.wire.receive(None))
+                if link.over.is_set():
+                    return  # Its successor may have delivered newer payloads.
                 link.received_at = time.monotonic()
                 if link.role is Role.SUBSCRIBER:
                     self._on_event(SubscriberMessage(link.name, payload))
                 else:
                     self._on_event(PeerMessage(link.name, payload, link.received_at))
         except Ended as end:
-            self._end(link, end.evidence, str(end))
+            self._end(link, self._evidence_of(link, end), str(end))
         except Refused as refusal:
             self._end(link, Evidence.LOCAL, str(refusal))
+
+    def _evidence_of(self, link: _Link, end: Ended) -> Evidence:
+        """A live peer also closes a connection that it has replaced, or given up on. If its close
+        frame is lost, only its kernel's reset arrives."""
+        if link.name in self._hellos and self._hellos[link.name].open:
+            return Evidence.LOCAL
+        is_given_up = time.monotonic() - link.received_at > 0.8 * PEER_SILENCE_S
+        if is_given_up and end.evidence is Evidence.PEER_CLOSED:
+            return Evidence.TIMEOUT
+        return end.evidence
 
     async def _send(self, link: _Link) -> None:
         try:

@@ -17,6 +17,9 @@ MAX_FRAME_BYTES = 256 * 1024
 RECEIVE_BUFFER_BYTES = 128 * 1024
 CLOSE_TIMEOUT_S = 0.5
 _SIOCOUTQNSD = 0x894B
+_TCP_INFO = struct.Struct("2xB145xI")
+"""tcpi_retransmits and tcpi_min_rtt (microseconds) of Linux's struct tcp_info."""
+_NOT_MEASURED = 0xFFFFFFFF
 
 WebSocket = aiohttp.ClientWebSocketResponse | web.WebSocketResponse
 
@@ -37,6 +40,7 @@ class Wire:
         if connection is None or connection.fileno() < 0:
             raise ConnectionResetError("the peer closed the connection immediately")
         self._ws = ws
+        self._address = str((ws.get_extra_info("peername") or ("",))[0])
         # Duplicate the descriptor: uvloop's socket objects outlive theirs.
         self._socket = socket.socket(fileno=os.dup(connection.fileno()))
         # Limits how many frames, and how old ones, a frozen process finds when it wakes.
@@ -49,6 +53,26 @@ class Wire:
     def unsent_bytes(self) -> int:
         """Return how many bytes the kernel holds back because the peer does not read (Linux)."""
         return struct.unpack("i", fcntl.ioctl(self._socket.fileno(), _SIOCOUTQNSD, bytes(4)))[0]
+
+    def is_backing_off(self) -> bool:
+        """Whether the kernel has twice sent the same data again, and still has no answer."""
+        return self._tcp_info()[0] >= 2
+
+    def round_trip(self) -> tuple[str, float]:
+        """Return the peer's address, and the shortest round trip to its kernel in seconds."""
+        microseconds = self._tcp_info()[1]
+        return self._address, 0.0 if microseconds == _NOT_MEASURED else microseconds / 1e6
+
+    def _tcp_info(self) -> tuple[int, int]:
+        info = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
+        return _TCP_INFO.unpack(info.ljust(_TCP_INFO.size, b"\0"))
+
+    async def discard_until_closed(self, timeout_s: float) -> None:
+        """Read and drop frames until the connection ends, for at most `timeout_s`."""
+        with contextlib.suppress(TimeoutError, Ended):
+            async with asyncio.timeout(timeout_s):
+                while True:
+                    await self.receive(None)
 
     async def receive(self, timeout_s: float | None) -> bytes:
         """Return the next binary frame. Raises Ended when there is none."""
