@@ -283,7 +283,7 @@ class PostgresServer(Protocol):
         ...
 
     async def probe(self, host: str, port: int) -> Answer:
-        """Tell how another member's server answers a new connection within 200 ms."""
+        """Tell how another member's server answers a new connection in 0.2 s + two round trips."""
         ...
 
     async def quit(self) -> None:

@@ -59,7 +59,7 @@ class Watermark:
         if self._conn is None or server != self._server:
             await self.close()
             role, superuser = config.remote_role, config.remote_role is config.superuser
-            self._conn = await sql.connect(server, role, timeout=2.0, superuser=superuser)
+            self._conn = await sql.connect(server, role, timeout=3.0, superuser=superuser)
             self._server = server
         found = await archive_queries.oldest_unarchived_segment(self._conn)
         if self._conn.info.dbname == sql.FALLBACK_DATABASE:

@@ -2,11 +2,12 @@
 
 import asyncio
 
-from pgregent.adapters import dns
+from pgregent.adapters import dns, round_trips
 from pgregent.adapters.postgres import sql
 from pgregent.ports.postgres import Answer
 
 PROBE_TIMEOUT = 0.2
+"""Seconds on top of the two round trips that a probe needs."""
 DNS_TIMEOUT_S = 3.0
 _PROTOCOL = 3 << 16
 _CANNOT_CONNECT_NOW = b"C57P03\0"
@@ -15,17 +16,19 @@ _REPLY_BYTES = 4096
 
 
 async def probe(server: sql.Server, superuser: sql.Credentials) -> Answer:
-    """Probe the server for up to 200 ms. Any response shows that it is alive, except the error that
-    it is starting up, recovering or shutting down, which counts as a refusal."""
+    """Probe the server once. Any response shows that it is alive, except the error that it is
+    starting up, recovering or shutting down, which counts as a refusal."""
+    timeout = PROBE_TIMEOUT
     # An election may wait for the answer. Agents look up the members' names in advance.
     if not server.host.startswith("/"):
         try:
             # The cached address of a removed name may belong to another host by now.
-            await dns.addresses(server.host, first_s=DNS_TIMEOUT_S, strict=True)
+            found = await dns.addresses(server.host, first_s=DNS_TIMEOUT_S, strict=True)
         except OSError:
             return Answer.SILENT
+        timeout += 2 * round_trips.seconds_to(found)
     try:
-        reply = await read_first_message(server, superuser.user, timeout=PROBE_TIMEOUT)
+        reply = await read_first_message(server, superuser.user, timeout=timeout)
     except OSError as error:  # including TimeoutError
         return Answer.REFUSED if isinstance(error, ConnectionError) else Answer.SILENT
     return Answer.REFUSED if cannot_connect_now(reply) else Answer.ANSWERED

@@ -288,7 +288,7 @@ class LogicalCopies:
         """Hold and yield the slot on `source`; None if it does not exist. Raises Refused if it
         cannot be copied, Unavailable."""
         server, name = sql.Server(source.host, source.port), slot.name
-        session = sql.session(server, config.remote_role, timeout=2.0, dbname=slot.database)
+        session = sql.session(server, config.remote_role, timeout=5.0, dbname=slot.database)
         async with session as holder:
             since = await slot_queries.pin_logical_slot(holder, name)
             if since is None:
