@@ -144,6 +144,21 @@ async def open_connection(
     raise next((error for error in errors if not isinstance(error, ConnectionError)), errors[0])
 
 
+def is_this_host(host: str) -> bool:
+    """Whether a known address of the host is one of this machine. Neither waits nor sends."""
+    answer = _Answer(0.0, (host,)) if is_address(host) else _name(host).answer
+    return answer is not None and any(map(_is_own, answer.addresses))
+
+
+def _is_own(address: str) -> bool:
+    # Not by binding to it: with ip_nonlocal_bind, as for a virtual IP, that always succeeds.
+    with suppress(OSError), socket.socket(family(address), socket.SOCK_DGRAM) as route:
+        route.connect((address, 9))
+        source = ipaddress.ip_address(route.getsockname()[0])
+        return source.is_loopback or source == ipaddress.ip_address(address.partition("%")[0])
+    return False
+
+
 def family(address: str) -> socket.AddressFamily:
     """Return the address family of a result of `addresses`."""
     return socket.AF_INET6 if ":" in address else socket.AF_INET

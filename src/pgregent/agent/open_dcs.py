@@ -1,9 +1,10 @@
 """Opens the DCS that a configuration names, for agents and for commands."""
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from pgregent.adapters import dns
 from pgregent.adapters.dcs.address import host_of
+from pgregent.adapters.dcs.network import NetworkDcs
 from pgregent.config.schema import DCS_SECTIONS, AgentConfig
 from pgregent.config.sections.consul import Consul
 from pgregent.config.sections.etcd import Etcd3
@@ -22,11 +23,18 @@ if TYPE_CHECKING:
 
 async def open_dcs(config: AgentConfig, client: str, *, skip_dns: bool = False) -> Dcs:
     """Open the DCS. `client` is a name that no other process uses. With `skip_dns`, do not wait for
-    a slow name service, during which the lease of a running PostgreSQL could expire.
+    a slow name service or distant servers: the lease of a running PostgreSQL could expire.
 
     The servers may be unreachable: calls then raise Unavailable until they respond. Raises
     Refused, and Unavailable if the file of `local` is locked.
     """
+    dcs: Dcs = await _open(config, client, skip_dns=skip_dns)
+    if isinstance(dcs, NetworkDcs) and not skip_dns:
+        await dcs.await_distant_servers()
+    return cast(Dcs, dcs)
+
+
+async def _open(config: AgentConfig, client: str, *, skip_dns: bool) -> Dcs:
     if config.zookeeper is not None:
         await dns.resolve_first(() if skip_dns else (s.host for s in config.zookeeper.hosts))
         from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs

@@ -18,10 +18,10 @@ import aiohttp
 from pgregent.adapters import dns, http
 from pgregent.adapters.dcs.address import host_of
 from pgregent.adapters.dcs.network import (
-    CALL_TIMEOUT_S,
     CLOSE_TIMEOUT_S,
     IO_TIMEOUT_S,
     RETRY_S,
+    CallLimit,
     OutcomeUnknown,
 )
 from pgregent.core.errors import Unavailable
@@ -72,6 +72,7 @@ class HttpLink:
         self.name = f"{product} {url}"
         self.ended = asyncio.Event()
         self.retry_s = RETRY_S
+        self.limit = CallLimit()
         self._reason = ""
         self._closing: asyncio.Task[None] | None = None
         self._session = aiohttp.ClientSession(
@@ -109,17 +110,19 @@ class HttpLink:
         link, and raise Unavailable if the request was not sent, or else OutcomeUnknown."""
         if self.ended.is_set():
             raise Unavailable("dcs", self.why)
-        left = max(0.01, deadline - time.monotonic())
+        asked_at = time.monotonic()
+        left = max(0.01, deadline - asked_at)
         timeout = aiohttp.ClientTimeout(total=left, connect=min(left, IO_TIMEOUT_S))
         try:
             async with self._send(request, timeout) as response:
+                self.limit.note_response(asked_at)
                 return Response(response.status, response.headers, await response.read())
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
             # Without a connection the request cannot have been sent.
             self.end(_error_text(error))
             raise Unavailable("dcs", self.why) from None
         except TimeoutError:
-            self.end(f"no answer within {CALL_TIMEOUT_S:g} s")
+            self.end(f"no answer within {self.limit.seconds:.2g} s")
             raise OutcomeUnknown(self.why) from None
         except (aiohttp.ClientError, OSError, RuntimeError) as error:
             self.end(_error_text(error))

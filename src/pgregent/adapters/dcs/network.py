@@ -6,12 +6,12 @@ a request never moves to another link, so a write reaches the server it was sent
 
 import asyncio
 import logging
+import math
 import random
 import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Generator, Sequence
 from contextlib import contextmanager, suppress
-from itertools import cycle
 from typing import Generic, Protocol, Self, TypeVar
 
 from pgregent.adapters import dns
@@ -20,11 +20,22 @@ from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasResult, CasUnknown
 
 CALL_TIMEOUT_S = 1.2
-CONNECT_TIMEOUT_S = 2.0
+"""The limit of a call, unless the server is far away: see CallLimit."""
+CALL_ROUND_TRIPS = 8
+"""A call may need a new connection with TLS, several requests, and the server's own round trips."""
+LONGEST_CALL_S = 3.0
+CONNECT_TIMEOUT_S = 3.5
+"""With TLS and a login, connecting takes about ten round trips."""
 IO_TIMEOUT_S = 1.0
 """The longest wait for an address, a TCP connection, a handshake or the rest of a message."""
 CLOSE_TIMEOUT_S = 0.3
 RETRY_S = 0.2
+REDIAL_S = 0.4
+"""The interval between attempts on a server that does not answer. They overlap, because after a
+fault neither TCP nor the server takes up an earlier one soon."""
+RETURN_S = 10.0
+"""The interval between attempts to return to a server on this host."""
+IDLE_POLL_S = 0.01
 CALLS_MAX = 32
 
 log = logging.getLogger("pgregent")
@@ -34,6 +45,20 @@ class OutcomeUnknown(Exception):
     """A request may have taken effect: its reply is missing or inconclusive."""
 
 
+class CallLimit:
+    """How long a call on one link may take, judging by the link's fastest response."""
+
+    def __init__(self) -> None:
+        self._fastest_s = math.inf
+
+    def note_response(self, asked_at: float) -> None:
+        self._fastest_s = min(self._fastest_s, time.monotonic() - asked_at)
+
+    @property
+    def seconds(self) -> float:
+        return max(CALL_TIMEOUT_S, min(CALL_ROUND_TRIPS * self._fastest_s, LONGEST_CALL_S))
+
+
 class Link(Protocol):
     """One connection to one server, used until its first failure."""
 
@@ -41,7 +66,8 @@ class Link(Protocol):
     """The kind of DCS and the server's address, for messages."""
     ended: asyncio.Event
     retry_s: float
-    """The total pause in one round over all servers, if they all fail like this one."""
+    """If `connect` has failed: the time from its start to the next attempt on this server."""
+    limit: CallLimit
 
     @property
     def why(self) -> str:
@@ -82,21 +108,31 @@ class Watcher(ABC, Generic[L]):
 class NetworkDcs(ABC, Generic[L, C]):
     """A client that uses one server at a time, through a link of type L and calls of type C.
 
-    Every call ends within CALL_TIMEOUT_S; if the server has not answered by then, the client moves
-    to the next one. With CALLS_MAX calls in progress, further ones raise Unavailable at once.
+    Every call ends within the link's limit. If the server has not answered by then, the client
+    tries all servers in parallel, and takes the first that is part of a majority. It prefers one on
+    this host, which is the nearest, and is not lost with another host. With CALLS_MAX calls in
+    progress, further ones raise Unavailable at once.
     """
 
     def __init__(self, client: str, servers: Sequence[str], link_to: Callable[[str], L]) -> None:
         """Connect, and reconnect until `close`. `client` is the agent's name, for the log."""
         self._client = client
+        self._servers = random.sample(servers, len(servers))
+        self._new_link = link_to
         self._link: L | None = None
+        self._server = ""
+        """The server of the current link, or of the last one."""
+        self._retry_at: dict[str, float] = {}
+        """For each server on which an attempt has failed, when the next may begin."""
+        self._logged: set[str] = set()
         self._failure = "not connected yet"
         self._connected = asyncio.Event()
+        self._tried_all = asyncio.Event()
+        """Set once a server has answered, or each has failed."""
         self._watchers: list[Watcher[L]] = []
         self._calls = 0
         self._closed = False
-        shuffled = random.sample(servers, len(servers))
-        self._connecting = asyncio.create_task(self._keep_connected(shuffled, link_to))
+        self._connecting = asyncio.create_task(self._keep_connected())
 
     @abstractmethod
     def _new_call(self, link: L, deadline: float) -> C:
@@ -123,7 +159,7 @@ class NetworkDcs(ABC, Generic[L, C]):
         try:
             if self._link is not None:
                 watcher.start(self._link)
-                await _wait_briefly(watcher.complete)
+                await _wait(watcher.complete, self._link.limit.seconds)
             while not self._closed:
                 watcher.changed.clear()
                 yield None
@@ -144,45 +180,101 @@ class NetworkDcs(ABC, Generic[L, C]):
             await link.close()
         await asyncio.wait([self._connecting], timeout=CLOSE_TIMEOUT_S)
 
+    async def await_distant_servers(self) -> None:
+        """Wait for first attempts that take longer than `open` waits."""
+        await self._wait_or_close(self._tried_all, CONNECT_TIMEOUT_S - CALL_TIMEOUT_S)
+
     async def _await_connection(self) -> Self:
         """Return this client once it is connected, or after CALL_TIMEOUT_S."""
+        await self._wait_or_close(self._connected, CALL_TIMEOUT_S)
+        return self
+
+    async def _wait_or_close(self, event: asyncio.Event, seconds: float) -> None:
         try:
-            await _wait_briefly(self._connected)
+            await _wait(event, seconds)
         except BaseException:
             await self.close()
             raise
-        return self
 
-    async def _keep_connected(self, servers: Sequence[str], link_to: Callable[[str], L]) -> None:
-        logged: set[str] = set()
-        dns.prefetch(map(host_of, servers))
-        for server in cycle(servers):
-            link = link_to(server)
-            try:
-                await link.connect()
-            except Unavailable as error:
-                self._failure = error.reason
-                if self._failure not in logged:
-                    log.warning("%s: could not connect to %s", self._client, self._failure)
-                    logged.add(self._failure)
-                await link.close()
-                await asyncio.sleep(link.retry_s / len(servers))
-                continue
-            except asyncio.CancelledError:
+    async def _keep_connected(self) -> None:
+        dns.prefetch(map(host_of, self._servers))
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._return_to_this_host())
+            while True:
+                if self._link is None:
+                    await self._connect_to_any(group)
+                link = self._link
+                assert link is not None
+                await link.ended.wait()
+                if link is self._link:
+                    self._link, self._failure = None, link.why
+                    self._connected.clear()
+                    self._logged.clear()
+                    log.warning("%s: lost the connection to %s", self._client, self._failure)
+                group.create_task(link.close())
+
+    async def _connect_to_any(self, group: asyncio.TaskGroup) -> None:
+        """Dial all servers, each a little later than the one before, until there is a link."""
+        # The one that has just failed comes last: it may accept connections, and then stall again.
+        order = sorted(self._servers, key=lambda one: (one == self._server, not _is_local(one)))
+        dialers = [
+            group.create_task(self._dial(server, after_s=place * REDIAL_S / len(order)))
+            for place, server in enumerate(order)
+        ]
+        await self._connected.wait()
+        for dialer in dialers:
+            dialer.cancel()
+
+    async def _dial(self, server: str, after_s: float) -> None:
+        await asyncio.sleep(after_s)
+        async with asyncio.TaskGroup() as group:
+            while True:
+                attempt = group.create_task(self._attempt(server))
+                await asyncio.wait([attempt], timeout=REDIAL_S)
+                await asyncio.sleep(self._retry_at.get(server, 0.0) - time.monotonic())
+
+    async def _return_to_this_host(self) -> None:
+        while True:
+            await asyncio.sleep(RETURN_S)
+            for server in filter(_is_local, self._servers):
+                if self._link is not None and not _is_local(self._server):
+                    await self._attempt(server, replaces=self._link)
+
+    async def _attempt(self, server: str, replaces: L | None = None) -> None:
+        """Connect once, and use the link unless another has come first."""
+        link, began = self._new_link(server), time.monotonic()
+        try:
+            await link.connect()
+            # Ending a link would leave the outcomes of its calls unknown.
+            while replaces is not None and self._calls:  # noqa: ASYNC110 (rare, and not urgent)
+                await asyncio.sleep(IDLE_POLL_S)
+            if self._link is replaces and not (link.ended.is_set() or self._closed):
+                self._use(server, link)
+        except Unavailable as error:
+            self._note_failure(server, error.reason, began + link.retry_s)
+        finally:
+            if link is not self._link:
                 link.end("closed")
                 await link.close()
-                raise
-            log.info("%s: connected to %s", self._client, link.name)
-            self._link = link
-            for watcher in self._watchers:
-                watcher.start(link)
-            self._connected.set()
-            await link.ended.wait()
-            self._link = None
-            self._failure = link.why
-            logged.clear()
-            log.warning("%s: lost the connection to %s", self._client, self._failure)
-            await link.close()
+
+    def _use(self, server: str, link: L) -> None:
+        log.info("%s: connected to %s", self._client, link.name)
+        before, self._link, self._server = self._link, link, server
+        for watcher in self._watchers:
+            watcher.start(link)
+        if before is not None:
+            before.end("replaced by the server on this host")
+        self._connected.set()
+        self._tried_all.set()
+
+    def _note_failure(self, server: str, reason: str, retry_at: float) -> None:
+        self._failure = reason
+        self._retry_at[server] = max(retry_at, self._retry_at.get(server, 0.0))
+        if self._retry_at.keys() >= set(self._servers):
+            self._tried_all.set()
+        if reason not in self._logged:
+            log.warning("%s: could not connect to %s", self._client, reason)
+            self._logged.add(reason)
 
     @contextmanager
     def _call(self) -> Generator[C]:
@@ -196,7 +288,7 @@ class NetworkDcs(ABC, Generic[L, C]):
             raise Unavailable("dcs", f"{CALLS_MAX} requests are already in progress")
         self._calls += 1
         try:
-            yield self._new_call(self._link, time.monotonic() + CALL_TIMEOUT_S)
+            yield self._new_call(self._link, time.monotonic() + self._link.limit.seconds)
         except OutcomeUnknown as error:
             raise Unavailable("dcs", str(error)) from None
         finally:
@@ -209,7 +301,11 @@ def version_number(generation: int, write_id: int) -> int:
     return (generation << 64) + write_id
 
 
-async def _wait_briefly(event: asyncio.Event) -> None:
+def _is_local(server: str) -> bool:
+    return dns.is_this_host(host_of(server))
+
+
+async def _wait(event: asyncio.Event, seconds: float) -> None:
     with suppress(TimeoutError):
-        async with asyncio.timeout(CALL_TIMEOUT_S):
+        async with asyncio.timeout(seconds):
             await event.wait()

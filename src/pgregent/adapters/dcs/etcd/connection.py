@@ -7,6 +7,7 @@ import ssl
 import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass, field
 from typing import Any, cast
 
 from pgregent.adapters.dcs.etcd.options import Login
@@ -30,6 +31,7 @@ _INVALID_TOKEN = (
     "etcdserver: revision of auth store is old",
     "etcdserver: user name is empty",
 )
+_ANY_READ = {"key": base64.b64encode(b"/").decode(), "keys_only": True}
 _AUTH_DISABLED = "etcdserver: authentication is not enabled"
 _NO_PERMISSION = "etcdserver: permission denied"
 _WRONG_PASSWORD = "etcdserver: authentication failed"
@@ -44,35 +46,73 @@ class Rejected(Unavailable):
         self.advice = advice
 
 
+@dataclass(slots=True)
+class SharedToken:
+    """The token that a client's next link tries first: etcd needs much CPU time to check a
+    password. For the same reason, only the link that holds `lock` logs in."""
+
+    text: str = field(default="", repr=False)
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+
 class Link(HttpLink):
     """A connection to one member, with the user's token. Implements network.Link."""
 
-    def __init__(self, url: str, *, tls: ssl.SSLContext | None, login: Login | None) -> None:
+    def __init__(
+        self,
+        url: str,
+        *,
+        tls: ssl.SSLContext | None,
+        login: Login | None,
+        shared: SharedToken | None = None,
+    ) -> None:
         super().__init__("etcd", url, tls)
         self._login = login
         self._token = ""
+        self._shared = shared or SharedToken()
         self._authenticating = asyncio.Lock()
 
     async def connect(self) -> None:
-        """Authenticate, and check that the member is part of a majority.
+        """Check that the member is part of a majority, and log in if it asks for that.
 
-        Raises Unavailable, within CONNECT_TIMEOUT_S once the member's address is known.
+        Raises Unavailable. Each of the two steps has CONNECT_TIMEOUT_S.
         """
         await self._resolve()
         deadline = time.monotonic() + CONNECT_TIMEOUT_S
         try:
-            if self._login is not None:
-                await self._authenticate("", deadline)
-            await self.request("kv/range", {"key": to_base64("/"), "keys_only": True}, deadline)
+            try:
+                await self._post("kv/range", _ANY_READ, deadline)
+            except Rejected as rejected:
+                if self._login is None or not rejected.etcd_error.startswith(_INVALID_TOKEN):
+                    raise
+                await self._log_in(deadline)
         except Rejected as rejected:
             if rejected.etcd_error.startswith((*_INVALID_TOKEN, _WRONG_PASSWORD)):
                 self.retry_s = DENIED_RETRY_S
             if not rejected.etcd_error.startswith(_NO_PERMISSION):
                 self.end(rejected.advice)
+        except TimeoutError:
+            self.end("no answer to a login")
         except OutcomeUnknown:
             pass
         if self.ended.is_set():
             raise Unavailable("dcs", self.why)
+        self._shared.text = self._token
+
+    async def _log_in(self, turn_by: float) -> None:
+        """Raises TimeoutError if other links log in until `turn_by`, and what `request` raises."""
+        async with asyncio.timeout(turn_by - time.monotonic()) as turn, self._shared.lock:
+            turn.reschedule(None)
+            # It gets one try: a restored etcd never answers a token that is newer than its data.
+            self._token, self._shared.text = self._shared.text, ""
+            try:
+                if self._token:
+                    await self._post("kv/range", _ANY_READ, time.monotonic() + self.limit.seconds)
+                    return
+            except Rejected as rejected:
+                if not rejected.etcd_error.startswith(_INVALID_TOKEN):
+                    raise
+            await self._authenticate(self._token, time.monotonic() + CONNECT_TIMEOUT_S)
 
     async def request(
         self, path: str, message: Message, deadline: float, *, once: bool = False
@@ -164,7 +204,7 @@ class Link(HttpLink):
                 if rejected.etcd_error.startswith(_AUTH_DISABLED):
                     return
                 raise
-            self._token = str(answer.get("token", ""))
+            self._token = self._shared.text = str(answer.get("token", ""))
 
 
 def to_base64(text: str | bytes) -> str:

@@ -10,7 +10,7 @@ from typing import Self
 
 from pgregent.adapters.dcs.etcd import options as etcd_options
 from pgregent.adapters.dcs.etcd.call import Call
-from pgregent.adapters.dcs.etcd.connection import Link, Message, from_base64, to_base64
+from pgregent.adapters.dcs.etcd.connection import Link, Message, SharedToken, from_base64, to_base64
 from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.etcd.patroni_keys import EtcdKeys
 from pgregent.adapters.dcs.etcd.watch import Watcher, ranges
@@ -24,7 +24,8 @@ class EtcdDcs(NetworkDcs[Link, Call]):
 
     def __init__(self, options: EtcdOptions, client: str) -> None:
         urls = etcd_options.urls(options)
-        link_to = partial(Link, tls=etcd_options.tls(options), login=etcd_options.login(options))
+        tls, login = etcd_options.tls(options), etcd_options.login(options)
+        link_to = partial(Link, tls=tls, login=login, shared=SharedToken())
         self._versions = Versions()
         super().__init__(client, urls, link_to)
 

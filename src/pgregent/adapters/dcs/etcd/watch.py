@@ -14,7 +14,7 @@ from typing import Any, cast
 
 from pgregent.adapters.dcs import network
 from pgregent.adapters.dcs.etcd.connection import Link, Message, to_base64
-from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
+from pgregent.adapters.dcs.network import OutcomeUnknown
 from pgregent.core.errors import Unavailable
 
 POLL_S = 5.0
@@ -85,7 +85,7 @@ class Watcher(network.Watcher[Link]):
         created = 0
         try:
             async with (
-                asyncio.timeout(CALL_TIMEOUT_S) as timeout,
+                asyncio.timeout(link.limit.seconds) as timeout,
                 link.stream("watch", body.encode()) as messages,
             ):
                 async for message in messages:
@@ -103,7 +103,7 @@ class Watcher(network.Watcher[Link]):
                         self._event_count += len(events)
                         self.changed.set()
         except TimeoutError:
-            link.end(f"no answer to a watch within {CALL_TIMEOUT_S:g} s")
+            link.end(f"no answer to a watch within {link.limit.seconds:.2g} s")
         except OutcomeUnknown as error:
             return str(error)
         return "the stream was closed"
@@ -130,7 +130,7 @@ class Watcher(network.Watcher[Link]):
         """Return the highest revision of the keys, and how many there are."""
         order = {"sort_order": "DESCEND", "sort_target": "MOD", "limit": 1, "keys_only": True}
         reads = [{"request_range": {**range_, **order}} for range_ in self._ranges]
-        deadline = time.monotonic() + CALL_TIMEOUT_S
+        deadline = time.monotonic() + link.limit.seconds
         answer = await link.request("kv/txn", {"success": reads}, deadline)
         found = [part.get("response_range", {}) for part in answer.get("responses", [])]
         newest = [int(kv["mod_revision"]) for part in found for kv in part.get("kvs", [])]

@@ -1,6 +1,7 @@
 """The DCS in Kubernetes' API server: one ConfigMap per key. Reads are linearizable, and a CAS is
 never sent twice."""
 
+from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Self
@@ -44,7 +45,7 @@ class KubernetesDcs(NetworkDcs[Link, Call]):
         self._scope = scope
         self._versions = Versions()
         self._feed = Feed()
-        self._newest: Link | None = None
+        self._recent: deque[Link] = deque(maxlen=8)
         super().__init__(client, (url,), self._link_to)
 
     @classmethod
@@ -52,14 +53,14 @@ class KubernetesDcs(NetworkDcs[Link, Call]):
         """Return a client, even if the server does not answer yet. Raises Refused for unusable
         files, and if the scope belongs to Patroni."""
         dcs = await cls(options, scope, client)._await_connection()
-        if dcs._newest is not None and (refusal := dcs._newest.refusal):
+        if refusal := next((link.refusal for link in dcs._recent if link.refusal), ""):
             await dcs.close()
             raise Refused(f"kubernetes: {refusal}")
         return dcs
 
     def _link_to(self, url: str) -> Link:
-        self._newest = Link(url, tls=self._tls, options=self._options, scope=self._scope)
-        return self._newest
+        self._recent.append(Link(url, tls=self._tls, options=self._options, scope=self._scope))
+        return self._recent[-1]
 
     def _new_call(self, link: Link, deadline: float) -> Call:
         return Call(link, deadline, self._versions.position())

@@ -66,7 +66,7 @@ class Feed:
 
     async def _list(self, link: Link) -> int:
         """Wake the watchers that have missed a change, and return the list's revision."""
-        revision, entries = await link.list(time.monotonic() + CALL_TIMEOUT_S)
+        revision, entries = await link.list(time.monotonic() + link.limit.seconds)
         before, self._revisions = self._revisions, {k: e.revision for k, e in entries.items()}
         if before is None:
             for watcher in self._watchers:

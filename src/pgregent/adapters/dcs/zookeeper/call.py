@@ -18,7 +18,7 @@ from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
     ThrottledOpError,
 )
 
-from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
+from pgregent.adapters.dcs.network import OutcomeUnknown
 from pgregent.adapters.dcs.zookeeper.connection import Answer, Link, Request
 from pgregent.core.errors import Unavailable
 
@@ -40,12 +40,13 @@ class Call:
 
         Raises OutcomeUnknown if a reply is missing, and ends a connection that misses the deadline.
         """
+        asked_at = time.monotonic()
         futures = [self.link.send(request) for request in requests]
         if futures:
-            remaining = max(0.0, self.deadline - time.monotonic())
-            await asyncio.wait(futures, timeout=remaining)
+            await asyncio.wait(futures, timeout=max(0.0, self.deadline - asked_at))
+            self.link.limit.note_response(asked_at)
         if not all(future.done() for future in futures):
-            self.link.end(f"no answer within {CALL_TIMEOUT_S:g} s")
+            self.link.end(f"no answer within {self.link.limit.seconds:.2g} s")
             raise OutcomeUnknown(self.link.why)
         answers = [future.result() for future in futures]
         for answer in answers:

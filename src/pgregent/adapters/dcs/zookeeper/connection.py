@@ -11,6 +11,7 @@ import logging
 import socket
 import ssl
 import threading
+import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -24,7 +25,13 @@ from kazoo.protocol.states import KazooState
 from kazoo.retry import KazooRetry
 
 from pgregent.adapters import dns
-from pgregent.adapters.dcs.network import CLOSE_TIMEOUT_S, CONNECT_TIMEOUT_S, IO_TIMEOUT_S, RETRY_S
+from pgregent.adapters.dcs.network import (
+    CLOSE_TIMEOUT_S,
+    CONNECT_TIMEOUT_S,
+    IO_TIMEOUT_S,
+    RETRY_S,
+    CallLimit,
+)
 from pgregent.adapters.dcs.zookeeper.sasl import Login, NotAuthenticated, authenticate
 from pgregent.core.errors import Unavailable
 
@@ -49,6 +56,7 @@ class Link:
     ) -> None:
         self.name = f"ZooKeeper {server}"
         self.retry_s = RETRY_S
+        self.limit = CallLimit()
         self.ended = asyncio.Event()
         self.session = 0
         """The session's id once connected; an ephemeral znode names it as its owner."""
@@ -83,7 +91,9 @@ class Link:
                 if self._login is not None and not self.ended.is_set():
                     await authenticate(self._login, self.send)
                 # kazoo is "connected" before the server has accepted the credentials.
+                asked_at = time.monotonic()
                 answer = await self.send(lambda client: client.exists_async("/"))
+                self.limit.note_response(asked_at)
         except TimeoutError:
             self.end(f"no connection within {CONNECT_TIMEOUT_S:g} s")
         except NotAuthenticated as error:
