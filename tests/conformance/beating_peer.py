@@ -1,0 +1,43 @@
+"""An agent's channel in a process of its own; it also runs on the source of an earlier release.
+
+beating_peer.py NAME HOST PORT PEER=HOST:PORT... Publishes its clock ten times a second, and prints
+each event as a line: the time, the peer, and the payload or the evidence.
+"""
+
+import asyncio
+import sys
+import time
+
+from aiohttp import web
+
+from pgregent.adapters.peers.channel import PeerChannel
+from pgregent.ports.peers import PeerClosed, PeerEvent, PeerMessage
+
+KEY = bytes(32)
+
+
+def tell(event: PeerEvent) -> None:
+    if isinstance(event, PeerMessage):
+        print(time.monotonic(), event.name, event.payload.decode(), flush=True)
+    elif isinstance(event, PeerClosed):
+        print(time.monotonic(), event.name, event.evidence.name, flush=True)
+
+
+async def main(name: str, host: str, port: str, *peers: str) -> None:
+    channel = PeerChannel(name, KEY, tell, subscriber=name == "gate")
+    app = web.Application()
+    app.add_routes(channel.routes())
+    runner = web.AppRunner(app, access_log=None)
+    await runner.setup()
+    await web.TCPSite(runner, host, int(port)).start()
+    parts = (peer.replace("=", ":").split(":") for peer in peers)
+    channel.set_peers({peer: (address, int(number)) for peer, address, number in parts})
+    await channel.start()
+    while True:
+        if name != "gate":
+            channel.publish(str(time.monotonic()).encode())
+        await asyncio.sleep(0.1)
+
+
+if __name__ == "__main__":
+    asyncio.run(main(*sys.argv[1:]))
