@@ -8,9 +8,10 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
+from bench.damping import STOP_DAMPING
 from bench.tables import Figures, markdown, print_progress
 from tests.compose import engine, faults, figures
-from tests.compose.test_two_nodes import COMPOSE, mounts_of_the_seed
+from tests.compose.test_two_nodes import COMPOSE, FILES, mounts_of_the_seed
 from tests.suites.needs import why_unmet
 
 FAULTS: tuple[Callable[[str], faults.Undo], ...] = (
@@ -33,6 +34,9 @@ def run(rounds: int) -> dict[str, list[float]]:
         with engine.Project("pgregentbench", engine.DEPLOY, *COMPOSE, override) as project:
             project.up()
             engine.until("the cluster is healthy", engine.healthy)
+            first_node = engine.NODES[0]
+            command = ("pgregent", *STOP_DAMPING, "-c", FILES[first_node])
+            engine.run("docker", "exec", first_node, *command)
             for number in range(rounds):
                 for kind, fault in enumerate(FAULTS):
                     first = (number * len(FAULTS) + kind) * 100

@@ -13,6 +13,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Generic
 
+from bench.damping import stop_damping
 from bench.floor import Floor, Script
 from bench.measurement import Measurement
 from bench.tables import Figures, markdown, print_progress, show_logs_on_failure
@@ -170,6 +171,7 @@ def run(bin_dir: Path, rounds: int, wanted: set[str]) -> Result:
         with ExitStack() as stack:
             cluster = stack.enter_context(Cluster(bin_dir, nodes))
             stack.enter_context(show_logs_on_failure(cluster))
+            stop_damping(cluster)
             trials = Trials(cluster, strict=False)
             floor = stack.enter_context(Floor(bin_dir))
             for number in range(1, rounds + 1):

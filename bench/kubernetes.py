@@ -12,6 +12,7 @@ import time
 from collections import defaultdict
 from collections.abc import Sequence
 
+from bench.damping import STOP_DAMPING
 from bench.tables import Figures, describe_machine, markdown, print_progress
 from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.writers import ENTRY, Pace
@@ -43,6 +44,8 @@ def run(plan: Sequence[faults.Fault]) -> dict[str, list[float]]:
             cluster.create_volumes(3)
             release = Release(cluster, "db", "pg")
             release.install()
+            release.healthy()
+            release.pgregent(*STOP_DAMPING)
             return measure(release, plan)
         except Exception:
             print_progress(cluster.logs())

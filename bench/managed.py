@@ -15,6 +15,7 @@ from typing import Any
 
 import yaml
 
+from bench.damping import NO_DAMPING
 from pgregent.up.agent_file import REST_USER
 from pgregent.up.plan import UpOptions
 from pgregent.up.prepare import prepare
@@ -28,7 +29,7 @@ _TIMEOUT_S = 120.0
 
 
 class ManagedCluster(Cluster):
-    """Starts with synchronous replication. Use as a context manager."""
+    """Starts with synchronous replication, and damps no failover. Use as a context manager."""
 
     def __init__(self, bin_dir: Path, nodes: int, parameters: Mapping[str, str]) -> None:
         super().__init__(bin_dir, nodes)
@@ -39,6 +40,7 @@ class ManagedCluster(Cluster):
             file = self._files.agent_file(node.name)
             content = yaml.safe_load(file.read_text())
             content["bootstrap"]["dcs"]["postgresql"]["parameters"].update(parameters)
+            content["bootstrap"]["dcs"].update(NO_DAMPING)
             file.write_text(yaml.safe_dump(content))
 
     def node(self, name: str) -> NodeProcesses:

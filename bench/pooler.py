@@ -19,6 +19,7 @@ from tempfile import TemporaryDirectory
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
+from bench.damping import stop_damping
 from bench.tables import Figures, describe_machine, markdown, print_progress, show_logs_on_failure
 from pgregent.drill.writers import Client, Pace, Writers, create_table
 from pgregent.up.cluster_dir import APP, open_cluster
@@ -177,6 +178,7 @@ def run(bin_dir: Path, names: list[str], rounds: int) -> str:
             wait_for("the second pooler", known, timeout=TIMEOUT_S)
             rows = [planned(cluster, dsns, name, rounds) for name in names if name in CHANGES]
             if "failover" in names:
+                stop_damping(cluster)
                 delays = [failover_delay(cluster, cluster.dsn) for _ in range(rounds)]
                 rows.append(["failover: after the new primary", *Figures(delays).cells(2), "", ""])
     heads = ["change", "rounds", "median s", "95th percentile", "worst", "transactions", "failed"]

@@ -13,6 +13,7 @@ from dataclasses import asdict
 from pathlib import Path
 from statistics import median
 
+from bench.damping import stop_damping
 from bench.failover import COMMITS_AFTER_FAULT, Fault, Result, freeze, measure, wait_without_fault
 from bench.failover import report as table
 from bench.floor import Floor, Script
@@ -91,6 +92,7 @@ def run(bin_dir: Path, rounds: int, wanted: set[str]) -> Result:
     with ExitStack() as stack:
         pair = stack.enter_context(Pair(bin_dir, gate=True))
         stack.enter_context(show_logs_on_failure(pair))
+        stop_damping(pair)
         trials = Trials(pair, strict=False)
         floor = stack.enter_context(Floor(bin_dir, nodes=2))
         for number in range(1, rounds + 1):
