@@ -1,4 +1,5 @@
 """Check that a busy machine causes no failover in asynchronous clusters with many connections.
+They have the fastest timing, which a busy machine upsets first.
 
 python -m bench.soak --minutes 30 --load 20 --connections 500 --members 2,3,5
 """
@@ -22,6 +23,7 @@ from bench.cpu_load import BusyProcesses
 from bench.managed import ManagedCluster
 from bench.measurement import empty_table
 from bench.tables import markdown, print_progress
+from bench.targets.cases import FASTEST_SILENCE_TIMEOUT_S
 from pgregent.drill.session import DefiniteError, InDoubtError, Session
 from pgregent.up.plan import NODES_MAX
 from tests.cluster import servers
@@ -110,7 +112,7 @@ class Watched:
 
     def __init__(self, cluster: ManagedCluster, connections: int) -> None:
         self._cluster = cluster
-        cluster.configure(synchronous_mode=False)
+        cluster.configure(synchronous_mode=False, primary_silence_timeout=FASTEST_SILENCE_TIMEOUT_S)
         self._primary = cluster.wait_redundant(synchronous=False)
         empty_table(cluster.with_password())
         self.clients = Clients(cluster.with_password(), connections)

@@ -8,6 +8,10 @@ from bench.workloads import BULK_LOAD
 
 SUSPECT_AFTER_MS = 1000
 """The default of pgregent.suspect_after."""
+FASTEST_SILENCE_TIMEOUT_S = 1.3
+"""The least primary_silence_timeout."""
+_DEFAULT_TARGET_MS = 21_500
+"""The default ttl - loop_wait, and 1.5 s."""
 
 
 class Fault(StrEnum):
@@ -24,6 +28,8 @@ class Case:
     name: str
     fault: Fault
     floor: Script
+    fastest: bool = False
+    """Whether primary_silence_timeout is at its least instead of its default."""
 
     @property
     def synchronous(self) -> bool:
@@ -31,15 +37,23 @@ class Case:
 
     @property
     def title(self) -> str:
-        return f"{self.fault}, {'synchronous' if self.synchronous else 'asynchronous'}"
+        mode = "synchronous" if self.synchronous else "asynchronous"
+        return f"{self.fault}, {mode}{', fastest' if self.fastest else ''}"
 
     @property
     def needs_lease(self) -> bool:
         """Whether the failover has to wait for the old primary's lease."""
         return not self.synchronous and self.fault is not Fault.POSTGRES_KILLED
 
+    @property
+    def waits_long(self) -> bool:
+        """Whether the failover waits for the default primary_silence_timeout."""
+        return self.needs_lease and not self.fastest
+
     def target_ms(self, workload: str, floor_ms: float) -> float:
         """Return the highest median downtime that meets the target."""
+        if self.waits_long:
+            return _DEFAULT_TARGET_MS
         if self.needs_lease:
             allowance = SUSPECT_AFTER_MS + 500
         elif self.fault is Fault.NODE_FROZEN:
@@ -54,6 +68,9 @@ CASES = (
     Case("sync-node", Fault.NODE_KILLED, Script.SYNCHRONOUS_KILL),
     Case("sync-frozen", Fault.NODE_FROZEN, Script.SYNCHRONOUS_KILL),
     Case("switchover", Fault.SWITCHOVER, Script.SWITCHOVER),
+    Case("fastest-postgres", Fault.POSTGRES_KILLED, Script.ASYNCHRONOUS_KILL, fastest=True),
+    Case("fastest-node", Fault.NODE_KILLED, Script.ASYNCHRONOUS_KILL, fastest=True),
+    Case("fastest-frozen", Fault.NODE_FROZEN, Script.ASYNCHRONOUS_KILL, fastest=True),
     Case("async-postgres", Fault.POSTGRES_KILLED, Script.ASYNCHRONOUS_KILL),
     Case("async-node", Fault.NODE_KILLED, Script.ASYNCHRONOUS_KILL),
     Case("async-frozen", Fault.NODE_FROZEN, Script.ASYNCHRONOUS_KILL),

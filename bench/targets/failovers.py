@@ -18,7 +18,7 @@ from bench.measurement import (
     wait_commits,
 )
 from bench.tables import print_progress
-from bench.targets.cases import Case, Fault
+from bench.targets.cases import FASTEST_SILENCE_TIMEOUT_S, Case, Fault
 from bench.workloads import BULK_LOAD, Workload
 from pgregent.adapters.faults import frozen, kill_at_once, victims
 from pgregent.drill.writers import Pace
@@ -36,7 +36,7 @@ class Failovers:
         self._data = data
         self._cluster = ManagedCluster(bin_dir, 3, data.parameters)
         self._synchronous = True
-        self._maximum_lag: int | None = None
+        self._configured: dict[str, object] = {}
 
     def __enter__(self) -> Self:
         with ExitStack() as stack:
@@ -66,7 +66,7 @@ class Failovers:
     def measure(self, case: Case, workload: Workload) -> Measurement:
         """Inject the fault once. The old primary is still rejoining afterwards."""
         cluster = self._cluster
-        self._configure(case.synchronous, _BULK_LOAD_LAG if workload.name == BULK_LOAD else None)
+        self._configure(case, workload)
         primary, dsn = self.restore(), cluster.with_password()
         if case.needs_lease:
             cluster.wait_short_lease(primary)
@@ -83,11 +83,15 @@ class Failovers:
         event = cluster.events.wait(lambda e: e.name == "primary", TIMEOUT_S, mark, "primary")
         return replace(measured, phases_ms=event.body.get("parts_ms", {}))
 
-    def _configure(self, synchronous: bool, maximum_lag: int | None) -> None:
-        if (synchronous, maximum_lag) != (self._synchronous, self._maximum_lag):
-            mode = "quorum" if synchronous else False
-            self._cluster.configure(synchronous_mode=mode, maximum_lag_on_failover=maximum_lag)
-            self._synchronous, self._maximum_lag = synchronous, maximum_lag
+    def _configure(self, case: Case, workload: Workload) -> None:
+        wanted: dict[str, object] = {
+            "synchronous_mode": "quorum" if case.synchronous else False,
+            "maximum_lag_on_failover": _BULK_LOAD_LAG if workload.name == BULK_LOAD else None,
+            "primary_silence_timeout": FASTEST_SILENCE_TIMEOUT_S if case.fastest else None,
+        }
+        if wanted != self._configured:
+            self._cluster.configure(**wanted)
+            self._synchronous, self._configured = case.synchronous, wanted
 
     @contextmanager
     def _inject(self, fault: Fault, primary: str) -> Generator[float]:

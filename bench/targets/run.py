@@ -28,16 +28,18 @@ _ERRORS = (
 )
 _MAX_FAILURES = 5
 """After so many failed rounds, the workloads that share a pair of clusters are given up."""
+_MOST_LONG_ROUNDS = 3
+"""Of a case whose downtime is mostly a timer of 20 s."""
 
 Step = tuple[Workload, Case | Script]
 
 
 def schedule(results: Results, rounds: Mapping[str, int], cases: Sequence[Case]) -> list[Step]:
     """Return what `results` still lacks of each workload's rounds. In every round, a floor comes
-    just before its cases."""
+    just before its cases. The cases of one configuration stay together."""
     steps: list[Step] = []
     for name, count in rounds.items():
-        for _, of_mode in groupby(cases, lambda case: case.synchronous):
+        for _, of_mode in groupby(cases, lambda case: (case.synchronous, case.fastest)):
             turn: list[Case | Script] = []
             for script, of_floor in groupby(of_mode, lambda case: case.floor):
                 turn += [script, *of_floor]
@@ -46,8 +48,13 @@ def schedule(results: Results, rounds: Mapping[str, int], cases: Sequence[Case])
                 for number in range(count)
                 for subject in turn
                 if len(results.of(name, _name(subject))) <= number
+                and (number < _MOST_LONG_ROUNDS or not _waits_long(subject))
             ]
     return steps
+
+
+def _waits_long(subject: Case | Script) -> bool:
+    return isinstance(subject, Case) and subject.waits_long
 
 
 def _name(subject: Case | Script) -> str:

@@ -27,8 +27,9 @@ def make_rounds(workload: str, case: str, *times: float) -> list[Round]:
         ("async-postgres", IN_USE, 200),
         ("switchover", BULK_LOAD, 350),
         ("sync-frozen", BULK_LOAD, 1150),
-        ("async-node", EMPTY, 1650),
-        ("async-frozen", IN_USE, 1650),
+        ("fastest-node", EMPTY, 1650),
+        ("fastest-frozen", IN_USE, 1650),
+        ("async-node", EMPTY, 21_500),
     ],
 )
 def test_the_target_for_a_floor_of_100_ms(case: str, workload: str, target: float) -> None:
@@ -68,3 +69,12 @@ def test_floors_and_cases_take_turns_and_stored_rounds_are_not_repeated() -> Non
     assert [subject for workload, subject in steps if workload.name == IN_USE] == [
         *(Script.SYNCHRONOUS_KILL, Script.ASYNCHRONOUS_KILL, frozen)
     ]
+
+
+def test_each_timing_has_its_own_turns_and_long_waits_have_few_rounds() -> None:
+    fastest, default = CASE["fastest-node"], CASE["async-node"]
+
+    steps = schedule(Results("2026-12-24", "two cores", 50), {EMPTY: 5}, [fastest, default])
+
+    cases = [subject for _, subject in steps if not isinstance(subject, Script)]
+    assert cases == [fastest] * 5 + [default] * 3
