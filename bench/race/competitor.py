@@ -64,13 +64,15 @@ class Competitor(ABC):
     packages: tuple[str, ...] = ()
     is_slow = False
     """Whether its failovers are mostly idle waits of several seconds."""
+    modes: tuple[bool, ...] = (True, False)
+    """The modes in which it is raced: True for synchronous replication."""
 
     def __init__(
         self, packages: Packages, synchronous: bool, parameters: Mapping[str, str] | None = None
     ) -> None:
         self.parameters = {**PARAMETERS, **(parameters or {})}
-        self._timeout_s = _TIMEOUT_S if self.is_slow or parameters else _QUICK_TIMEOUT_S
         self.synchronous = synchronous
+        self._timeout_s = _TIMEOUT_S if self.waits_long() or parameters else _QUICK_TIMEOUT_S
         self.bin_dir = packages.bin_dir
         self.base = make_directory("pgregent-race-")
         own(self.base)
@@ -123,6 +125,10 @@ class Competitor(ABC):
     @abstractmethod
     def switch_over(self, primary: Node, standby: Node) -> None:
         """Run the competitor's command for a planned switchover."""
+
+    def waits_long(self) -> bool:
+        """Whether some of this cluster's failovers wait for a timer of many seconds."""
+        return self.is_slow
 
     def ready(self) -> bool:
         """True once the tool's own view shows a healthy cluster; it may lag behind PostgreSQL."""

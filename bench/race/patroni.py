@@ -21,7 +21,7 @@ _VERSION = f"version {version('patroni')}"
 class OnEtcd(Competitor):
     """A tool that reads Patroni's configuration file. Its etcd is never killed."""
 
-    timers: ClassVar[Mapping[str, int]] = {}
+    timers: ClassVar[Mapping[str, float]] = {}
 
     def __init__(
         self, packages: Packages, synchronous: bool, parameters: Mapping[str, str] | None = None

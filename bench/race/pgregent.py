@@ -1,11 +1,14 @@
-"""pgregent with etcd, and the configuration file that Patroni gets."""
+"""pgregent with etcd, and the configuration file that Patroni gets: once with its default timing,
+and once with the fastest."""
 
 import re
 import urllib.request
-from typing import Any
+from typing import Any, ClassVar
 
+from bench.damping import NO_DAMPING
 from bench.race.competitor import HOST, Node
 from bench.race.patroni import OnEtcd
+from bench.targets.cases import FASTEST_SILENCE_TIMEOUT_S
 from tests.cluster.command import COMMAND
 
 _SHORT_LEASE = re.compile(r"^pgregent_short_lease_standbys\S* (\S+)", re.MULTILINE)
@@ -14,7 +17,11 @@ _NO_PROXY = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 class Pgregent(OnEtcd):
     name = title = "pgregent"
-    settings = ("as installed",)
+    settings = ("default timing, no damping",)
+    timers: ClassVar = NO_DAMPING
+
+    def waits_long(self) -> bool:
+        return not self.synchronous
 
     def boot(self, node: Node) -> None:
         self.spawn([*COMMAND, "agent", str(self.file(node))], node.folder)
@@ -42,3 +49,16 @@ class Pgregent(OnEtcd):
     def file_parameters(self) -> dict[str, str]:
         of_the_agent = ("wal_log_hints", "wal_retrieve_retry_interval")
         return {name: value for name, value in self.parameters.items() if name not in of_the_agent}
+
+
+class PgregentAtItsFastest(Pgregent):
+    """The setting has no effect in synchronous mode."""
+
+    name = "pgregent-fastest"
+    title = "pgregent, fastest"
+    settings = (
+        f"primary_silence_timeout {FASTEST_SILENCE_TIMEOUT_S}",
+        "asynchronous only, no damping",
+    )
+    modes = (False,)
+    timers: ClassVar = {**NO_DAMPING, "primary_silence_timeout": FASTEST_SILENCE_TIMEOUT_S}

@@ -7,7 +7,7 @@ from bench.race.auto_failover import AutoFailover
 from bench.race.competitor import Competitor
 from bench.race.floor import Floor
 from bench.race.patroni import PatroniAtItsFastest, PatroniByDefault
-from bench.race.pgregent import Pgregent
+from bench.race.pgregent import Pgregent, PgregentAtItsFastest
 from bench.race.repmgr import Repmgr
 from bench.race.rounds import Fault
 from bench.workloads import EMPTY, Workload
@@ -16,6 +16,7 @@ _LEAST_SLICES = 4
 COMPETITORS: tuple[type[Competitor], ...] = (
     Floor,
     Pgregent,
+    PgregentAtItsFastest,
     Repmgr,
     AutoFailover,
     PatroniAtItsFastest,
@@ -66,6 +67,7 @@ class Plan:
             Entrant(kind, mode, rounds, max(_LEAST_SLICES, rounds * self.slices_per_round))
             for mode in self.modes
             for kind, rounds in self.rounds.items()
+            if mode in kind.modes
         ]
         slow = [entrant for entrant in entrants if entrant.kind.is_slow]
         quick = [

@@ -96,6 +96,12 @@ def test_only_slow_competitors_without_a_load_overlap() -> None:
     assert overlapping.workloads == [Workload(EMPTY)]
 
 
+def test_the_fastest_timing_of_pgregent_is_raced_only_where_it_matters() -> None:
+    _, plan = parse(["--competitors=pgregent,pgregent-fastest"])
+    raced = [(e.kind.name, e.synchronous) for heat in plan.heats() for e in heat.entrants]
+    assert raced == [("pgregent", True), ("pgregent", False), ("pgregent-fastest", False)]
+
+
 @pytest.mark.parametrize("option", ["--competitors=repmgr=0", "--faults=flood", "--rounds=x"])
 def test_an_invalid_selection_is_refused(option: str) -> None:
     with pytest.raises(SystemExit):
