@@ -14,7 +14,8 @@ help:
 	@echo "make deb            build the Debian packages into dist/"
 	@echo "make check          check lint, types, import rules, and the manual's links, commands and words"
 	@echo "make bench          measure failover times beside those of a script (ROUNDS=10; BENCH=--help)"
-	@echo "make race           compare failover times with Patroni, pg_auto_failover and repmgr, as root (ROUNDS=3)"
+	@echo "make race           compare failover times with Patroni, pg_auto_failover and repmgr, as root (ROUNDS=3),"
+	@echo "                    and the harm of network faults with Patroni (HARM=--help)"
 	@echo "make sim            run the failover logic in the simulator, with random faults (SEEDS=1-500)"
 	@echo "make sim-nightly    run the simulator up to SCHEDULES=300000 runs; resumes after Ctrl-C"
 	@echo "make mutants        insert bugs into a copy of the source, and check that the tests catch each"
@@ -114,6 +115,7 @@ bench: dev
 race: ROUNDS = 3
 race: dev
 	$(BIN)/python -m bench.race --rounds $(ROUNDS)
+	$(BIN)/python -m bench.harm $(HARM)
 
 ROUNDS = 20
 chaos: dev

@@ -1,0 +1,100 @@
+"""Measure the harm that network faults do to the clients of pgregent and of Patroni."""
+
+import argparse
+import os
+import shutil
+import signal
+import sys
+import tempfile
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from importlib.metadata import version
+from itertools import product
+from pathlib import Path
+
+from bench.harm import results, table
+from bench.harm.faults import BY_NAME
+from bench.harm.results import COMPETITORS, MEMBERS, MODES, Entrant
+from bench.harm.run import Run
+from bench.tables import describe_machine
+from tests.cluster import servers
+from tests.page import PAGE, fill
+
+_PROGRAMS = ("etcd", "ip", "mount", "nsenter", "setpriv", "unshare")
+
+
+def _any_of(known: Sequence[str]) -> Callable[[str], list[str]]:
+    """A name also selects those that continue it after a hyphen: "primary" has "primary-5"."""
+
+    def selected_by(word: str) -> list[str]:
+        if found := [name for name in known if word in (name, name.partition("-")[0])]:
+            return found
+        raise argparse.ArgumentTypeError(f'unknown "{word}": choose from {", ".join(known)}')
+
+    return lambda given: list(dict.fromkeys(n for w in given.split(",") for n in selected_by(w)))
+
+
+def parse(arguments: Sequence[str]) -> argparse.Namespace:
+    """Return the options. Exits if they are invalid."""
+    parser = argparse.ArgumentParser(prog="python -m bench.harm", description=__doc__)
+    add = parser.add_argument
+    for option, known in (
+        ("--competitors", COMPETITORS),
+        ("--modes", MODES),
+        ("--members", [str(count) for count in MEMBERS]),
+        ("--faults", list(BY_NAME)),
+    ):
+        add(option, type=_any_of(known), default=list(known), help=f"any of {', '.join(known)}")
+    add("--jobs", type=int, default=4, help="clusters at a time: %(default)s")
+    add("--add", action="store_true", help="keep the stored cells that are not measured again")
+    add("--json", type=Path, default=results.FILE, help="another file for the results")
+    add("--logs", type=Path, help="keep all logs in this directory, not only those of failures")
+    add("--bin-dir", type=Path, help="PostgreSQL's programs")
+    add("--report", action="store_true", help="only write the stored results into the manual")
+    options = parser.parse_args(arguments)
+    if options.jobs < 1:
+        parser.error(f"--jobs is {options.jobs}: it must be at least 1")
+    if options.report and not options.json.exists():
+        parser.exit(2, f"{options.json} does not exist: `make race` writes it\n")
+    if not options.json.parent.is_dir():
+        parser.exit(2, f"directory {options.json.parent} does not exist\n")
+    return options
+
+
+def _measure(options: argparse.Namespace) -> None:
+    if os.geteuid() != 0:
+        sys.exit("the harm table needs root, for its namespaces")
+    if missing := [program for program in _PROGRAMS if not shutil.which(program)]:
+        sys.exit(f"the harm table needs these programs in PATH: {', '.join(missing)}")
+    bin_dir = (options.bin_dir or servers.preferred()).resolve()
+    machine = describe_machine(bin_dir)
+    with results.changing(options.json) as stored:
+        if not options.add:
+            stored.cells, stored.setups = [], {}
+        stored.setups |= {name: f"{version(name)}: {machine}" for name in options.competitors}
+    logs = (options.logs or Path(tempfile.mkdtemp(prefix="pgregent-harm-"))).resolve()
+    logs.mkdir(parents=True, exist_ok=True)
+    chosen = product(options.competitors, options.modes, map(int, options.members))
+    # Exit as on Ctrl-C, so that every cluster is stopped.
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    try:
+        Run(bin_dir, options.json, logs, keep_logs=bool(options.logs)).play(
+            [Entrant(*each) for each in chosen], [BY_NAME[n] for n in options.faults], options.jobs
+        )
+    finally:
+        with suppress(OSError):
+            logs.rmdir()
+
+
+def main() -> None:
+    options = parse(sys.argv[1:])
+    if not options.report:
+        _measure(options)
+    found = results.read(options.json)
+    if options.report or options.json == results.FILE:
+        fill(PAGE, "harm", table.text(found))
+    print(table.verdict(found), end="")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,237 @@
+"""Three hosts, each with an etcd member; two or three of them run PostgreSQL and its manager.
+
+Needs mount, network and pid namespaces of its own, whose end removes everything that it starts.
+"""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import urllib.request
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, TypeVar
+
+import psycopg
+import yaml
+
+from bench.harm.results import PATRONI, PGREGENT, SYNCHRONOUS, Entrant
+from bench.harm.switch import Switch, on
+from bench.race.competitor import STREAMING, write
+from tests.cluster.chaos.net import Host, processes_in, run
+from tests.cluster.command import COMMAND, clean_environment
+from tests.cluster.plain import as_servers_user, own
+from tests.cluster.processes import send, wait_for
+
+T = TypeVar("T")
+TIMERS = {"ttl": 30, "loop_wait": 10, "retry_timeout": 10}
+DATA = Path("/run/harm")
+_NETWORK = "192.0.2"
+_REST, _ETCD, _ETCD_PEER = 8008, 2379, 2380
+_COMMANDS = {PGREGENT: (*COMMAND, "agent"), PATRONI: (sys.executable, "-m", "patroni")}
+_START_S = 240.0
+_NO_PROXY = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+def wait(what: str, condition: Callable[[], T | None], timeout: float) -> T:
+    """Return the first true result of `condition`, for which a server may be unreachable at times.
+    Raises AssertionError after the timeout."""
+
+    def attempt() -> T | None:
+        with suppress(psycopg.Error, OSError):
+            return condition()
+        return None
+
+    return wait_for(what, attempt, timeout=timeout, every=1.0)
+
+
+def connect(host: Host) -> psycopg.Connection:
+    """Open a session from the host itself, so that no fault of the network separates the two."""
+    login = "user=postgres dbname=postgres sslmode=disable gssencmode=disable connect_timeout=3"
+    with on(host):
+        return psycopg.connect(f"host={host.address} {login}", autocommit=True)
+
+
+def query(host: Host, statement: str) -> list[Any]:
+    """Return the first column of a statement's rows. Raises psycopg.Error."""
+    with connect(host) as conn:
+        cursor = conn.execute(statement.encode())
+        return [row[0] for row in cursor] if cursor.description else []
+
+
+def _request(host: Host, port: int, method: str, path: str, body: object = None) -> bytes:
+    """Raises OSError unless the answer is a success."""
+    data = None if body is None else json.dumps(body).encode()
+    url, headers = f"http://{host.address}:{port}{path}", {"Content-Type": "application/json"}
+    request = urllib.request.Request(url, data, headers, method=method)
+    with on(host), _NO_PROXY.open(request, timeout=5) as answer:
+        return answer.read()
+
+
+def _etcd_status(host: Host) -> tuple[str, str | None]:
+    """Return the id of the host's etcd member, and that of its leader."""
+    status = json.loads(_request(host, _ETCD, "POST", "/v3/maintenance/status", {}))
+    return status["header"]["member_id"], status.get("leader")
+
+
+class Cluster:
+    """The hosts' data are in memory, and their logs in `logs`."""
+
+    def __init__(self, entrant: Entrant, bin_dir: Path, logs: Path) -> None:
+        self.entrant, self._bin_dir, self._logs = entrant, bin_dir, logs
+        self.hosts = [Host(f"n{n}", f"{_NETWORK}.{n}", f"n{n}") for n in (1, 2, 3)]
+        self.members = self.hosts[: entrant.members]
+        self._children: list[subprocess.Popen[bytes]] = []
+        for place in ("/run", "/dev/shm"):
+            run("mount", "--no-mtab", "-t", "tmpfs", "none", place)
+        for host in self.hosts:
+            run("ip", "netns", "add", host.namespace)
+            (DATA / host.name).mkdir(parents=True)
+            own(DATA / host.name)
+        self.switch = Switch(self.hosts)
+
+    def start(self) -> None:
+        """Create the cluster, with the first host as its primary."""
+        first, *others = self.members
+        for host in self.hosts:
+            self._start_etcd(host)
+        wait("etcd has a leader", lambda: all(_etcd_status(h)[1] for h in self.hosts), _START_S)
+        self._start_agent(first)
+        wait("the first member is primary", self.primary, _START_S)
+        for host in others:
+            self._start_agent(host)
+        wait("all standbys stream", self.healthy_primary, _START_S)
+
+    def configuration(self, host: Host) -> dict[str, Any]:
+        """Return the content of a member's file, which does not depend on the competitor."""
+        rest, server = f"{host.address}:{_REST}", f"{host.address}:5432"
+        parameters = {"shared_buffers": "16MB", "wal_log_hints": "on"}
+        return {
+            "scope": "harm",
+            "name": host.name,
+            "restapi": {"listen": rest, "connect_address": rest},
+            "etcd3": {"hosts": [f"{each.address}:{_ETCD}" for each in self.hosts]},
+            "watchdog": {"mode": "off"},
+            "bootstrap": {
+                "dcs": {
+                    **TIMERS,
+                    "synchronous_mode": "quorum" if self.entrant.mode == SYNCHRONOUS else False,
+                    "postgresql": {"use_pg_rewind": True, "parameters": parameters},
+                },
+                "initdb": [{"encoding": "UTF8"}, {"locale": "C.UTF-8"}, "data-checksums"],
+            },
+            "postgresql": {
+                "listen": server,
+                "connect_address": server,
+                "data_dir": str(DATA / host.name / "data"),
+                "bin_dir": str(self._bin_dir),
+                "authentication": {
+                    "superuser": {"username": "postgres", "password": "unused"},
+                    "replication": {"username": "replicator", "password": "unused"},
+                },
+                "parameters": {"unix_socket_directories": str(DATA / host.name)},
+                "pg_hba": [
+                    "local all all trust",
+                    f"host all all {_NETWORK}.0/24 trust",
+                    f"host replication all {_NETWORK}.0/24 trust",
+                ],
+            },
+        }
+
+    def configure(self, **changes: object) -> None:
+        """Change the dynamic configuration. Raises OSError."""
+        _request(self.members[0], _REST, "PATCH", "/config", changes)
+
+    def primary(self) -> Host | None:
+        """Return the member that passes a load balancer's check for the primary."""
+        return next((host for host in self.members if _passes(host, "/primary")), None)
+
+    def healthy_primary(self) -> Host | None:
+        """Return the primary if all others stream from it, in the cluster's mode, and pass the
+        check for a standby. Raises psycopg.Error."""
+        primary = self.primary()
+        standbys = [host for host in self.members if host is not primary]
+        if primary is None or not all(_passes(host, "/replica") for host in standbys):
+            return None
+        wanted = ("quorum", "sync") if self.entrant.mode == SYNCHRONOUS else ("async",)
+        ready = [state for state in query(primary, STREAMING) if state in wanted]
+        return primary if len(ready) == len(standbys) else None
+
+    def move_etcd_leader(self, host: Host) -> None:
+        """Make this host's etcd member the leader."""
+
+        def is_moved() -> bool:
+            wanted, leader = _etcd_status(host)
+            for other in self.hosts:
+                if leader != wanted and _etcd_status(other)[0] == leader:
+                    path = "/v3/maintenance/transfer-leadership"
+                    _request(other, _ETCD, "POST", path, {"targetID": wanted})
+            return all(_etcd_status(each)[1] == wanted for each in self.hosts)
+
+        wait(f"etcd's leader is on {host.name}", is_moved, 60)
+
+    def signal(self, host: Host, number: signal.Signals) -> None:
+        """Signal every process of a host, also those that are started meanwhile."""
+        done: set[int] = set()
+        while rest := processes_in(host.namespace) - done:
+            send(sorted(rest), number)
+            done |= rest
+
+    def boot(self, host: Host) -> None:
+        """Start a member's host after all its processes were killed."""
+        self._start_etcd(host)
+        self._start_agent(host)
+
+    def _start_etcd(self, host: Host) -> None:
+        peer, client = f"http://{host.address}:{_ETCD_PEER}", f"http://{host.address}:{_ETCD}"
+        peers = ",".join(f"{h.name}=http://{h.address}:{_ETCD_PEER}" for h in self.hosts)
+        command = (
+            *("etcd", f"--name={host.name}", f"--data-dir={DATA / host.name / 'etcd'}"),
+            *(f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"),
+            *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
+            f"--initial-cluster={peers}",
+        )
+        self._spawn(host, command, f"{host.name}-etcd.log")
+
+    def _start_agent(self, host: Host) -> None:
+        file = write(DATA / host.name / "node.yml", yaml.safe_dump(self.configuration(host)))
+        command = (*as_servers_user(), *_COMMANDS[self.entrant.competitor], str(file))
+        self._spawn(host, command, f"{host.name}.log")
+
+    def _spawn(self, host: Host, command: Sequence[str], log_name: str) -> None:
+        """Killed processes are reaped first: a zombie's pid file would still seem to be in use."""
+        self._children = [child for child in self._children if child.poll() is None]
+        home = DATA / host.name
+        environment = {
+            name: value
+            for name, value in clean_environment(HOME=str(home)).items()
+            if not name.lower().endswith("_proxy")
+        }
+        with (self._logs / log_name).open("ab") as log:
+            child = subprocess.Popen(
+                [*host.prefix, *command],
+                cwd=home,
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+        self._children.append(child)
+
+    def save_server_logs(self) -> None:
+        """Copy the logs that PostgreSQL wrote beside its data."""
+        for log in {*DATA.glob("*/*.log"), *DATA.glob("*/data/*.log"), *DATA.glob("*/data/log/*")}:
+            with suppress(OSError):
+                name = str(log.relative_to(DATA)).replace(os.sep, "-")
+                (self._logs / name).write_bytes(log.read_bytes())
+
+
+def _passes(host: Host, check: str) -> bool:
+    try:
+        _request(host, _REST, "GET", check)
+    except OSError:
+        return False
+    return True
