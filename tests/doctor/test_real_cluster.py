@@ -186,6 +186,8 @@ def test_an_asynchronous_cluster_without_the_short_lease(cluster: Cluster) -> No
     with edited(cluster, standby, lambda document: document["pgregent"].update(short_lease=False)):
         text = f"would take 21.7 s: the configuration of {standby}"
         expect(cluster, ("asynchronous", None, ""), ("slow_failover", primary, text))
+        for command in ("doctor", "why"):
+            assert "network fault of up to 21 s" in cluster.cli(command).out
     configure(cluster, "--set", "synchronous_mode=quorum")
 
 

@@ -58,6 +58,7 @@ ASYNCHRONOUS = "tests/stories/test_asynchronous.py::"
 POOLERS = "tests/stories/test_poolers.py::"
 SHORT_LEASE = "tests/stories/test_short_lease.py::"
 UPGRADE = "tests/stories/test_upgrade.py::"
+NETWORK = "tests/stories/test_network_faults.py::"
 
 MUTANTS: tuple[Mutant, ...] = (
     # Synchronous standby sets and their changes
@@ -548,8 +549,8 @@ this promotion; stopping PostgreSQL"
     Mutant(
         name="grants of an older sync set counted",
         file="core/lease.py",
-        old="    sync_set = register.sync_set\n",
-        new="    sync_set = register.rules[0]\n",
+        old="    sync_set = register.sync_set\n    if needed == 0",
+        new="    sync_set = register.rules[0]\n    if needed == 0",
         why="That set may have been dropped without a reply, so the other members can elect.",
         caught_by=DCS_STORIES + "test_grants_of_a_sync_set_dropped_without_a_reply_do_not_count",
         says="S6: ",
@@ -1257,5 +1258,51 @@ state.read_at = state.now
         why="Both versions acknowledge commits at once.",
         caught_by=ROLLBACK + "test_the_rollback_waits_for_the_new_primary_to_stop[cut off]",
         says="n1 acknowledged a write",
+    ),
+    # Network faults
+    Mutant(
+        name="cut-off primary serves for its whole lease",
+        file="core/lease.py",
+        old="    return min(end, max(read_at, majority_at) + state.settings.isolation_timeout)",
+        new="    return end",
+        why="A failover loses twice as many commits as with Patroni.",
+        caught_by=NETWORK + "test_an_asynchronous_primary_rides_out_a_cut[True-15.0-3]",
+        says="assert False",
+    ),
+    Mutant(
+        name="primary killed at the end of its lease",
+        file="core/lease.py",
+        old="    return max(0.0, state.settings.kill_after - lease)",
+        new="    return 0.0",
+        why="A short fault of the whole network ends all sessions.",
+        caught_by=NETWORK + "test_an_asynchronous_primary_rides_out_a_cut[True-15.0-2]",
+        says="assert False",
+    ),
+    Mutant(
+        name="own isolation taken for the primary's silence",
+        file="core/failover/election.py",
+        old="    if not positive and explains_silence(state, register.primary.name):",
+        new="    if False:",
+        why="A healthy primary is replaced after a fault of the whole network.",
+        caught_by=NETWORK + "test_sessions_survive_a_blackout[n1-5.0-on-3]",
+        says="n1 acknowledges a write",
+    ),
+    Mutant(
+        name="flapping link does not prolong the damping",
+        file="core/failover/damping.py",
+        old="            state.damped_until = state.now + state.settings.damping_period",
+        new="            pass",
+        why="A link that goes on flapping causes two failovers in every period.",
+        caught_by=NETWORK + "test_a_flapping_link_causes_two_failovers[3]",
+        says="== 3",
+    ),
+    Mutant(
+        name="suspended server resumed after its deadline",
+        file="adapters/postgres/process/guard.py",
+        old="        if since is None or (until is not None and until <= boottime()):",
+        new="        if since is None:",
+        why="A primary that may have been replaced acknowledges commits.",
+        caught_by=GUARD + "test_a_new_deadline_within_the_grace_period_resumes_the_server",
+        says="== 0",
     ),
 )

@@ -32,6 +32,7 @@ def check_warns_of_lag(site: Site) -> None:
     checked = site.on_host("b1", "adopt", "--check")
     assert "maximum_lag_on_failover (1048576 bytes)" in checked.out, checked.message
     assert "none could be promoted" not in checked.out
+    assert "a network fault of up to" in checked.out and "synchronous_mode: on" in checked.out
     senders = [pid for (pid,) in site.sql("b1", "SELECT pid FROM pg_stat_replication")]
     try:
         for pid in senders:

@@ -8,6 +8,7 @@ import pytest
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import Pgregent
 from pgregent.config.timers import timing_settings
+from pgregent.core.events import ResetDamping
 from pgregent.core.failover.damping import is_damped
 from tests.stories.story import Story
 from tests.stories.test_asynchronous import settle_on, state_of
@@ -176,6 +177,15 @@ def test_only_silence_is_damped(fault: str, seconds: float) -> None:
     old = story[story.register.primary.name]
     old.kill_server() if fault == "server" else old.kill(silently=fault == "power")
     assert seconds < failover_time(story, old.name) < seconds + 1.5
+
+
+def test_a_drill_ends_the_damping_of_its_own_failovers() -> None:
+    story = cluster(3, "on")
+    flap(story, 2)
+    for node in story.cluster.nodes.values():
+        node.agent.post(ResetDamping(story.register.term))
+    flap(story, 1)
+    assert story.register.term == 4
 
 
 def test_crashes_do_not_begin_the_damping() -> None:
