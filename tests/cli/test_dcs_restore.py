@@ -106,6 +106,14 @@ def test_a_member_that_vanishes_after_the_preview_is_not_given_up(agents: Agents
     assert "does not hear from n3, which may have more commits" in said and not agents.asked
 
 
+def test_a_member_that_returns_after_the_preview_is_not_given_up(agents: Agents):
+    starting = "n3 cannot be promoted: PostgreSQL is not running"
+    back = status(N3, ALONE, state="starting", lsn=None, refusal=starting)
+    deaf = status(N2, ALONE, missing=[{"name": "n1"}, {"name": "n3"}])
+    said = agents.failure(deaf, back, given_up=("n1", "n3"))
+    assert not agents.asked and "does not hear from n3, which may have more commits" in said
+
+
 def test_an_ineligible_member_with_more_wal_is_not_passed_over(agents: Agents):
     tagged = status(N3, ALONE, lsn="1/0", refusal="n3 cannot be promoted: tagged nofailover")
     said = agents.failure(status(N2, ALONE, refusal="n3 has more WAL"), tagged)

@@ -68,7 +68,8 @@ class _Wait:
 
 class PrimarySearch:
     """Follows a restored cluster. `given_up` are the members whose commits the operator has agreed
-    to lose: no loss is accepted while any other member is missing."""
+    to lose: no loss is accepted while the candidate misses any other member, or one that answers.
+    """
 
     def __init__(self, target: Target, given_up: Collection[str], steps: Steps) -> None:
         self._target, self._given_up, self._steps = target, frozenset(given_up), steps
@@ -161,7 +162,8 @@ class PrimarySearch:
         if self._canceled:
             remedy = f"make sure that the old primary is stopped, then run {command}"
             return _Wait(self._canceled, remedy, is_stuck=True)
-        if others := sorted(set(missing) - self._given_up):
+        # One that answers by now is not stopped, as the operator was asked to ensure.
+        if others := sorted(set(missing) - self._given_up.difference(cluster.answers)):
             return _Wait(
                 f"{name} does not hear from {' and '.join(others)}, which may have more commits",
                 f"bring that back, or give up its commits too, with {command}",
