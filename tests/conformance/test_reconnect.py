@@ -234,6 +234,26 @@ async def test_a_late_welcome_delivers_nothing_and_is_not_hung_up_on(
     assert not accepted[0].ended
 
 
+@pytest.mark.parametrize("subscriber", [False, True])
+async def test_redialing_does_not_repeat_the_last_heartbeat_of_a_stalled_agent(
+    monkeypatch: pytest.MonkeyPatch, *, subscriber: bool
+) -> None:
+    """An agent whose main loop is held up publishes nothing, but still accepts connections."""
+    for name in ("STUCK_AFTER_S", "REDIAL_S"):
+        monkeypatch.setattr(channel, name, getattr(channel, name) / 10)
+    one, two = await Node("n1", subscriber=subscriber).start(), await Node("n2").start()
+    try:
+        two.channel.publish(b"last")
+        two.know(n1=1)
+        one.know(n2=two.port)
+        await until(lambda: len(one.closed()) >= 3, "n1 replaces its silent connections")
+        assert one.payloads("n2") == [b"last"]
+        two.channel.publish(b"next")
+        await until(lambda: one.payloads("n2") == [b"last", b"next"], "n2 is heard again")
+    finally:
+        await asyncio.gather(one.stop(), two.stop())
+
+
 async def test_attempts_on_a_frozen_peer_overlap_and_end(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("CONNECT_S", "REDIAL_S"):
         monkeypatch.setattr(channel, name, getattr(channel, name) / 20)

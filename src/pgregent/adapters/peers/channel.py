@@ -118,6 +118,8 @@ class PeerChannel:
         self._last_refusal = ""
         self._hellos: defaultdict[str, _Hellos] = defaultdict(_Hellos)
         self._latest: bytes | None = None
+        self._delivered: dict[str, bytes] = {}
+        """Each peer's last payload. Every new connection begins with the peer's latest one."""
         self._session: aiohttp.ClientSession | None = None
 
     def routes(self) -> list[web.RouteDef]:
@@ -147,6 +149,7 @@ class PeerChannel:
             self._drop(name, f"{name} is no longer a member")
             self._why.pop(name, None)
             self._hellos.pop(name, None)
+            self._delivered.pop(name, None)
             round_trips.forget(name)
         for name in before.keys() & self._peers.keys():
             if self._dials(name) and before[name] != self._peers[name]:
@@ -399,10 +402,14 @@ class PeerChannel:
         del self._links[link.role, link.name]
         if link.role is Role.PEER:
             self._why[link.name] = reason
+            if evidence is not Evidence.LOCAL:
+                self._delivered.pop(link.name, None)
             self._on_event(PeerClosed(link.name, evidence, reason))
 
     async def _receive(self, link: _Link) -> None:
         try:
+            # Otherwise redialing a peer that has stopped publishing would make it look alive.
+            repeated = self._delivered.get(link.name)
             while True:
                 payload = link.verifier.verify(await link.wire.receive(None))
                 if link.over.is_set():
@@ -410,7 +417,8 @@ class PeerChannel:
                 link.received_at = time.monotonic()
                 if link.role is Role.SUBSCRIBER:
                     self._on_event(SubscriberMessage(link.name, payload))
-                else:
+                elif payload != repeated:
+                    self._delivered[link.name], repeated = payload, None
                     self._on_event(PeerMessage(link.name, payload, link.received_at))
         except Ended as end:
             self._end(link, self._evidence_of(link, end), str(end))
