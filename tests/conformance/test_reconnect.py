@@ -254,6 +254,22 @@ async def test_redialing_does_not_repeat_the_last_heartbeat_of_a_stalled_agent(
         await asyncio.gather(one.stop(), two.stop())
 
 
+async def test_an_address_that_changes_as_the_welcome_arrives_is_dialed(
+    dialer: tuple[Node, list[Accepted]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node, accepted = dialer
+    moved = await Node("n2").start()
+    try:
+        moved.know(n1=1)
+        moved.channel.publish(b"moved")
+        monkeypatch.setattr(auth, "check_welcome", lambda *_: node.know(n2=moved.port))
+        await until(lambda: accepted, "n1 dials")
+        await accepted[0].welcome(b"old")
+        await until(lambda: b"moved" in node.payloads("n2"), "n1 dials the new address", SOON_S)
+    finally:
+        await moved.stop()
+
+
 async def test_attempts_on_a_frozen_peer_overlap_and_end(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("CONNECT_S", "REDIAL_S"):
         monkeypatch.setattr(channel, name, getattr(channel, name) / 20)

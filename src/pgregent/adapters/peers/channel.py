@@ -219,7 +219,9 @@ class PeerChannel:
                 if (wait := self._needs_link_in(name)) <= 0:
                     running.add(group.create_task(attempt()))
                     wait = REDIAL_S
-                _, running = await asyncio.wait(running, timeout=wait)
+                # After a change of address, the link can briefly be the previous dialer's.
+                if running:
+                    _, running = await asyncio.wait(running, timeout=wait)
                 if not running:
                     await asyncio.sleep(random.uniform(*RETRY_S))
 
