@@ -120,8 +120,15 @@ def test_an_ineligible_member_with_more_wal_is_not_passed_over(agents: Agents):
     assert "n3 has more WAL; n3 cannot be promoted: tagged nofailover" in said and not agents.asked
 
 
-def test_a_live_primarys_objection_stands(agents: Agents):
-    said = agents.failure(status(N2, ALONE, given_up="election cancelled: n1 is healthy"))
+@pytest.mark.parametrize(
+    "why",
+    [
+        "election cancelled: n1 is healthy",
+        "n1 was still alive 1 s ago: stop it, then run the command again",
+    ],
+)
+def test_a_live_primarys_objection_stands(agents: Agents, why: str):
+    said = agents.failure(status(N2, ALONE, given_up=why))
     assert "make sure that the old primary is stopped" in said and agents.asked == ["n2"]
 
 

@@ -145,7 +145,8 @@ class PrimarySearch:
         why = "" if status["primary"] == name else status["loss"].get("given_up", "")
         # The votes can show what the statuses did not. Anything else may be a live primary's
         # objection, which a second attempt must not override.
-        if why and "has more WAL" not in why and "run the command again" not in why:
+        may_repeat = "has more WAL" in why or "run the command again" in why
+        if why and (not may_repeat or "was still alive" in why):
             self._canceled = f"the promotion of {name} was canceled: {why}"
         return None
 
