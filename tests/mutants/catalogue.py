@@ -1263,7 +1263,7 @@ state.read_at = state.now
     Mutant(
         name="cut-off primary serves for its whole lease",
         file="core/lease.py",
-        old="    return min(end, max(read_at, majority_at) + state.settings.isolation_timeout)",
+        old="    return min(end, contact_at + state.settings.isolation_timeout)",
         new="    return end",
         why="A failover loses twice as many commits as with Patroni.",
         caught_by=NETWORK + "test_an_asynchronous_primary_rides_out_a_cut[True-15.0-3]",
@@ -1293,7 +1293,7 @@ state.read_at = state.now
         old="            state.damped_until = state.now + state.settings.damping_period",
         new="            pass",
         why="A link that goes on flapping causes two failovers in every period.",
-        caught_by=NETWORK + "test_a_flapping_link_causes_two_failovers[3]",
+        caught_by=NETWORK + "test_a_flapping_link_causes_two_failovers[on-3]",
         says="== 3",
     ),
     Mutant(

@@ -11,6 +11,7 @@ from pgregent.config.timers import timing_settings
 from pgregent.core.events import ResetDamping
 from pgregent.core.failover.damping import is_damped
 from tests.stories.story import Story
+from tests.stories.test_accepted_loss import ask
 from tests.stories.test_asynchronous import settle_on, state_of
 
 sizes = pytest.mark.parametrize("members", [2, 3])
@@ -83,6 +84,44 @@ def test_one_setting_chooses_the_tolerance(timeout: float) -> None:
     story.run(timeout - 0.2)
     assert story.register.term == 1
     assert failover_time(story) < 0.8
+
+
+@pytest.mark.parametrize("after", [8.0, 15.0])
+def test_a_stall_of_the_standby_does_not_delay_the_failover(after: float) -> None:
+    story = cluster(2)
+    story["n1"].kill(silently=True)
+    story.run(after)
+    story["n2"].freeze()
+    story.run(1.0)
+    story["n2"].thaw()
+    assert after + 1.0 + failover_time(story) < 21.5
+
+
+def test_an_accepted_loss_waits_until_the_old_primary_is_suspended() -> None:
+    story = cluster(2, ttl=60, retry_timeout=20)
+    story.isolate("n1")
+    story.run(6.2)
+    assert ask(story, "n2") == ""
+    story.until("n2 serves", lambda: story.serves("n2"), 50.0)
+    assert story.is_suspended("n1")
+
+
+@modes
+def test_a_suspended_primary_stops_on_request(mode: str) -> None:
+    story = cluster(3, mode)
+    story.isolate("n1")
+    story.until("n1 is suspended", lambda: story.is_suspended("n1"), 30.0)
+    story["n1"].leave()
+    story.until("the agent exits", lambda: story["n1"].agent is None, 7.0)
+
+
+def test_a_restart_of_the_agent_does_not_resume_an_isolated_primary() -> None:
+    story = cluster(3)
+    story.isolate("n1")
+    story.run(11.0)
+    story["n1"].restart_agent(after=1.0)
+    story.run(1.0)
+    assert story.is_suspended("n1")
 
 
 def test_a_crash_of_postgres_is_not_waited_for() -> None:
@@ -159,8 +198,9 @@ def flap(story: Story, times: int) -> None:
 
 
 @sizes
-def test_a_flapping_link_causes_two_failovers(members: int) -> None:
-    story = cluster(members, "on", failover_damping_period=40)
+@modes
+def test_a_flapping_link_causes_two_failovers(members: int, mode: str) -> None:
+    story = cluster(members, mode, failover_damping_period=40, primary_silence_timeout=1.3)
     flap(story, 8)
     assert story.register.term == 3
     assert all(is_damped(state_of(story, name)) for name in story.cluster.nodes)
@@ -177,6 +217,15 @@ def test_only_silence_is_damped(fault: str, seconds: float) -> None:
     old = story[story.register.primary.name]
     old.kill_server() if fault == "server" else old.kill(silently=fault == "power")
     assert seconds < failover_time(story, old.name) < seconds + 1.5
+
+
+@pytest.mark.parametrize("timeout", [None, 1.3, 12.0])
+def test_a_damped_asynchronous_failover_needs_no_second_lease(timeout: float | None) -> None:
+    story = cluster(3, primary_silence_timeout=timeout)
+    for name in story.cluster.nodes:
+        state_of(story, name).damped_until = float("inf")
+    story["n1"].kill(silently=True)
+    assert 20.5 < failover_time(story) < 21.5
 
 
 def test_a_drill_ends_the_damping_of_its_own_failovers() -> None:

@@ -43,12 +43,15 @@ def lease_end(state: State) -> float | None:
     sync_set = register.sync_set
     needed = len(sync_set.members) if sync_set.asynchronous else sync_set.k
     end = max(read_at, _granted_at_least(state, register, needed)) + lease_duration(state, register)
-    if not sync_set.asynchronous or state.now >= state.agent_restart_since:
+    if not sync_set.asynchronous:
         return end
     # A primary in the minority will probably be replaced, and lose what it acknowledges. So it
     # stops early. One in the majority needs the rest of its lease for the DCS to elect a leader.
     majority_at = _granted_at_least(state, register, (len(sync_set.members) + 1) // 2)
-    return min(end, max(read_at, majority_at) + state.settings.isolation_timeout)
+    contact_at = max(read_at, majority_at)
+    if contact_at >= state.agent_restart_since:
+        return end
+    return min(end, contact_at + state.settings.isolation_timeout)
 
 
 def lease_duration(state: State, register: Register) -> float:

@@ -19,7 +19,7 @@ from pgregent.core.types import Record, Register
 TICK = 0.05
 FAILOVER_TICK = 0.01
 """Seconds between ticks while a member is not settled, and while no primary is known to serve."""
-FAILOVER_LIMIT = 15.0
+FAILOVER_LIMIT = 25.0
 """Seconds without a primary after which milliseconds no longer matter."""
 LATE_AFTER = 0.2
 """Seconds without a member's heartbeat after which it may have failed."""

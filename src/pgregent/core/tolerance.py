@@ -1,7 +1,6 @@
 """Which network faults a cluster rides out, for `why`, `doctor` and the configuration checks."""
 
 from pgregent.core.failover.damping import is_damped
-from pgregent.core.short_lease import promise_validity
 from pgregent.core.state import State
 from pgregent.core.timing import (
     RECONNECT_TIME,
@@ -20,9 +19,9 @@ def silence_timeout(state: State) -> float:
     if register is None or not register.rules or not register.sync_set.asynchronous:
         return max(seconds, damped)
     record = state.published if state.is_primary else state.peer(register.primary.name).record
-    if record is not None and record.short_lease and damped <= promise_validity(register):
+    if record is not None and record.short_lease:
         return max(surely_expired(record.short_lease), damped)
-    return max(seconds, damped) + surely_expired(register.sync_set.lease)
+    return max(seconds + surely_expired(register.sync_set.lease), damped)
 
 
 def describe_tolerance(settings: Settings, timeout: float | None = None) -> str:
@@ -33,9 +32,13 @@ def describe_tolerance(settings: Settings, timeout: float | None = None) -> str:
     if settings.synchronous:
         return f"{rides_out}; a longer one can, but that loses no commit that a standby confirmed"
     lease = short_lease_seconds(settings) if settings.short_lease else asynchronous_lease(settings)
+    # A primary that still reaches most members serves for its whole lease.
+    first = _seconds(lease)
+    if settings.isolation_timeout < lease:
+        first = f"{settings.isolation_timeout:g} to {first}"
     return (
         f"{rides_out}; a longer one can lose the commits of its first "
-        f"{_seconds(min(lease, settings.isolation_timeout))}, and what had not been replicated; "
+        f"{first}, and what had not been replicated; "
         f"`synchronous_mode: on` loses none, and fails over after {settings.suspect_after:g} s"
     )
 

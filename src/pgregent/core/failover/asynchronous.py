@@ -8,9 +8,10 @@ for its vote instead, and nothing is lost. The short lease (core/short_lease.py)
 wait much earlier.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
+from pgregent.core.failover.damping import earliest_replacement
 from pgregent.core.requests import probe
 from pgregent.core.short_lease import promised_suspension
 from pgregent.core.state import State
@@ -143,8 +144,8 @@ def _why_wait_for_primary(
         limit = state.settings.primary_start_timeout if recovers else VOTE_LIMIT
         if state.now - max(began, state.peer(writer.name).returned_at) < limit:
             return f"waiting for the vote of {writer.name}, which has all commits"
-    over = began + max(sync_set.lease for sync_set in lost) * DRIFT
-    over = min(over, promised_suspension(state, register)) + GUARD_TIME
+    over = leases_expired_at(state, register, lost, began)
+    over = max(over, earliest_replacement(state, register))
     probes = (why for r in lost if (why := _probe_old_primary(state, r.writer, over)))
     why = next(probes, "") if state.now >= over - PROBE_AGE else ""
     if state.now < over:
@@ -153,6 +154,15 @@ def _why_wait_for_primary(
             "(asynchronous replication)"
         )
     return why
+
+
+def leases_expired_at(
+    state: State, register: Register, sync_sets: Iterable[SyncSet], began: float
+) -> float:
+    """By when the primaries of these sync sets have stopped, if nothing has renewed their leases
+    since `began`."""
+    over = began + max(sync_set.lease for sync_set in sync_sets) * DRIFT
+    return min(over, promised_suspension(state, register)) + GUARD_TIME
 
 
 def _probe_old_primary(state: State, writer: Incarnation, over: float) -> str:

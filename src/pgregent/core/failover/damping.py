@@ -16,6 +16,15 @@ def is_damped(state: State) -> bool:
     return state.settings.damping_period > 0.0 and state.now < state.damped_until
 
 
+def earliest_replacement(state: State, register: Register) -> float:
+    """When the damping allows a silent asynchronous primary to be replaced. Its election begins as
+    usual: a later one would miss the short lease's promise, and add a whole lease."""
+    peer = state.peer(register.primary.name)
+    if not is_damped(state) or peer.closed:
+        return float("-inf")
+    return min(peer.heard_at, state.register_seen_at) + state.settings.damped_timeout
+
+
 def note_failovers(state: State) -> None:
     """Begin damping if the register shows repeated failovers. Their times are from other members'
     wall clocks; an error there changes only how long the damping lasts."""

@@ -34,6 +34,8 @@ _NOT_RUNNING = (PgState.STOPPED, PgState.ABSENT, PgState.STARTING)
 STUCK_LIMIT = 3.0
 """The minimum number of seconds without a response from the primary's PostgreSQL that count as a
 failure: a healthy one gets a new connection about every 1.5 s."""
+AWAKE_LIMIT = 2.0
+"""Seconds after its own stall in which an agent would have heard a healthy primary."""
 PROMOTIONS_TRIED = 2
 UNFIT_FOR = 30.0
 """Seconds for which a member is not eligible after PROMOTIONS_TRIED failed promotions."""
@@ -62,11 +64,12 @@ def suspicion(state: State) -> Suspicion | None:
         return Suspicion(term, True, why)
     grace = state.started_at + state.settings.startup_grace
     first = peer.heard_at if peer.heard_at >= state.started_at else grace
-    heard = max(first, state.awake_since)
-    answered = peer.probed_ok_at
-    silent = state.now - max(heard, answered)
+    # After a stall of this agent, a long limit does not start anew: the promise would expire.
+    awake = state.now - state.awake_since >= max(AWAKE_LIMIT, state.settings.suspect_after)
+    heard = first if awake else max(first, state.awake_since)
+    silent = state.now - max(heard, peer.probed_ok_at)
     answer_limit, heartbeat_limit = suspicion_timeouts(state, register)
-    if is_damped(state):
+    if is_damped(state) and not register.sync_set.asynchronous:
         answer_limit = max(answer_limit, state.settings.damped_timeout)
         heartbeat_limit = max(heartbeat_limit, state.settings.damped_timeout)
     if silent >= answer_limit:

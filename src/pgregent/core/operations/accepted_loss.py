@@ -11,7 +11,8 @@ that is alive and reaches the DCS cancels:
 
 1. It begins an election, unless one is under way.
 2. It seals and votes: its WAL is complete from then on, and what it lacks is known.
-3. It leaves the others OBJECTION_TIME to object, and then names itself as the new primary.
+3. It leaves the others OBJECTION_TIME to object, waits for an asynchronous primary's lease to
+   expire, and then names itself as the new primary.
 
 The new register drops the older sync sets, which nobody here can satisfy. In their place it lists
 sync sets that only this member satisfies, since another one may have even fewer commits. It also
@@ -25,6 +26,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from pgregent.core.events import AcceptLoss
+from pgregent.core.failover.asynchronous import leases_expired_at
 from pgregent.core.failover.election import (
     choose_winner,
     vote_is_eligible,
@@ -44,7 +46,8 @@ OBJECTION_TIME = 3.0
 """Seconds between the start and the end of the election: a live primary reads the DCS every
 second."""
 REQUEST_TIMEOUT = 30.0
-"""Seconds for which the operator's assurance counts that the missing members are stopped."""
+"""Seconds for which the operator's assurance counts that the missing members are stopped, in
+addition to the lease."""
 HEARD_WITHIN = 2.0
 """Seconds after its last heartbeat for which a member counts as reachable."""
 ALIVE_WITHIN = 6.0
@@ -195,8 +198,8 @@ def plan_accepted_loss(state: State) -> None:
         return
     if register.seq > asked.seq + 1 or (register.seq > asked.seq and not register.electing):
         _cancel(state, f"the cluster's state has changed: {register.why}")
-    elif state.now - operation.since > REQUEST_TIMEOUT:
-        _cancel(state, f"not finished within {REQUEST_TIMEOUT:.0f} s: {state.why}")
+    elif state.now - operation.since > (limit := REQUEST_TIMEOUT + _longest_lease(register)):
+        _cancel(state, f"not finished within {limit:.0f} s: {state.why}")
     elif not register.electing:
         if why := why_no_loss(state):
             _cancel(state, why)
@@ -209,6 +212,10 @@ def plan_accepted_loss(state: State) -> None:
         _elect_self(state, register, asked)
 
 
+def _longest_lease(register: Register) -> float:
+    return max((sync_set.lease for sync_set in register.rules), default=0.0)
+
+
 def _describe_loss(asked: AcceptLoss) -> str:
     names = ", ".join(asked.missing)
     lost = f"commits that only {names} has" if names else "commits that no member has any more"
@@ -219,7 +226,10 @@ def _elect_self(state: State, register: Register, asked: AcceptLoss) -> None:
     if why := _why_not_best(state, register) or _objection(state, register):
         _cancel(state, why)
         return
-    if state.register_seen_at + OBJECTION_TIME > state.now:
+    # A cut-off asynchronous primary cannot object, and serves until its lease expires.
+    began = max(state.register_seen_at, state.voted_at)
+    expired_at = leases_expired_at(state, register, register.rules, began)
+    if max(state.register_seen_at + OBJECTION_TIME, expired_at) > state.now:
         state.why = (
             "failover with accepted loss: waiting in case a live primary cancels the election"
         )

@@ -9,6 +9,7 @@ from pgregent.core.failover.replay_lag import is_behind
 from pgregent.core.failover.slot_preference import missing_slots, slots_refusal
 from pgregent.core.failover.standby_leader import leader_candidates
 from pgregent.core.heartbeat import serving
+from pgregent.core.lease import has_deadline_passed, has_lease
 from pgregent.core.operations.switchover_readiness import (
     is_overdue,
     lag_to_wait_for,
@@ -69,7 +70,9 @@ def plan_leaving(state: State, leaving: Leaving) -> None:
         state.out.append(Exit())
         return
     since = max(leaving.since, state.postgres.answered_at)
-    if state.postgres.state is PgState.UNKNOWN and state.now - since > LEAVE_LIMIT:
+    silent = state.postgres.state is PgState.UNKNOWN and state.now - since > LEAVE_LIMIT
+    suspended = state.is_primary and has_deadline_passed(state) and not has_lease(state)
+    if silent or (suspended and state.now - leaving.since > LEAVE_LIMIT):
         state.why = "shutting down: PostgreSQL does not respond, stopping it immediately"
         request(state, Stop(immediate=True), preempt=True)
         return
