@@ -256,3 +256,17 @@ def test_a_new_primary_waits_for_a_standby_that_is_slow_to_connect() -> None:
     story.heal()
     failover_time(story)
     assert story.register.sync_set.k == 1
+
+
+def test_commits_do_not_wait_for_a_returning_standby_that_receives_nothing_yet() -> None:
+    """Its agent reconnects at once, but its walsender only at TCP's next retransmission."""
+    story = cluster(2, "on")
+    story.isolate("n2")
+    story.until("n2 is removed", lambda: story.register.sync_set.k == 0, 5.0)
+    story.heal()
+    story.block("sql", "n1", "n2")
+    for _ in range(4):
+        story.run(0.5)
+        story.acknowledges("n1", within=0.1)
+    story.heal()
+    story.until("n2 is added", lambda: story.register.sync_set.k == 1, 5.0)

@@ -195,6 +195,10 @@ def desired_sync_set(state: State) -> tuple[SyncSet, str]:
     streaming = streaming_members(state)
     streaming -= _without_agent(state, streaming)
     members = set(sync_set.members) if sync_set.writer == state.me else set[Incarnation]()
+    if state.settings.synchronous:
+        # After a network fault, WAL flows only from TCP's next retransmission on.
+        limit = state.settings.suspect_after
+        streaming -= {m for m in streaming - members if _unconfirmed_for(state, m) >= limit}
     highest = max((_sync_priority(state, m) for m in streaming), default=0)
     lower = (m for m in members | streaming if _sync_priority(state, m) < highest)
     spared = {m for m in lower if is_outranked(state, m, streaming)}
