@@ -12,7 +12,7 @@ from tests.sim.schedule import play
     ("mutant", "theme", "first"),
     [
         (mutants.one_seal_too_few, "false alarms", 1),
-        (mutants.older_rules_dropped_at_the_appointment, "relays", 139),
+        (mutants.older_rules_dropped_at_the_appointment, "relays", 650),
         (mutants.rule_replaced, "crashes", 10),
         (mutants.no_barrier, "crashes", mutants.NO_BARRIER_SEED),
         (mutants.no_checkpoint, "crashes", 10),
