@@ -64,7 +64,7 @@ def suspicion(state: State) -> Suspicion | None:
         return Suspicion(term, True, why)
     grace = state.started_at + state.settings.startup_grace
     first = peer.heard_at if peer.heard_at >= state.started_at else grace
-    # After a stall of this agent, a long limit does not start anew: the promise would expire.
+    # After a stall of this agent, a long limit does not start again: the promise would expire.
     awake = state.now - state.awake_since >= max(AWAKE_LIMIT, state.settings.suspect_after)
     heard = first if awake else max(first, state.awake_since)
     silent = state.now - max(heard, peer.probed_ok_at)
