@@ -15,6 +15,8 @@ from pgregent.core.errors import Refused
 
 _OVERHEAD_S = 3.0
 """Seconds of downtime besides pg_upgrade: the shutdown, the standbys' links, and the start."""
+_ANSWER_S = 30.0
+"""Seconds to wait for an agent's answer: the check itself keeps its host busy."""
 
 Report = Mapping[str, Any]
 
@@ -40,7 +42,7 @@ def check_members(target: Target, bin_dir: str) -> Plan:
         for name in waiting:
             started_at = (statuses.by_node[name] or {})["started_at"]
             asked = {"run": run, "bin_dir": bin_dir, "started_at": started_at}
-            answer = call_agent(target, name, UPGRADE_CHECK, asked)
+            answer = call_agent(target, name, UPGRADE_CHECK, asked, _ANSWER_S)
             if "report" in answer:
                 reports[name] = answer["report"]
             elif answer["step"] != shown.get(name, ""):
