@@ -81,7 +81,7 @@ def test_asynchronous_mode_is_accepted_and_its_risk_shown(tmp_path: Path, new: s
     assert "commits     asynchronous: the latest commits can be lost" in done.stdout
     assert "`synchronous_mode: on` prevents" in done.stdout
     (line,) = [text for text in done.stdout.splitlines() if text.startswith("  network ")]
-    assert "up to 20 s" in line and "first 10 to 19.5 s" in line and "synchronous_mode" in line
+    assert "up to 20 s" in line and "first 10-19.5 s" in line and "synchronous_mode" in line
 
 
 def test_environment_variables_override_the_file(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -973,7 +973,7 @@ state.read_at = state.now
     Mutant(
         name="asynchronous primary replaced before its lease expires",
         file="core/failover/asynchronous.py",
-        old="over = began + max(sync_set.lease for sync_set in lost) * DRIFT",
+        old="over = began + max(sync_set.lease for sync_set in sync_sets) * DRIFT",
         new="over = began",
         why="Two nodes acknowledge commits.",
         caught_by=ASYNCHRONOUS + "test_a_host_crash_fails_over_after_the_lease",

@@ -35,7 +35,7 @@ def describe_tolerance(settings: Settings, timeout: float | None = None) -> str:
     # A primary that still reaches most members serves for its whole lease.
     first = _seconds(lease)
     if settings.isolation_timeout < lease:
-        first = f"{settings.isolation_timeout:g} to {first}"
+        first = f"{settings.isolation_timeout:g}-{first}"
     return (
         f"{rides_out}; a longer one can lose the commits of its first "
         f"{first}, and what had not been replicated; "
