@@ -20,8 +20,8 @@ from pgregent.api.metrics import PROBLEMS
 from pgregent.api.status import status
 from pgregent.cli.main import main
 from pgregent.config.load import check_config
-from pgregent.core.doctor import redundancy, storage
-from pgregent.core.doctor.facts import Cluster, Facts, ServerFacts
+from pgregent.core.doctor import maintenance, redundancy, storage
+from pgregent.core.doctor.facts import Cluster, Facts, OldestId, ServerFacts
 from pgregent.core.doctor.findings import KINDS, finding
 from pgregent.core.doctor.report import report, run_checks
 from pgregent.core.state import State
@@ -97,6 +97,15 @@ def test_each_problem_is_a_finding(kind: str) -> None:
     state.postgres = replace(PRIMARY, problems=(Problem(kind, "text"),))
     assert (kind, "n1") in kinds(state)
     assert (kind in KINDS) == (kind in PROBLEMS)
+
+
+@pytest.mark.parametrize(
+    ("age", "severities"), [(10**9, []), (16 * 10**8, ["warning"]), (21 * 10**8, ["critical"])]
+)
+def test_wraparound(age: int, severities: list[str]) -> None:
+    facts = Facts(server=replace(SERVER, oldest_ids=(OldestId("multixact ID", "shop", age),)))
+    cluster = Cluster({"primary": "n1"}, None, {}, {}, {"n1": facts, "n2": facts})
+    assert [one.severity for one in maintenance.check_wraparound(cluster)] == severities
 
 
 def test_versions() -> None:

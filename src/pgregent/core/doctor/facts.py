@@ -40,6 +40,15 @@ class HbaLine:
 
 
 @dataclass(frozen=True, slots=True)
+class OldestId:
+    """The database with the oldest unfrozen transaction ID or multixact ID, and that ID's age."""
+
+    kind: str
+    database: str
+    age: int
+
+
+@dataclass(frozen=True, slots=True)
 class ServerFacts:
     """A running PostgreSQL. `warnings` are those of `config check` about its parameters."""
 
@@ -55,6 +64,7 @@ class ServerFacts:
     """Whether archive_command is a program that does nothing."""
     loaded_ago: float
     """Since the server last read its configuration, and with it its certificates."""
+    oldest_ids: tuple[OldestId, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -70,6 +70,10 @@ KINDS = {
     types.SLOT_LOST: Kind(CRITICAL, _see("a-logical-slot-was-lost")),
     types.SLOT_UNPROTECTED: Kind(NOTE, _see("a-logical-consumer-can-get-ahead")),
     "disk_space": Kind(WARNING, f"free some space, or grow the disk; {_see('a-disk-is-full')}"),
+    "wraparound": Kind(
+        WARNING,
+        "end old transactions, also prepared ones, drop unused slots, then VACUUM that database",
+    ),
     "certificate_expiry": Kind(WARNING, "renew it; see docs/security.md#renew-certificates"),
     "certificate_not_loaded": Kind(WARNING, "run `pgregent reload`"),
     "dcs_unreachable": Kind(CRITICAL, _see("the-dcs-is-unreachable")),

@@ -1,4 +1,4 @@
-"""Checks for work that is due: certificates, versions, restarts and settings."""
+"""Checks for work that is due: certificates, versions, restarts, settings and VACUUM."""
 
 from collections.abc import Iterator, Mapping
 
@@ -15,6 +15,8 @@ from pgregent.core.doctor.findings import (
 from pgregent.core.types import FINISHED
 
 RENEW_WITHIN = 30 * DAY
+OLD_ID, CRITICAL_ID = 1_500_000_000, 2_000_000_000
+"""Ages of an unfrozen ID. PostgreSQL stops assigning IDs shortly before 2^31."""
 
 UNSAFE = {
     "autovacuum": ("off", WARNING, "tables bloat, and their statistics get stale"),
@@ -114,6 +116,18 @@ def check_settings(cluster: Cluster) -> Iterator[Finding]:
         for key, warning in server.warnings.items():
             kind = "weak_passwords" if key == "password_encryption" else "unsafe_setting"
             yield finding(kind, name, f"{key}: {warning}")
+
+
+def check_wraparound(cluster: Cluster) -> Iterator[Finding]:
+    """The ages are the same on all members."""
+    server = cluster.servers().get(cluster.leader or "")
+    for oldest in server.oldest_ids if server is not None else ():
+        if oldest.age > OLD_ID:
+            text = (
+                f'the oldest {oldest.kind} in database "{oldest.database}" has an age of '
+                f"{oldest.age // 10**6} million; writes fail at about 2144 million"
+            )
+            yield finding("wraparound", None, text, CRITICAL if oldest.age > CRITICAL_ID else "")
 
 
 def check_upgrade(cluster: Cluster) -> Iterator[Finding]:

@@ -37,6 +37,7 @@ CHECKS: dict[str, Callable[[Cluster], Iterable[Finding]]] = {
     "upgrades": maintenance.check_upgrade,
     "restarts": maintenance.check_restarts,
     "settings": maintenance.check_settings,
+    "transaction IDs": maintenance.check_wraparound,
     "starts": readiness.check_starts,
     "logins": readiness.check_logins,
     "databases": readiness.check_databases,
