@@ -189,9 +189,25 @@ async def waiting_barriers(pg: Pg) -> int:
     return count
 
 
+async def approach_wraparound(pg: Pg) -> None:
+    """Leave 20 million transaction IDs. PostgreSQL then sends a warning with each new one."""
+    await pg.execute(
+        "UPDATE pg_database SET datfrozenxid = (txid_current() + 2^31 + 2e7)::int8::text::xid"
+        " WHERE datname = 'template0'"
+    )
+    await pg.execute("VACUUM FREEZE")
+    warnings: list[str] = []
+    async with pg.session() as conn:
+        conn.add_notice_handler(lambda notice: warnings.append(notice.source_function or ""))
+        await conn.execute("SELECT txid_current()")
+    assert warnings == ["GetNewTransactionId"]
+
+
 async def test_barrier(servers: Servers) -> None:
-    a = await servers.primary("a")
+    a = await servers.primary("a", autovacuum_naptime="1h")
     b = await servers.standby("b", a)
+    await a.execute("ALTER ROLE admin SET client_min_messages = error")
+    await approach_wraparound(a)
     with pytest.raises(Unavailable, match="is still ''"):
         await barrier_queries.commit_barrier(a.server, ADMIN, names=ANY_1_B, timeout=5)
     await set_names(a, ANY_1_B)

@@ -7,6 +7,8 @@ from collections.abc import Sequence
 import psycopg
 from psycopg import pq
 
+from pgregent.adapters.postgres.sql import is_cancelled_wait
+
 _READY = pq.PollingStatus.OK
 _FAILED = pq.PollingStatus.FAILED
 _TUPLES = (pq.ExecStatus.TUPLES_OK, pq.ExecStatus.COMMAND_OK)
@@ -43,7 +45,8 @@ class Session:
         self._conn.nonblocking = 1
 
     def _on_notice(self, result: pq.abc.PGresult) -> None:
-        if (result.error_field(pq.DiagnosticField.SEVERITY_NONLOCALIZED) or b"") == b"WARNING":
+        source = result.error_field(pq.DiagnosticField.SOURCE_FUNCTION) or b""
+        if is_cancelled_wait(source.decode(errors="replace")):
             text = result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or b""
             self._warnings.append(text.decode(errors="replace"))
 

@@ -31,6 +31,7 @@ MAINTENANCE_DATABASE, FALLBACK_DATABASE = "postgres", "template1"
 _OPTIONS: Mapping[str, str] = {
     # The agent is a superuser: with another search_path it could call a function that a user made.
     "search_path": "pg_catalog",
+    # Only a warning shows that a commit's wait for synchronous standbys was cancelled.
     "client_min_messages": "warning",
     "default_transaction_isolation": "read committed",
     "default_transaction_read_only": "off",
@@ -256,6 +257,13 @@ def _discard(task: "asyncio.Task[Any]") -> None:
     result = task.result()
     if isinstance(result, psycopg.AsyncConnection):
         cast(Connection, result).pgconn.finish()
+
+
+def is_cancelled_wait(source_function: str | None) -> bool:
+    """True if a notice from this function of the server may mean that a commit did not wait for its
+    standbys. The text is translated, and the SQLSTATE (01000) is also that of harmless warnings,
+    such as the one of transaction ID wraparound. A notice without a source counts too."""
+    return not source_function or source_function.startswith("SyncRep")
 
 
 def error_text(error: psycopg.Error) -> str:

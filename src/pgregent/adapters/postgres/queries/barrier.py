@@ -21,19 +21,18 @@ async def commit_barrier(
 
     A new connection has the configuration that the postmaster read last. Earlier barriers that
     still wait are terminated first. Raises Unavailable if other names are in force (nothing is
-    written), or if the outcome is unknown: timeout, lost connection, or cancelled wait (a WARNING).
+    written), or if the outcome is unknown: timeout, lost connection, or cancelled wait.
     """
     loop = asyncio.get_running_loop()
     deadline = loop.time() + timeout
     warnings: list[str] = []
 
     def notice(diagnostic: errors.Diagnostic) -> None:
-        if diagnostic.severity_nonlocalized == "WARNING":
+        if sql.is_cancelled_wait(diagnostic.source_function):
             warnings.append(diagnostic.message_primary or "")
 
     async def work(conn: sql.Connection) -> DictRow:
         await conn.execute(_END_EARLIER_BARRIERS, (BARRIER_NAME,))
-        warnings.clear()
         cursor = await conn.execute(_BARRIER, (names, sql.PREFIX))
         return (await cursor.fetchall())[0]
 
