@@ -20,6 +20,7 @@ from psycopg import errors, sql
 from psycopg.rows import DictRow, dict_row
 
 from pgregent.adapters import dns
+from pgregent.adapters.postgres.text_loaders import ADAPTERS
 from pgregent.core.errors import Bug, Refused, Unavailable
 
 APPLICATION_NAME = "pgregent"
@@ -28,20 +29,35 @@ PREFIX = "pgregent"
 MAINTENANCE_DATABASE, FALLBACK_DATABASE = "postgres", "template1"
 """The default database, and the fallback if the first does not accept connections."""
 
-_OPTIONS: Mapping[str, str] = {
-    # The agent is a superuser: with another search_path it could call a function that a user made.
-    "search_path": "pg_catalog",
-    # Only a warning shows that a commit's wait for synchronous standbys was cancelled.
-    "client_min_messages": "warning",
+_PROGRAM_OPTIONS: Mapping[str, str] = {
+    "role": "none",
     "default_transaction_isolation": "read committed",
     "default_transaction_read_only": "off",
     "default_transaction_deferrable": "off",
-    "synchronous_commit": "on",
     "statement_timeout": "0",
     "lock_timeout": "0",
     "idle_session_timeout": "0",
     "idle_in_transaction_session_timeout": "0",
+    "exit_on_error": "off",
+}
+"""Settings that the sessions of PostgreSQL's programs, such as pg_rewind, need too."""
+_OPTIONS: Mapping[str, str] = {
+    **_PROGRAM_OPTIONS,
+    # The agent is a superuser: with another search_path it could call a function that a user made.
+    "search_path": "pg_catalog",
+    # Only a warning shows that a commit's wait for synchronous standbys was cancelled.
+    "client_min_messages": "warning",
+    "synchronous_commit": "on",
+    "standard_conforming_strings": "on",
+    "array_nulls": "on",
+    "quote_all_identifiers": "off",
+    "DateStyle": "ISO",
+    "IntervalStyle": "postgres",
+    "bytea_output": "hex",
     "extra_float_digits": "1",
+    # Planner settings can make even a status query look costly enough for these.
+    "jit": "off",
+    "max_parallel_workers_per_gather": "0",
 }
 """Settings of every pgregent session. They override server, database and role defaults."""
 _SUPERUSER_OPTIONS: Mapping[str, str] = {
@@ -72,6 +88,10 @@ _PERMANENT_ERRORS = (
 
 T = TypeVar("T")
 Connection = psycopg.AsyncConnection[DictRow]
+
+
+class _LockTimeout(Unavailable):
+    """The server gave up waiting for a lock. The connection is still usable."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +138,11 @@ class Credentials:
         return replace(self, password=self.previous_password, previous_password=self.password)
 
 
+def libpq_options(settings: Mapping[str, str] = _PROGRAM_OPTIONS) -> str:
+    """Return the value of libpq's `options`, or of PGOPTIONS, that makes these settings."""
+    return " ".join(f"-c {name}={value.replace(' ', _SPACE)}" for name, value in settings.items())
+
+
 async def connect(
     server: Server,
     credentials: Credentials,
@@ -142,7 +167,7 @@ async def connect(
         # Only a backstop for an attempt that was abandoned.
         "connect_timeout": math.ceil(timeout) + 2,
         "client_encoding": "utf8",
-        "options": " ".join(f"-c {n}={v.replace(' ', _SPACE)}" for n, v in options.items()),
+        "options": libpq_options(options),
     }
     databases = (dbname,) if dbname else (MAINTENANCE_DATABASE, FALLBACK_DATABASE)
     try:
@@ -182,6 +207,7 @@ async def _log_in(
                 dbname=database,
                 password=password,
                 autocommit=True,
+                context=ADAPTERS,
                 prepare_threshold=1,  # Planning costs more than running a status query.
                 row_factory=cast(Any, dict_row),
                 **parameters,
@@ -286,6 +312,8 @@ async def fetch(
         return await with_timeout(work(), timeout, conn)
     except TimeoutError:
         raise Unavailable("postgres", f"query timed out after {timeout:g} s") from None
+    except errors.LockNotAvailable as error:
+        raise _LockTimeout("postgres", error_text(error)) from None
     except _PERMANENT_ERRORS as error:
         raise Refused(f"PostgreSQL rejected the query: {error_text(error)}") from error
     except (psycopg.OperationalError, errors.InterfaceError) as error:
@@ -294,3 +322,25 @@ async def fetch(
         raise Bug(f"pgregent sent an invalid query: {error_text(error)}") from error
     except psycopg.Error as error:
         raise Refused(f"PostgreSQL rejected the query: {error_text(error)}") from error
+
+
+@asynccontextmanager
+async def short_lock_waits(conn: Connection) -> AsyncGenerator[None]:
+    """Within the block, a query that meets a lock soon raises Refused, and `conn` stays usable.
+
+    For background work on the monitoring connection: a failover may be waiting for that connection,
+    and it cannot be replaced while a shared catalog is locked.
+    """
+    await fetch(conn, "SET lock_timeout = '100ms'", timeout=2.0)
+    try:
+        yield
+    except _LockTimeout as error:
+        refusal = Refused(f"a system catalog is locked: {error.reason}")
+    except Refused as error:
+        refusal = error
+    else:
+        refusal = None
+    # Not after other errors or a cancellation: the server may be frozen, and `conn` is given up.
+    await fetch(conn, "RESET lock_timeout", timeout=2.0)
+    if refusal is not None:
+        raise refusal

@@ -13,6 +13,7 @@ from pgregent.adapters.postgres.probes.catalog import DEFAULTS
 from pgregent.adapters.postgres.probes.libraries import TIMEOUT_S, Libraries, split_list
 from pgregent.adapters.postgres.probes.logins import server_message
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.text_loaders import REPLACEMENT
 from pgregent.core.doctor.findings import format_list
 from pgregent.core.doctor.probes import Databases
 from pgregent.core.doctor.unchecked import Unchecked
@@ -55,7 +56,9 @@ async def visit_databases(config: ServerConfig, unchecked: list[Unchecked]) -> D
         visits = _Visits(config, await Libraries.of(conn))
         await visits.check_shared(conn)
         for row in await sql.fetch(conn, _NAMES, timeout=TIMEOUT_S):
-            if time.monotonic() < until:
+            if REPLACEMENT in row["name"]:
+                visits.skipped["its name is not in UTF-8"].append(row["name"])
+            elif time.monotonic() < until:
                 await visits.visit(row["name"])
             else:
                 visits.skipped[f"not reached within {BUDGET_S:g} s"].append(row["name"])

@@ -23,6 +23,7 @@ from pgregent.adapters.postgres.process.environment import (
     working_directory,
 )
 from pgregent.adapters.postgres.process.installation import kill, postgres_version, spawn
+from pgregent.adapters.postgres.sql import libpq_options
 from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
 from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn, segment_name
 from pgregent.adapters.postgres.wal.timelines import set_aside_above
@@ -333,7 +334,8 @@ async def run_postgres(
 
 def _tool_conninfo(source: Upstream, application_name: str) -> str:
     # Under a member's name the WAL stream of a backup could acknowledge commits.
-    return upstream_conninfo(replace(source, application_name=application_name))
+    options = {**source.options, "options": libpq_options()}
+    return upstream_conninfo(replace(source, application_name=application_name, options=options))
 
 
 def _hint(ended: Result) -> str:

@@ -40,7 +40,6 @@ _SOCKETS_PREFIX = "pgregent-upgrade-"
 _LIBPQ = re.compile(
     r"PG(HOST|HOSTADDR|PORT|SERVICE|DATABASE|USER|TARGETSESSIONATTRS|CHANNELBINDING|REQUIREAUTH)"
 )
-_SESSION = "-c statement_timeout=0 -c lock_timeout=0 -c idle_in_transaction_session_timeout=0"
 _OVERRIDES = {
     # A subscription's or an extension's worker would write what the standbys never get.
     "max_worker_processes": "0",
@@ -89,7 +88,7 @@ class Programs:
     ) -> tools.Result:
         """Run a program with the server's environment, which archive_command may need."""
         own = {n: v for n, v in server_environment(self.owner).items() if not _LIBPQ.fullmatch(n)}
-        own |= {"LC_MESSAGES": "C", "LANGUAGE": "", "PGOPTIONS": _SESSION, **(env or {})}
+        own |= {"LC_MESSAGES": "C", "LANGUAGE": "", "PGOPTIONS": sql.libpq_options(), **(env or {})}
         return await tools.run(
             [str(program), *map(str, arguments)],
             owner=self.owner,

@@ -1,0 +1,115 @@
+"""The agent's SQL on servers with unusual defaults, encodings, locks and locales."""
+
+from typing import LiteralString
+
+import pytest
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.monitor import safety_settings
+from pgregent.adapters.postgres.queries.doctor import server_facts
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.core.errors import Refused
+from pgregent.core.types import DURABILITY_REDUCED
+from tests.conformance import pg
+from tests.conformance.test_reconfigure import members  # noqa: F401 (a fixture)
+from tests.conformance.test_settings import NOBODY, SMALL, Members, shown, upstream
+from tests.conformance.trio import any_of
+
+pytestmark = pytest.mark.postgresql(15)
+
+DEFAULTS = {
+    "statement_timeout": "1",
+    "lock_timeout": "1",
+    "idle_session_timeout": "1",
+    "idle_in_transaction_session_timeout": "1",
+    "default_transaction_read_only": "on",
+    "default_transaction_isolation": "serializable",
+    "synchronous_commit": "off",
+    "search_path": "public, pg_catalog",
+    "role": "pg_signal_backend",
+    "client_encoding": "SJIS",
+    "client_min_messages": "debug5",
+    "DateStyle": "SQL, DMY",
+    "standard_conforming_strings": "off",
+    "array_nulls": "off",
+    "exit_on_error": "on",
+    "jit_above_cost": "0",
+}
+
+
+async def run(server: LocalServer, *statements: str, database: str = "") -> None:
+    async with server.config.local_session(database) as conn:
+        for statement in statements:
+            await conn.execute(statement.encode())
+
+
+async def problem_texts(server: LocalServer, kind: str) -> list[str]:
+    return [one.text for one in (await server.observe()).problems if one.kind == kind]
+
+
+async def test_a_failover_and_a_rewind_under_unusual_defaults(members: Members) -> None:  # noqa: F811
+    parameters = {**SMALL, "archive_mode": "on", "archive_command": " true # for now"}
+    n1 = await members.add("n1", postgresql={"parameters": parameters})
+    n2 = await members.add("n2", postgresql={"parameters": parameters})
+    await members.start_primary(n1)
+    await run(
+        n1,
+        "CREATE FUNCTION public.pg_is_in_recovery() RETURNS bool RETURN 1 / 0 = 1",
+        "CREATE VIEW public.pg_replication_slots AS SELECT",
+        # The name of a role that was created from a database with another encoding.
+        "CREATE ROLE latin; ALTER ROLE latin SET synchronous_commit = off",
+        "CREATE DATABASE latin TEMPLATE template0 ENCODING LATIN1 LOCALE 'C'",
+    )
+    await run(n1, 'ALTER ROLE latin RENAME TO "andré"', database="latin")
+    await run(n1, *(f"ALTER ROLE ALL SET {n} = '{value}'" for n, value in DEFAULTS.items()))
+    await n1.stop(immediate=False)
+    await n1.start("", "", None, False, members.deadline)
+    await n1.keep_slots(("n2",))
+    await members.start_standby(n2, n1)
+    await n1.apply_names(any_of("n2"), checkpoint=True)
+    await n1.barrier(any_of("n2"))
+
+    await n2.seal(1, NOBODY)
+    await run(n1, "SET synchronous_commit = local", "CREATE TABLE public.lost ()")
+    await n1.stop(immediate=True)
+    await n2.promote(2, any_of("n1"), ("n1",))
+    await n1.rewind(upstream(n2))
+    await members.restart_standby(n1, n2)
+    await n2.apply_names(any_of("n1"), checkpoint=False, all_walsenders=True)
+    await n2.barrier(any_of("n1"))
+    assert await shown(n1, "SELECT to_regclass('public.lost')") == [(None,)]
+
+    facts = await server_facts(n2.config, ["archive_mode"])
+    assert facts.discards_wal and len(facts.oldest_ids) == 2
+    (text,) = await pg.eventually("a report", lambda: problem_texts(n2, DURABILITY_REDUCED))
+    assert "andr" in text
+
+
+async def test_background_queries_do_not_wait_for_a_locked_catalog(
+    members: Members,  # noqa: F811
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The monitoring connection must survive, because the same lock blocks every login."""
+    monkeypatch.setattr(safety_settings, "CHECK_AFTER", 0.0)
+    monkeypatch.setattr(safety_settings, "CHECK_EVERY", 0.0)
+    server = await members.add("n1")
+    await members.start_primary(server)
+    await server.apply_names(NOBODY, checkpoint=False)
+    sessions: LiteralString = "SELECT pid FROM pg_stat_activity WHERE application_name = 'pgregent'"
+    login = (server.config.local, server.config.superuser)
+    async with sql.session(*login, timeout=5, application_name="dba") as dba:
+        await server.observe()
+        before = await sql.fetch(dba, sessions, timeout=5)
+        async with dba.transaction(force_rollback=True):
+            await dba.execute("LOCK pg_database, pg_db_role_setting")
+            with pytest.raises(Refused):
+                await server.keep_slots(("n2",))
+
+            async def has_given_up_twice() -> bool:
+                await server.observe()
+                return server.config.log_file.read_text().count("due to lock timeout") > 3
+
+            await pg.eventually("the checks give up", has_given_up_twice)
+        await server.keep_slots(("n2",))
+        after = await sql.fetch(dba, sessions, timeout=5)
+        assert [row for row in before if row in after] == before != []
