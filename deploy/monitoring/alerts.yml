@@ -68,6 +68,14 @@ groups:
           summary: "{{ $labels.scope }}: standby {{ $labels.name }} no longer receives WAL"
           runbook: docs/troubleshooting.md#a-standby-gets-no-wal
 
+      - alert: PgregentLocaleMissing
+        expr: pgregent_locale_missing == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: a database rejects logins on {{ $labels.name }}, which lacks its locale"
+          runbook: docs/troubleshooting.md#a-locale-is-missing
+
       - alert: PgregentMemberUnfit
         expr: pgregent_member_unfit == 1
         for: 1m

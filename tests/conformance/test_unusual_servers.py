@@ -5,11 +5,11 @@ from typing import LiteralString
 import pytest
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.monitor import safety_settings
+from pgregent.adapters.postgres.monitor import locales, safety_settings
 from pgregent.adapters.postgres.queries.doctor import server_facts
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.errors import Refused
-from pgregent.core.types import DURABILITY_REDUCED
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types import DURABILITY_REDUCED, LOCALE_MISSING
 from tests.conformance import pg
 from tests.conformance.test_reconfigure import members  # noqa: F401 (a fixture)
 from tests.conformance.test_settings import NOBODY, SMALL, Members, shown, upstream
@@ -113,3 +113,30 @@ async def test_background_queries_do_not_wait_for_a_locked_catalog(
         await server.keep_slots(("n2",))
         after = await sql.fetch(dba, sessions, timeout=5)
         assert [row for row in before if row in after] == before != []
+
+
+async def test_a_missing_locale_is_reported_until_it_is_installed(
+    members: Members,  # noqa: F811
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(locales, "LIST_EVERY", 0.0)
+    monkeypatch.setattr(locales, "TEST_EVERY", 0.0)
+    installed = members.root / "locales"
+    installed.mkdir(mode=0o755)
+    monkeypatch.setenv("LOCPATH", f"{installed}:/usr/lib/locale")
+    server = await members.add("n1")
+    await members.start_primary(server)
+    # As if a host with this locale had created it.
+    rename = "UPDATE pg_database SET datctype = 'xx_XX.utf8' WHERE datname = 'shop'"
+    await run(server, "CREATE DATABASE shop", rename)
+    with pytest.raises(Unavailable, match="locale"):
+        await run(server, database="shop")
+    (text,) = await pg.eventually("a report", lambda: problem_texts(server, LOCALE_MISSING))
+    assert "xx_XX.utf8" in text and "shop" in text
+
+    async def is_over() -> bool:
+        return not await problem_texts(server, LOCALE_MISSING)
+
+    (installed / "xx_XX.utf8").symlink_to("/usr/lib/locale/C.utf8")
+    await pg.eventually("it is over", is_over)
+    await run(server, database="shop")

@@ -132,6 +132,7 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
         "2m",
         {"StandbyStuck"},
     ),
+    "no locale": (of("pgregent_locale_missing", NEVER, ALWAYS, NEVER), "2m", {"LocaleMissing"}),
     "a member is unfit": (of("pgregent_member_unfit", NEVER, ALWAYS, NEVER), "2m", {"MemberUnfit"}),
     "a role waits for no standby": (
         of("pgregent_durability_reduced", ALWAYS, NEVER, NEVER),

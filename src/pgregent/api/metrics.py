@@ -29,6 +29,7 @@ STATES = {
 PROBLEMS = {
     types.ARCHIVE_FAILING: "1 if WAL is waiting to be archived and archiving fails.",
     types.ARCHIVE_GAP: "1 if the archive may be missing WAL that no member has any longer.",
+    types.LOCALE_MISSING: "1 if this host lacks the locale of a database.",
     types.SLOT_MISSING: "1 if this standby has no usable copy of a logical slot.",
     types.SLOT_LOST: "1 if a logical consumer missed changes, or received discarded ones.",
     types.SLOT_UNPROTECTED: "1 if a logical consumer can receive commits that no standby has.",

@@ -5,6 +5,7 @@ a primary steps down if a healthy standby can take over. If all members have the
 storage, the primary stays.
 """
 
+from pgregent.core.locale_preference import unfit_for_locale
 from pgregent.core.state import State
 from pgregent.core.types import MEMBER_UNFIT, Fault, PgState, Register
 
@@ -34,7 +35,8 @@ def why_unfit(state: State) -> str:
     """Why this member could not take over, whatever the operator has chosen; empty if it could."""
     if (fault := lasting_fault(state)) is not None:
         return fault.text
-    return next((p.text for p in state.postgres.problems if p.kind == MEMBER_UNFIT), "")
+    problems = (*state.postgres.problems, *unfit_for_locale(state))
+    return next((p.text for p in problems if p.kind == MEMBER_UNFIT), "")
 
 
 def is_eligible(state: State) -> bool:

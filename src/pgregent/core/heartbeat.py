@@ -6,6 +6,7 @@ from pgregent.core.agent_restart import awaited_term
 from pgregent.core.effects import Publish, PutMember, Start
 from pgregent.core.health import is_eligible, is_stalled
 from pgregent.core.lease import grant_for, has_lease
+from pgregent.core.locale_preference import unfit_for_locale
 from pgregent.core.poolers import pause_request
 from pgregent.core.problems import problems
 from pgregent.core.state import State
@@ -110,7 +111,7 @@ def record_of(state: State) -> Record:
         nostream=settings.nostream,
         plain_names=not settings.synchronous,
         logical_slots=postgres.logical_slots,
-        problems=problems(state),
+        problems=(*problems(state), *unfit_for_locale(state)),
         stalled=is_stalled(state),
         flushed_lsn=postgres.flushed_lsn,
         promotion_steps=postgres.promotion_steps,

@@ -21,6 +21,7 @@ from pgregent.adapters.postgres.datadir import diverged_wal, rewind, roles
 from pgregent.adapters.postgres.datadir.replacement import Replacement
 from pgregent.adapters.postgres.live_config import POLL, RELOAD_TIMEOUT, LiveConfig, RoleSettings
 from pgregent.adapters.postgres.monitor import disks, end_of_wal, server_log
+from pgregent.adapters.postgres.monitor.locales import LocaleMonitor
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.probe import probe
 from pgregent.adapters.postgres.monitor.safety_settings import SettingsMonitor
@@ -92,6 +93,7 @@ class LocalServer:
         self._background = BackgroundTasks(self._observer, self._files)
         self._archiving = Archiving(self._observer, self._files)
         self._settings = SettingsMonitor(self._observer, self._files, self._supervisor.reload)
+        self._locales = LocaleMonitor(self._observer)
         self._disks = disks.DiskMonitor()
         self._primary: Upstream | None = None
         """The primary, as of the last `keep_slots` call."""
@@ -130,6 +132,7 @@ class LocalServer:
                 await watchdog.set_up(await supervisor.connect(), self.config.watchdog)
         observed = await self._observer.observe()
         self._settings.start_due_tasks(observed, self._live.role.names)
+        self._locales.start_due_task(observed)
         self._background.start_due_tasks(self.config, observed, self._live.role.upstream)
         if observed.state in RECOVERING:
             observed = replace(observed, divergence=self._background.divergence)
@@ -156,7 +159,7 @@ class LocalServer:
             fault = self._observer.session_fault or self._disks.check(self.config, observed)
         else:
             self._disks.close()
-        return replace(observed, problems=(*present, *past), fault=fault)
+        return replace(observed, problems=(*present, *self._locales.problems, *past), fault=fault)
 
     def _root_upstream(self) -> Upstream | None:
         """Return the primary, even for a cascading standby; in a standby cluster, the upstream."""
@@ -248,6 +251,7 @@ class LocalServer:
         self._background.cancel_all()
         self._archiving.stop()
         self._settings.cancel_all()
+        self._locales.cancel()
         self._disks.close()
         await self._observer.close()
         await self.slots.logical_copies.close()

@@ -111,7 +111,7 @@ KINDS = {
     "file_not_loaded": Kind(WARNING, "run `pgregent reload`, then `pgregent doctor` again"),
     "program_missing": Kind(WARNING, "install it on this member, or correct the setting"),
     "library_missing": Kind(WARNING, "install the same packages on all members"),
-    "locale_missing": Kind(WARNING, "install the same locales on all members"),
+    types.LOCALE_MISSING: Kind(WARNING, "install the same locales on all members"),
     "tablespace_missing": Kind(CRITICAL, "mount its disk, or `pgregent reinit` the member"),
     "login_failed": Kind(
         CRITICAL, "correct the role, pg_hba or postgresql.authentication, while connections last"

@@ -3,7 +3,8 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from pgregent.core.failover.slot_preference import awaited_voters, can_wait_for_better
+from pgregent.core.failover.slot_preference import awaited_voters
+from pgregent.core.preference import can_wait_for_better
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, Record, Register, Vote
 

@@ -3,11 +3,9 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
+from pgregent.core.preference import can_wait_for_better
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, PgState, Record, Register, Vote
-
-PREFERENCE_TIMEOUT = 3.0
-"""Seconds, in addition to the lease, for which an election waits for a better candidate."""
 
 
 def missing_slots(state: State, record: Record) -> tuple[str, ...]:
@@ -50,12 +48,6 @@ def prefer_slots(
         m: replace(vote, eligible=False, reason=reason) if m in lacking else vote
         for m, vote in cast.items()
     }
-
-
-def can_wait_for_better(state: State, register: Register) -> bool:
-    """Whether the election still waits for a better candidate."""
-    limit = PREFERENCE_TIMEOUT + max((sync_set.lease for sync_set in register.rules), default=0.0)
-    return state.now - state.register_seen_at < limit
 
 
 def awaited_voters(state: State, cast: Mapping[Incarnation, Vote]) -> list[Record]:
