@@ -140,3 +140,26 @@ async def test_a_missing_locale_is_reported_until_it_is_installed(
     (installed / "xx_XX.utf8").symlink_to("/usr/lib/locale/C.utf8")
     await pg.eventually("it is over", is_over)
     await run(server, database="shop")
+
+
+async def test_an_abandoned_wait_ends_for_a_lock_but_not_for_a_standby(members: Members) -> None:  # noqa: F811
+    """The former would use up the connections. The latter would make the commit visible."""
+    server = await members.add("n1")
+    await members.start_primary(server)
+    await run(server, "CREATE TABLE public.locked ()")
+    await server.apply_names(NOBODY, checkpoint=True)
+
+    async def waits() -> list[tuple[object, ...]]:
+        query = "SELECT wait_event FROM pg_stat_activity WHERE wait_event ~ 'SyncRep|relation'"
+        return await shown(server, query)
+
+    async def only_the_commit_waits() -> bool:
+        return await waits() == [("SyncRep",)]
+
+    async with server.config.local_session() as dba, dba.transaction(force_rollback=True):
+        await dba.execute("LOCK public.locked")
+        for statement in ("CREATE TABLE public.waiting ()", "TABLE public.locked"):
+            async with server.config.local_session() as conn:
+                with pytest.raises(Unavailable):
+                    await sql.fetch(conn, statement, timeout=0.3)
+        await pg.eventually("only the commit waits", only_the_commit_waits)

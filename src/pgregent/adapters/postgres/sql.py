@@ -2,7 +2,8 @@
 
 The query is not cancelled: psycopg's cancellation waits for a server that may be frozen, and
 cancelling a commit that waits for synchronous standbys would make it visible without them. Instead,
-the client shuts down its socket, which makes the connection unusable.
+the client shuts down its socket, which makes the connection unusable. The server then ends the
+query within a second, unless it is committing.
 """
 
 import asyncio
@@ -48,6 +49,8 @@ _OPTIONS: Mapping[str, str] = {
     # Only a warning shows that a commit's wait for synchronous standbys was cancelled.
     "client_min_messages": "warning",
     "synchronous_commit": "on",
+    # Abandoned queries that wait for a lock would use up the connections. No commit is affected.
+    "client_connection_check_interval": "1s",
     "standard_conforming_strings": "on",
     "array_nulls": "on",
     "quote_all_identifiers": "off",

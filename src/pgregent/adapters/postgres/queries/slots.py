@@ -12,6 +12,8 @@ from pgregent.adapters.postgres.wal.segments import format_lsn
 
 MIN_SKIPPED, MAX_SKIPPED = 32 << 20, 1 << 30
 """Bounds, in bytes, on the WAL that a new primary skips. Two segments are always allowed."""
+_FINISH_IF_ABANDONED = "SET client_connection_check_interval = 0"
+"""For work that may always take longer than the agent waits."""
 _DROP = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = %s"
 
 
@@ -174,6 +176,7 @@ async def create_logical_slot(
     has_failover = conn.info.server_version // 10000 >= FAILOVER_SINCE
     options = ", false, false, true" if has_failover else ""
     query = f"SELECT pg_create_logical_replication_slot(%s::name, %s::name{options})"
+    await sql.fetch(conn, _FINISH_IF_ABANDONED, timeout=timeout)
     await sql.fetch(conn, query, (name, plugin), timeout=timeout)
 
 
@@ -186,6 +189,7 @@ async def advance(conn: sql.Connection, name: str, lsn: int, *, timeout: float =
 async def advance_copy(conn: sql.Connection, name: str, lsn: int, *, timeout: float = 60.0) -> None:
     """Like `advance`, but do nothing after promotion: the slot then belongs to its consumer."""
     query = "SELECT pg_replication_slot_advance(%s::name, %s::pg_lsn) WHERE pg_is_in_recovery()"
+    await sql.fetch(conn, _FINISH_IF_ABANDONED, timeout=timeout)
     await sql.fetch(conn, query, (name, format_lsn(lsn)), timeout=timeout)
 
 
