@@ -7,9 +7,12 @@ import subprocess
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal import records
+from pgregent.adapters.postgres.wal.layout import PAGE
 from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
 from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.ports.postgres import Upstream
@@ -71,9 +74,27 @@ async def test_a_vote_does_not_scan_the_backlog_of_replay(bin_dir: Path) -> None
         observer = trio.servers["n1"]._observer
         async with observer.connection() as conn:
             status = await status_queries.observe(conn)
-            lagging = replace(status, in_recovery=True, replay_lsn=began, receive_lsn=last + 100)
+            torn = last + PAGE - last % PAGE
+            lagging = replace(status, in_recovery=True, replay_lsn=began, receive_lsn=torn)
             end = await observer.wal_end(conn, lagging, max_records=5)
-        assert end is not None and last <= end.lsn < last + 100
+        assert end is not None and last <= end.lsn < torn
+
+
+@pytest.mark.postgresql(15)
+async def test_received_wal_ends_within_a_record_only_at_a_page_boundary(bin_dir: Path) -> None:
+    async with real_trio(bin_dir) as trio:
+        n1, n2, _ = await real_standbys(trio)
+        start, _ = await _emit(trio, [])
+        sizes = [1, 3_000, 20_000, 300_000] * 25
+        writers = asyncio.gather(*(_emit(trio, sizes) for _ in range(4)))
+        ends: set[int] = set()
+        async with n2.config.local_session() as conn:
+            while not writers.done():
+                ends.add((await status_queries.observe(conn, timeout=10.0)).receive_lsn)
+        await writers
+        for end in sorted(end for end in ends if end > start and records.is_record_end(end)):
+            start = records.last_complete_record_end(n1.config.data_dir, 1, start, end, 10_000)
+            assert start == end
 
 
 async def test_the_beginning_of_a_record_is_not_in_a_vote(bin_dir: Path) -> None:

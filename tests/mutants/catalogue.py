@@ -32,6 +32,7 @@ class Mutant:
 
 SYNC_SETS = "tests/stories/test_mutants_sync_sets.py::"
 LASTING = "tests/stories/test_lasting_faults.py::"
+DAMAGED_WAL = "tests/stories/test_damaged_wal.py::"
 HOLES = "tests/conformance/test_wal_holes.py::"
 ELECTIONS = "tests/stories/test_mutants_elections.py::"
 PROMOTIONS = "tests/stories/test_mutants_promotions.py::"
@@ -1277,6 +1278,24 @@ state.read_at = state.now
         why="A short fault of the whole network ends all sessions.",
         caught_by=NETWORK + "test_an_asynchronous_primary_rides_out_a_cut[True-15.0-2]",
         says="assert False",
+    ),
+    Mutant(
+        name="known damage forgotten by a restart",
+        file="core/damaged_wal.py",
+        old="    raise_high_water(state, state.me.id, end)\n",
+        new="",
+        why="A restarted standby is promoted without the commits behind its damaged WAL.",
+        caught_by=DAMAGED_WAL + "test_a_restart_does_not_hide_known_damage",
+        says="S1",
+    ),
+    Mutant(
+        name="damaged WAL given up without a primary",
+        file="core/standby.py",
+        old="    if not failed or not (spared or register.follows):",
+        new="    if not failed:",
+        why="A standby's vote no longer counts, so the intact copy cannot take over.",
+        caught_by=DAMAGED_WAL + "test_the_failover_waits_for_the_standby_with_the_intact_copy",
+        says="a primary",
     ),
     Mutant(
         name="own isolation taken for the primary's silence",

@@ -28,6 +28,7 @@ from pgregent.core.effects import (
     PutMember,
     ReadWalEnd,
     RemoveMember,
+    RepairWal,
     RevertUpgrade,
     Rewind,
     Seal,
@@ -335,16 +336,10 @@ class SimAgent:
                 yield from port.follow(
                     called or label, placeholder_names(), self._upstream(upstream)
                 )
-            case Seal(round_):
-                return (yield from port.seal(round_, placeholder_names()))
-            case CatchUp(round_, source, until):
-                where = self._upstream(source)
-                return (yield from port.catch_up(round_, placeholder_names(), where, until))
-            case ReadWalEnd(round_):
-                return (yield from port.read_wal_end(round_))
-            case CompleteWal(round_, source, until):
-                where = self._upstream(source)
-                return (yield from port.complete_wal(round_, placeholder_names(), where, until))
+            case Seal() | CatchUp() | ReadWalEnd() | CompleteWal():
+                return (yield from self._vote(effect))
+            case RepairWal(source, start, until):
+                yield from port.repair_wal(self._upstream(source), start, until)
             case Promote(term, standbys):
                 return (yield from port.promote(term, placeholder_names(), standbys))
             case ApplySyncSet(rule, checkpoint, every):
@@ -358,6 +353,18 @@ class SimAgent:
             case Clone(source, term, of):
                 yield from port.clone(self._upstream(source), self._upstream(of or source), term)
         return None
+
+    def _vote(self, effect: Seal | CatchUp | ReadWalEnd | CompleteWal) -> Work:
+        port, names = self.port, placeholder_names()
+        match effect:
+            case Seal(round_):
+                return (yield from port.seal(round_, names))
+            case CatchUp(round_, source, until):
+                return (yield from port.catch_up(round_, names, self._upstream(source), until))
+            case ReadWalEnd(round_):
+                return (yield from port.read_wal_end(round_))
+            case CompleteWal(round_, source, until):
+                return (yield from port.complete_wal(round_, names, self._upstream(source), until))
 
     def _upstream(self, member: Incarnation) -> str:
         if member == REMOTE:

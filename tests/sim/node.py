@@ -348,7 +348,16 @@ class Node:
         if self.server is not None:
             self.server.paused = paused
             if not paused and not self.server.blocked:
-                self.server.replayed = self.disk.end
+                self.server.replayed = self.disk.readable_end
+                if self.disk.damaged >= 0:
+                    self.server.replay(self.disk.end)
+
+    def damage_wal(self, skip: int = 0) -> None:
+        """Damage a record that this standby has flushed and not replayed, after `skip` others."""
+        assert self.server is not None
+        log, replayed = self.disk.log, self.server.replayed
+        self.disk.damaged = [i for i, record in enumerate(log) if record.lsn > replayed][skip]
+        self.say(f"the WAL record after {self.disk.readable_end} is damaged")
 
     def lose_data(self, state_too: bool) -> None:
         """Delete the data directory; with `state_too`, also the agent's saved state."""

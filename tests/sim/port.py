@@ -7,6 +7,7 @@ that stays done.
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from pgregent.core.damaged_wal import damage_problem
 from pgregent.core.divergence import diverged_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
@@ -16,6 +17,7 @@ from pgregent.core.types import (
     Divergence,
     Fault,
     PgState,
+    Position,
     Postgres,
     Problem,
 )
@@ -35,6 +37,8 @@ COMPARE_EVERY = 1.0
 """Seconds between comparisons of a standby cluster's member that cannot follow."""
 TRIED_AFTER = 0.9
 """Seconds until the agent has begun a trial write to a disk that hangs."""
+DAMAGED_AFTER = 1.0
+"""Seconds until the agent knows that recovery waits at a damaged record."""
 REAPED = 0.01
 """Seconds within which the guard has reported an exit."""
 
@@ -88,7 +92,15 @@ class Port:
             seen = replace(seen, fault=Fault("its disk completes no writes", seconds, True))
         if self.node.disk_is_full:
             seen = replace(seen, problems=(Problem(MEMBER_UNFIT, "its disk is full"),))
+        if self._knows_damage():
+            problems = (*seen.problems, damage_problem(seen.replay_lsn))
+            seen = replace(seen, damaged_wal=True, problems=problems)
         return seen
+
+    def _knows_damage(self) -> bool:
+        """See adapters/postgres/monitor/stalled_replay.py."""
+        server = self.node.server
+        return server is not None and self.world.now - server.stuck_since >= DAMAGED_AFTER
 
     def _compared(self, server: Server, seen: Postgres) -> Postgres:
         """See adapters/postgres/standby/divergence.py."""
@@ -283,8 +295,23 @@ class Port:
             if self._running() is not server or server.paused or server.outgrown:
                 raise Unavailable("postgres", "the server does not replay")
             if not server.blocked:
-                server.replayed = node.disk.end
+                server.replayed = node.disk.readable_end
+            if server.is_stuck:
+                break
         return (yield from self.seal(round_, names))
+
+    def repair_wal(self, source: str, start: int, until: Position) -> Work:
+        yield self.world.between(0.005, 0.2)
+        node, other = self.node, self.node.cluster[source]
+        if not self._reaches(other):
+            raise Unavailable("postgres", "the other member does not reply")
+        at, theirs = node.disk.damaged, other.disk
+        if at < 0 or not start < node.disk.log[at].lsn <= until.lsn or start < theirs.oldest:
+            raise Refused("the other member has no other WAL there")
+        if at >= len(theirs.log) or theirs.log[at] is not node.disk.log[at]:
+            node.checker.broken(f"S5: {node.name} repairs its WAL with that of another timeline")
+        if theirs.damaged != at:
+            self._running().reread()
 
     def promote(self, term: int, names: str, standbys: tuple[str, ...] = ()) -> Work:
         disk = self.node.disk
@@ -297,6 +324,11 @@ class Port:
         self._running().end_readers()
         yield self.world.between(0.0, 0.02)
         server = self._running()
+        while server.is_stuck:
+            if self._knows_damage():
+                raise Refused(damage_problem(server.replayed).text)
+            yield POLL
+            server = self._running()
         if server.state is not PgState.STANDBY:
             raise Refused("the server is already a primary")
         server.request_promotion()
@@ -427,7 +459,7 @@ class Port:
         disk.needed_lsn, disk.oldest = server.disk.end, min(disk.oldest, disk.end)
         disk.histories = dict(server.disk.histories)
         disk.control_timeline = server.timeline
-        disk.usable, disk.clean, disk.foreign = True, False, False
+        disk.usable, disk.clean, disk.foreign, disk.damaged = True, False, False, -1
         yield 0.001
 
     def checkpoint_at(self, source: Server) -> None:

@@ -52,15 +52,18 @@ def test_a_streaming_standby_that_receives_no_wal_reports_it() -> None:
     story.until("it is over", lambda: not record_of(stuck.state).problems, 3.0)
 
 
-def test_a_delayed_standby_reports_why_it_does_not_stream() -> None:
+def test_a_standby_whose_replay_stands_still_is_stuck_unless_it_is_delayed() -> None:
     """PostgreSQL reconnects only after replaying the WAL that it has, and logs nothing about it."""
     story = Story()
-    delayed = story["n2"].agent
-    assert delayed is not None
-    seen = delayed.state.postgres
-    story.observes("n2", streaming=False, position=seen.position, replay_lsn=1)
-    story.until("it is reported", lambda: bool(record_of(delayed.state).problems), 65.0)
-    assert "recovery_min_apply_delay" in record_of(delayed.state).problems[0].text
+    delayed, blocked = story["n2"].agent, story["n3"].agent
+    assert delayed is not None and blocked is not None
+    end = delayed.state.postgres.position
+    story.observes("n2", streaming=False, position=end, replay_lsn=1, replay_delayed=True)
+    story.observes("n3", streaming=False, position=end, replay_lsn=1)
+    story.until("it is reported", lambda: bool(record_of(blocked.state).problems), 65.0)
+    story.run(2.0)
+    assert [p.kind for p in record_of(blocked.state).problems] == [STANDBY_STUCK]
+    assert not record_of(delayed.state).problems
 
 
 def test_standbys_of_an_idle_primary_are_not_stuck() -> None:

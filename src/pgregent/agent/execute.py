@@ -27,6 +27,7 @@ from pgregent.core.effects import (
     Promote,
     ReadWalEnd,
     RemoveOldVersion,
+    RepairWal,
     RevertUpgrade,
     Rewind,
     RunUpgrade,
@@ -176,6 +177,8 @@ class Executor:
                 await server.follow(called or label, placeholder_names(), source)
             case Seal() | CatchUp() | ReadWalEnd() | CompleteWal():
                 return await self._vote(effect)
+            case RepairWal(source, start, until):
+                await server.repair_wal(self._upstream(source), start, until)
             case Promote(term, standbys, sent, accepts_loss):
                 return await server.promote(term, placeholder_names(), standbys, sent, accepts_loss)
             case AdmitClients():

@@ -3,6 +3,7 @@
 from typing import Any
 
 from pgregent.api.node import format_lsn
+from pgregent.core.damaged_wal import replayable_end
 from pgregent.core.operations.accepted_loss import (
     Missing,
     missing_members,
@@ -15,7 +16,7 @@ from pgregent.core.types import Position
 
 def estimate_loss(state: State) -> dict[str, Any] | None:
     """Return what would be lost, as far as this member knows; None if there is no cluster yet."""
-    register, own = state.register, state.postgres.position
+    register, own = state.register, replayable_end(state.postgres)
     if register is None or register.term == 0:
         return None
     return {

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from pgregent.core.types import Incarnation, Record, Register, SyncSet, Upgrade
+from pgregent.core.types import Incarnation, Position, Record, Register, SyncSet, Upgrade
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +87,17 @@ class CompleteWal:
     round: int
     source: Incarnation
     until: int
+
+
+@dataclass(frozen=True, slots=True)
+class RepairWal:
+    """Overwrite this standby's damaged WAL at `start` with that of `source`, and keep the damaged
+    file. `until` has the timeline of `source`, and the LSN up to which it has replayed the same
+    WAL. The end of WAL does not change."""
+
+    source: Incarnation
+    start: int
+    until: Position
 
 
 @dataclass(frozen=True, slots=True)
@@ -326,6 +337,7 @@ PostgresEffect = (
     | CatchUp
     | ReadWalEnd
     | CompleteWal
+    | RepairWal
     | Promote
     | ApplySyncSet
     | Checkpoint

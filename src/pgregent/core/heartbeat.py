@@ -114,6 +114,7 @@ def record_of(state: State) -> Record:
         problems=(*problems(state), *unfit_for_locale(state)),
         stalled=is_stalled(state),
         flushed_lsn=postgres.flushed_lsn,
+        damaged_wal=postgres.damaged_wal,
         promotion_steps=postgres.promotion_steps,
         restarts=_starts_after_planned_stop(state),
         knows_short_lease=settings.short_lease,

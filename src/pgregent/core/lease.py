@@ -115,6 +115,9 @@ def set_deadline(state: State) -> None:
     if register is None or register.term == 0:
         return
     promoting = isinstance(state.pg, Promote) or state.durable.promoting == register.term
+    if state.postgres.damaged_wal and not state.durable.promoting:
+        _lift_deadline(state)
+        return
     starting = isinstance(state.pg, Start) and state.pg.sync_set is not None
     if running is PgState.STARTING and state.durable.promoted == register.term:
         starting = True
@@ -145,6 +148,14 @@ def set_deadline(state: State) -> None:
             state.server.resumed_at = state.now  # An observation may come before the guard's reply.
         state.deadline, state.deadline_sent_at = at, state.now
         state.out.append(Deadline(at, _grace(state, register) if serves else 0.0))
+
+
+def _lift_deadline(state: State) -> None:
+    """Keep a standby running whose promotion was refused for damaged WAL. After a restart it would
+    no longer know how much WAL it has confirmed."""
+    if state.deadline is not None or state.now - state.deadline_sent_at >= DEADLINE_EVERY:
+        state.deadline, state.deadline_sent_at = None, state.now
+        state.out.append(Deadline(None, 0.0))
 
 
 def _grace(state: State, register: Register) -> float:

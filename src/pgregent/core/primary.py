@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from pgregent.core.cascading import ensure_timeline_verified
+from pgregent.core.damaged_wal import GIVE_WAY_AFTER, repair_wal
 from pgregent.core.effects import (
     AdmitClients,
     ApplySyncSet,
@@ -96,6 +97,9 @@ def plan_primary(state: State) -> None:
             pass
         case PgState.PRIMARY:
             _run_primary(state, register)
+        case PgState.STANDBY if postgres.damaged_wal:
+            if repair_wal(state, register) > GIVE_WAY_AFTER:
+                _request_failover(state, register)
         case PgState.STANDBY:
             _promote(state, register)
         case PgState.STOPPED:

@@ -7,7 +7,7 @@ from pgregent.core.types import FAILOVER_LAG, MEMBER_UNFIT, STANDBY_STUCK, PgSta
 LAG_TOLERATED = 1.0
 """Seconds for which all standbys may lag before that counts as a problem."""
 NO_WAL_TOLERATED = 60.0
-"""Seconds for which a standby may get none of the WAL that its upstream has."""
+"""Seconds for which a standby may neither replay WAL nor get the WAL that its upstream has."""
 FORGOTTEN_AFTER = 3600.0
 """Seconds without a problem after which it is announced again if it comes back."""
 
@@ -20,7 +20,7 @@ def problems(state: State) -> tuple[Problem, ...]:
     if upstream is not None and state.now - state.server.without_wal_since > NO_WAL_TOLERATED:
         cause = "see PostgreSQL's log on this standby for the cause"
         if not state.postgres.streaming and state.postgres.replay_lsn < state.server.wal_end:
-            cause = "streaming resumes after local WAL is replayed (recovery_min_apply_delay?)"
+            cause = "replay is paused, or blocked by a query"
         text = f"no WAL from {upstream.name} for over a minute; {cause}"
         return (*state.postgres.problems, Problem(STANDBY_STUCK, text))
     if state.server.lagged_for <= LAG_TOLERATED or not _all_lag(state):
@@ -37,9 +37,11 @@ def note_problems(state: State) -> None:
     """Apply a new observation: time the lag, and announce new problems."""
     server, postgres = state.server, state.postgres
     end = max(postgres.replay_lsn, postgres.position.lsn if postgres.position else 0)
-    waits = end == server.wal_end and _upstream_has_more(state, end)
+    # PostgreSQL reconnects only after it has replayed its local WAL.
+    replays = postgres.replay_delayed or postgres.replay_lsn != server.replay_lsn
+    waits = end == server.wal_end and not replays and _upstream_has_more(state, end)
     server.without_wal_since = min(server.without_wal_since, state.now) if waits else float("inf")
-    server.wal_end = end
+    server.wal_end, server.replay_lsn = end, postgres.replay_lsn
     server.lags_since = min(server.lags_since, state.now) if _all_lag(state) else float("inf")
     server.lagged_for = max(0.0, state.now - server.lags_since)
     known = {p: at for p, at in state.problems_seen.items() if state.now - at < FORGOTTEN_AFTER}

@@ -127,3 +127,5 @@ class AcceptingLoss:
 
     since: float
     request: AcceptLoss
+    restarts: bool = False
+    """Whether PostgreSQL is restarted first, to give up damaged WAL."""

@@ -14,6 +14,7 @@ from pgregent.core.cascading import (
     verify_timeline,
 )
 from pgregent.core.clone import awaits_donor, clone_donor, ensure_clone
+from pgregent.core.damaged_wal import give_up_damaged_wal, repair_wal
 from pgregent.core.divergence import diverged_at
 from pgregent.core.effects import Checkpoint, Clone, Follow, Rewind, Start, Stop
 from pgregent.core.failover.detection import watch_primary
@@ -49,8 +50,11 @@ STUCK_RESTART = 5.0
 STUCK_LIMIT = 60.0
 """Seconds without streaming or progress after which a standby is restarted (once per term), and
 after which it is recloned."""
+REPAIR_LIMIT = 20.0
+"""Seconds for which a standby tries to repair damaged WAL while a primary serves."""
 ONLY_COPY = "local WAL may be the only copy of commits whose loss the operator accepted"
 LACKS_WAL = "the upstream has removed WAL that this standby needs"
+DAMAGED_WAL = "local WAL is damaged, and could not be repaired"
 LOST_STATE = (
     "this member was the primary, but has lost its state directory or WAL: restore them, or "
     "start a synchronous standby"
@@ -223,6 +227,9 @@ def primary_serves(state: State, register: Register) -> bool:
 
 def _follow(state: State, register: Register) -> None:
     end_catching_up(state, register)
+    if state.postgres.damaged_wal:
+        _repair_or_clone(state, register)
+        return
     if not register.follows and not _may_follow_primary(state, register):
         return
     if needs_parameter_restart(state):
@@ -262,6 +269,22 @@ def _follow(state: State, register: Register) -> None:
         _clone_if_stuck(state, register)
     elif state.clone_in_progress is not None:
         state.why += f"; taking a base backup of {state.clone_in_progress.source.name}"
+
+
+def _repair_or_clone(state: State, register: Register) -> None:
+    """Repair damaged WAL. If that fails, restart, so that the standby streams or restores that WAL
+    again. If it is still damaged then, clone."""
+    failed = repair_wal(state, register) > REPAIR_LIMIT
+    spared = primary_serves(state, register) and can_be_spared(state, register)
+    if not failed or not (spared or register.follows):
+        return
+    if state.restarted_for_damage_at != state.postgres.replay_lsn:
+        give_up_damaged_wal(state)
+    elif not register.follows:
+        state.why = f"{DAMAGED_WAL}; taking a base backup of {register.primary.name}"
+        if ensure_clone(state, register):
+            state.needs_rewind, state.needs_clone = register.term, DAMAGED_WAL
+            request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop))
 
 
 def _may_follow_primary(state: State, register: Register) -> bool:
@@ -316,7 +339,8 @@ def _clone_if_stuck(state: State, register: Register) -> None:
     postgres = state.postgres
     end = postgres.position.lsn if postgres.position else 0
     lsn = max(postgres.replay_lsn, end)
-    # PostgreSQL asks for more only when it has replayed what it has, which may take long.
+    # PostgreSQL asks for more only when it has replayed what it has, which may take long. A clone
+    # would not end a delay, a pause or a conflict, and damaged WAL is handled before this.
     replays = postgres.replay_lsn < end or lsn != state.server.stuck_lsn
     moves = replays or state.server.streaming_steadily or state.settings.nostream
     if moves or state.settings.paused or not primary_serves(state, register):
@@ -486,9 +510,12 @@ def _rewind_or_clone(state: State, register: Register, how: Rejoin, because: str
 
 def _rewind(state: State, register: Register) -> Rewind:
     """The rewind, which needs a primary as its source. It keeps the WAL that may be the only copy
-    of acknowledged commits."""
+    of acknowledged commits, and WAL that this member has reported in its vote."""
     if register.follows:
         return Rewind(REMOTE, 0, state.diverged_at)
     left = fork_from(register, state.postgres.disk_timeline)
     lost_from = left.start if left is not None and left.lossy else 0
+    voted = state.voted_end
+    if voted and (fork := fork_from(register, voted.timeline)) and voted.lsn > fork.start:
+        lost_from = lost_from or fork.start
     return Rewind(register.primary, register.term, lost_from)

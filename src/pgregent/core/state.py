@@ -151,6 +151,16 @@ class Peer:
 
 
 @dataclass(slots=True)
+class WalRepair:
+    """The repair of the damaged WAL record at `lsn`; see core/damaged_wal.py."""
+
+    lsn: int
+    since: float
+    attempts: int = 0
+    next_at: float = float("-inf")
+
+
+@dataclass(slots=True)
 class ServerRun:
     """State that is valid for one run of PostgreSQL; the next run begins with these defaults."""
 
@@ -198,6 +208,9 @@ class ServerRun:
     shows "streaming" briefly at each attempt, even if the primary has removed the WAL."""
     stuck_lsn: int = -1
     """The end of WAL when a standby that does not stream last made progress."""
+    repair: WalRepair | None = None
+    replay_lsn: int = 0
+    """The replay position at the last observation."""
     wal_end: int = 0
     without_wal_since: float = float("inf")
     """Where this standby's WAL ended at the last observation, and since when it has got none
@@ -330,6 +343,8 @@ class State:
     promotion: Promoted | None = None
     """The result of this server's promotion; its timeline is the term."""
     stuck_since: float = float("inf")
+    restarted_for_damage_at: int = -1
+    """The LSN of the damaged WAL record for which this standby was last restarted."""
     cascade_seen_at: float = float("-inf")
     """When the cascading upstream was last known to be streaming itself."""
     cascade_avoided_until: float = float("-inf")
@@ -350,6 +365,8 @@ class State:
     reported_wal_ends: dict[str, Position] = field(default_factory=dict[str, Position])
     """The end of WAL that each asynchronous primary has reported, by incarnation id."""
     voted_at: float = float("-inf")
+    voted_end: Position | None = None
+    """The end of WAL in this member's last vote."""
     suspicion: Suspicion | None = None
     suspected_at: float = float("-inf")
     served_at: float = float("-inf")

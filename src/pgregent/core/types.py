@@ -433,6 +433,10 @@ class Postgres:
     promotion_steps: int = 0
     """Grows while a slow promotion reads or writes."""
     divergence: Divergence | None = None
+    damaged_wal: bool = False
+    """Whether this standby has received the record at `replay_lsn`, but cannot read it."""
+    replay_delayed: bool = False
+    """Whether this standby, which does not stream, waits for recovery_min_apply_delay."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -570,6 +574,8 @@ class Record:
     pooler_check: int = 0
     """A new number asks the watchers whether their poolers serve clients."""
     upgrade: UpgradeReport | None = None
+    damaged_wal: bool = False
+    """See Postgres."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ def note_high_water(state: State, record: Record) -> None:
     if record.register.system_id != register.system_id:
         return
     for identity, position in record.proved.items():
-        _note(state, identity, position)
+        raise_high_water(state, identity, position)
     if record.state is not PgState.STANDBY or record.position is None or not record.replay_lsn:
         return
     # WAL of an earlier term, or from another standby, may still be left for a newer timeline.
@@ -33,7 +33,7 @@ def note_high_water(state: State, record: Record) -> None:
     lsn = max(record.replay_lsn, record.flushed_lsn if current and not record.relayed else 0)
     timeline = timeline_at(record.register, record.position.timeline, lsn)
     reached = Position(timeline, lsn)
-    _note(state, record.incarnation.id, reached)
+    raise_high_water(state, record.incarnation.id, reached)
     if timeline != record.position.timeline:
         # Until a promotion is recorded, its timeline may begin earlier than the register says. So
         # this WAL may not be from the writer of the timeline before.
@@ -44,10 +44,11 @@ def note_high_water(state: State, record: Record) -> None:
         return
     for term in register.terms:
         if term.term == timeline:
-            _note(state, term.writer.id, reached)
+            raise_high_water(state, term.writer.id, reached)
 
 
-def _note(state: State, identity: str, position: Position) -> None:
+def raise_high_water(state: State, identity: str, position: Position) -> None:
+    """Record that the incarnation with this id has reached `position`."""
     known = state.wal_high_water.get(identity)
     if known is None or known < position:
         state.wal_high_water[identity] = position

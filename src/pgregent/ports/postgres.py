@@ -10,7 +10,7 @@ from enum import Enum
 from typing import Protocol
 
 from pgregent.core.events import Promoted, Sealed, Upgraded
-from pgregent.core.types import Postgres, Upgrade
+from pgregent.core.types import Position, Postgres, Upgrade
 
 FOLLOWED = "the other cluster"
 """The name of the Upstream that a standby cluster follows."""
@@ -177,6 +177,10 @@ class PostgresServer(Protocol):
     async def complete_wal(self, round_: int, names: str, source: Upstream, until: int) -> Sealed:
         """Take WAL from the disk of `source`, whose server is stopped, until this sealed standby's
         WAL comes to `until`, and seal again."""
+        ...
+
+    async def repair_wal(self, source: Upstream, start: int, until: Position) -> None:
+        """See core.effects.RepairWal."""
         ...
 
     async def promote(

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor.observer import Observer
+from pgregent.adapters.postgres.monitor.stalled_replay import ReplayMonitor
 from pgregent.adapters.postgres.process.progress import wait_while_progressing
 from pgregent.adapters.postgres.process.shutdown import NO_LIMIT
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
@@ -32,9 +33,12 @@ def fill_history_below(config: ServerConfig, term: int) -> int:
     return timelines.last_fork_lsn(config.data_dir)
 
 
-async def finish_replay(conn: sql.Connection, observer: Observer) -> status_queries.PgStatus:
+async def finish_replay(
+    conn: sql.Connection, observer: Observer, replay: ReplayMonitor
+) -> status_queries.PgStatus:
     """Wait until all received WAL is replayed, terminating sessions that block replay. Lowering
-    max_standby_streaming_delay would not help: blocked replay does not reread it."""
+    max_standby_streaming_delay would not help: blocked replay does not reread it. Raises Refused
+    if WAL is damaged, since a promotion would discard all that follows; Unavailable."""
     until, replayed = time.monotonic() + REPLAY_TIMEOUT, 0
     while time.monotonic() < until:
         status = await status_queries.observe(conn)
@@ -43,7 +47,7 @@ async def finish_replay(conn: sql.Connection, observer: Observer) -> status_quer
         if status.replay_lsn > replayed:
             until, replayed = time.monotonic() + REPLAY_TIMEOUT, status.replay_lsn
             observer.record_replay_progress(status)
-        if await status_queries.is_waiting_for_wal(conn):
+        if await replay.has_replayed_all(conn, status):
             return status
         await promotion_queries.terminate_sessions_blocking_replay(conn)
         await asyncio.sleep(POLL)

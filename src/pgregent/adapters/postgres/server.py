@@ -25,6 +25,7 @@ from pgregent.adapters.postgres.monitor.locales import LocaleMonitor
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.probe import probe
 from pgregent.adapters.postgres.monitor.safety_settings import SettingsMonitor
+from pgregent.adapters.postgres.monitor.stalled_replay import ReplayMonitor
 from pgregent.adapters.postgres.preflight import (
     current_custom_conf,
     unknown_parameters,
@@ -39,7 +40,7 @@ from pgregent.adapters.postgres.sealed_wal import SealedWal
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.slots import logical, physical
 from pgregent.adapters.postgres.slots.manager import MemberSlots
-from pgregent.adapters.postgres.standby import catch_up_from_peer
+from pgregent.adapters.postgres.standby import catch_up_from_peer, wal_repair
 from pgregent.adapters.postgres.standby.seal import wait_until_sealed
 from pgregent.adapters.postgres.supervisor import Supervisor
 from pgregent.adapters.postgres.upgrade.upgrader import Upgrader
@@ -48,7 +49,7 @@ from pgregent.core.divergence import diverged_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
 from pgregent.core.synchronous_standbys import placeholder_names
-from pgregent.core.types import MEMBER_UNFIT, PgState, Postgres, Problem
+from pgregent.core.types import MEMBER_UNFIT, PgState, Position, Postgres, Problem
 from pgregent.ports.postgres import FOLLOWED, Answer, Donor, OnExit, Upstream
 
 BARRIER_TIMEOUT = 10.0
@@ -89,6 +90,7 @@ class LocalServer:
             self._config, self.followed, self._observer, self._supervisor, self._files
         )
         self._wal = SealedWal(self._observer, self._files)
+        self._replay = ReplayMonitor(self._observer)
         self._replacement = Replacement(self._files, on_set_aside)
         self._background = BackgroundTasks(self._observer, self._files)
         self._archiving = Archiving(self._observer, self._files)
@@ -146,7 +148,8 @@ class LocalServer:
             await self._live.choose_hosts()
             if not observed.streaming and self._live.role.upstream is not None:
                 await self._try_other_password()
-        return await asyncio.to_thread(self._with_slots_and_problems, observed)
+        observed = await asyncio.to_thread(self._with_slots_and_problems, observed)
+        return self._replay.with_findings(observed)
 
     def _with_slots_and_problems(self, observed: Postgres) -> Postgres:
         observed = self.slots.with_slot_status(self.config, observed)
@@ -200,6 +203,7 @@ class LocalServer:
         self._use_start_config(config)
         self._live.open_to_clients, self._live.role = standby, RoleSettings(label, names, upstream)
         self._live.standbys = standbys
+        self._replay.reset()
         self._background.cancel_all()
         self._archiving.stop()
         await self._files(self._archiving.before_start, config, upstream)
@@ -250,6 +254,7 @@ class LocalServer:
         self._supervisor.closing = True
         self._background.cancel_all()
         self._archiving.stop()
+        self._replay.reset()
         self._settings.cancel_all()
         self._locales.cancel()
         self._disks.close()
@@ -373,6 +378,9 @@ class LocalServer:
         await self._wal.wait_for(until)
         return await self.seal(round_, names)
 
+    async def repair_wal(self, source: Upstream, start: int, until: Position) -> None:
+        await wal_repair.repair(self.config, self._files, source, start, until)
+
     async def promote(
         self,
         term: int,
@@ -394,7 +402,7 @@ class LocalServer:
         if has_consumers or not await self._has_promotion_settings(names):
             await self._apply_role("", names, None, no_apply_delay=True, read_only=has_consumers)
         async with self._observer.connection() as conn:
-            status = await promotion.finish_replay(conn, self._observer)
+            status = await promotion.finish_replay(conn, self._observer, self._replay)
             if has_consumers:
                 await logical.drop_copies_beyond_wal(conn, config)
             early = config.use_slots and promotion.can_stream_during_promotion(

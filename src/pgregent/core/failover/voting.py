@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from pgregent.core.cascading import verify_timeline
+from pgregent.core.damaged_wal import repair_wal
 from pgregent.core.effects import CatchUp, CompleteWal, ReadWalEnd, Seal, Start, Stop
 from pgregent.core.failover.asynchronous import (
     can_fetch_from,
@@ -45,12 +46,14 @@ PARAMETER_RESTART_EVERY = 10.0
 def seal_and_vote(state: State, register: Register) -> None:
     """Stop receiving WAL of earlier terms, and report the end of WAL."""
     if state.server.vote is not None and not state.server.catching_up:
+        state.voted_end = state.server.vote.position
         reset_if_wal_lost(state, state.server.vote.position)
     voted = state.server.vote is not None and state.server.vote.round == register.round
     from_disk = votes_from_disk(state, register)
     starts = state.postgres.state is PgState.STOPPED and not from_disk
     if voted and not needs_parameter_restart(state) and not starts:
         renew_eligibility(state)
+        repair_wal(state, register)
         return
     sealed = state.server.sealed_timeline
     match state.postgres.state:
@@ -62,7 +65,7 @@ def seal_and_vote(state: State, register: Register) -> None:
             request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if sealed and not verify_timeline(state, sealed):
             state.why = "election in progress: checking the WAL from a cascading upstream"
-        case PgState.STANDBY if state.durable.promoting:
+        case PgState.STANDBY if state.durable.promoting and not state.postgres.damaged_wal:
             state.why = "election in progress: stopping PostgreSQL to abort its promotion"
             request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if needs_parameter_restart(state):
@@ -103,6 +106,8 @@ def try_elect_winner(state: State, register: Register) -> None:
         if winner is None or completes:
             _catch_up(state, register, cast, *found)
             return
+    if winner is None and state.postgres.damaged_wal:
+        return
     if winner is None and waits:
         state.why = waits
         return
@@ -149,6 +154,8 @@ def _catch_up(
 ) -> None:
     """Have the furthest eligible voter stream what only an ineligible one has."""
     vote = cast[source]
+    if state.postgres.damaged_wal:
+        return
     state.why = f"only {source.name} has all commits, but cannot be promoted: {vote.reason}"
     if state.me not in candidates:
         return
@@ -156,6 +163,8 @@ def _catch_up(
     if state.now - state.register_seen_at < turn or state.pg is not None:
         return
     record = state.peer(source.name).record
+    if record is not None and record.damaged_wal:
+        return  # A walreceiver would overwrite the intact start of its own last segment.
     if record is None or record.state is not PgState.STOPPED:
         state.why += f"; streaming the missing WAL from {source.name}"
         request(state, CatchUp(register.round, source, vote.position.lsn))

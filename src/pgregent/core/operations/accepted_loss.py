@@ -25,6 +25,7 @@ know.
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
+from pgregent.core.damaged_wal import give_up_damaged_wal, replayable_end
 from pgregent.core.events import AcceptLoss
 from pgregent.core.failover.asynchronous import leases_expired_at
 from pgregent.core.failover.election import (
@@ -113,12 +114,13 @@ def why_no_loss(state: State) -> str:
     register = state.register
     if register is None or register.term == 0:
         return "there is no cluster yet"
-    if state.is_primary:
+    damaged = state.postgres.damaged_wal
+    if state.is_primary and not damaged:
         return f"{state.me.name} is already the primary: {state.why}"
     if state.is_withdrawing:
         return "the member is shutting down or being reinitialized"
     eligible, reason = vote_is_eligible(state)
-    if not eligible:
+    if not eligible and (state.settings.nofailover or not damaged):
         return f"{state.me.name} cannot be promoted: {reason}"
     return why_dcs_unavailable(state) or _objection(state, register)
 
@@ -126,6 +128,8 @@ def why_no_loss(state: State) -> str:
 def _objection(state: State, register: Register) -> str:
     """Why the other members' WAL or heartbeats rule out accepting a loss; empty if they do not."""
     mine = state.server.vote.position if state.server.vote is not None else state.postgres.position
+    if state.postgres.damaged_wal:
+        mine = replayable_end(state.postgres)
     if mine is None:
         return f"{state.me.name} has not found the end of its WAL yet: run the command again"
     answering = [r for n in sorted(state.peers) if (r := _answering(state, n)) is not None]
@@ -145,8 +149,9 @@ def _objection(state: State, register: Register) -> str:
 def unsatisfied_sync_sets(state: State, register: Register) -> tuple[SyncSet, ...]:
     """The sync sets under which commits may have been acknowledged that no answering member has."""
     records = (_answering(state, name) for name in state.peers)
-    standbys = (r.incarnation for r in records if r is not None and r.state is PgState.STANDBY)
-    holders = frozenset({state.me, *standbys})
+    standbys = (r for r in records if r is not None and r.state is PgState.STANDBY)
+    own = () if state.postgres.damaged_wal else (state.me,)
+    holders = frozenset({*own, *(r.incarnation for r in standbys if not r.damaged_wal)})
     return tuple(r for r in register.rules if not r.satisfied_by(holders))
 
 
@@ -159,9 +164,9 @@ def _why_other_is_better(record: Record, mine: Position) -> str:
             f"the agent of {name} is running, and its PostgreSQL ({record.state.value}) may have "
             f"all commits: start PostgreSQL there, or stop the agent of {name} permanently"
         )
-    if record.position is None:
+    if (end := replayable_end(record)) is None:
         return f"{name} has not found the end of its WAL yet: run the command again"
-    if record.position > mine:
+    if end > mine:
         return f"{name} has more WAL: make {name} the primary, or stop its agent"
     return ""
 
@@ -193,13 +198,18 @@ def plan_accepted_loss(state: State) -> None:
     if operation is None or register is None:
         return
     asked = operation.request
-    if state.is_primary:
+    if state.is_primary and not state.postgres.damaged_wal:
         state.accepted_loss = None
         return
     if register.seq > asked.seq + 1 or (register.seq > asked.seq and not register.electing):
         _cancel(state, f"the cluster's state has changed: {register.why}")
     elif state.now - operation.since > (limit := REQUEST_TIMEOUT + _longest_lease(register)):
         _cancel(state, f"not finished within {limit:.0f} s: {state.why}")
+    elif state.postgres.damaged_wal:
+        operation.restarts = True
+        give_up_damaged_wal(state)
+    elif operation.restarts and state.postgres.position is None:
+        pass
     elif not register.electing:
         if why := why_no_loss(state):
             _cancel(state, why)

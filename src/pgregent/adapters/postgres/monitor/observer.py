@@ -23,7 +23,11 @@ from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig, standby_minimums
 from pgregent.adapters.postgres.wal.control_file import ControlFile, controldata
-from pgregent.adapters.postgres.wal.records import last_complete_record_end, recent_record_end
+from pgregent.adapters.postgres.wal.records import (
+    is_record_end,
+    last_complete_record_end,
+    recent_record_end,
+)
 from pgregent.adapters.postgres.wal.timelines import newest_history, wal_timeline_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import Fault, PgState, Position, Postgres, Walsender
@@ -460,7 +464,7 @@ class Observer:
         data_dir, replayed = self.config.data_dir, status.replay_lsn
         lsn = max(status.receive_lsn, replayed)
         timeline = wal_timeline_at(data_dir, lsn) or status.timeline
-        if not 0 < replayed < lsn:
+        if not 0 < replayed < lsn or is_record_end(lsn):
             return Position(timeline, lsn)
         # An election waits for this scan, so it skips the backlog of replay.
         start = max(replayed, recent_record_end(data_dir, timeline, lsn))

@@ -9,6 +9,29 @@ from pgregent.adapters.postgres.wal.layout import PAGE, RECORD_HEADER, record_en
 from pgregent.adapters.postgres.wal.segments import segment_name, segment_size
 
 _LAST_PAGES = 64
+_MAX_RECORD = 1 << 30
+
+
+def is_record_end(received: int) -> bool:
+    """True if a record certainly ends where the received WAL ends: a primary flushes and sends
+    parts of a record only up to a page boundary."""
+    return received % PAGE > layout.LONG_HEADER
+
+
+def has_complete_record(data_dir: Path, timeline: int, start: int, end: int) -> bool:
+    """True if the WAL from the record at `start` to `end`, the end of received WAL, is more than a
+    torn record, or the zeros that have replaced one. Any of it may be damaged. Raises Refused."""
+    size = segment_size(data_dir)
+    begin = record_start(start, size)
+    if begin >= end:
+        return False
+    if is_record_end(end) or recent_record_end(data_dir, timeline, end) > start:
+        return True
+    with _WalFiles(data_dir, timeline, size) as wal:
+        if length := wal.length_at(begin):
+            return length > _MAX_RECORD or record_end(begin, length, size) <= end
+        file, offset = wal.locate(begin)
+        return layout.written_until(file, min(size, offset + end - begin)) > offset
 
 
 def last_complete_record_end(
@@ -24,6 +47,8 @@ def last_complete_record_end(
                 return end
             begin = record_start(start, size)
             length = wal.length_at(begin)
+            if length > _MAX_RECORD:
+                return end  # Damaged. The standby has confirmed what follows.
             if length < RECORD_HEADER:
                 # The server may have switched segments early, as after pg_switch_wal().
                 start += -start % size or size

@@ -1,0 +1,95 @@
+"""What a standby does that has received WAL which it cannot replay.
+
+Its end of WAL still says which commits it may have confirmed, so it votes with that position: a
+lower one would let a member win that lacks them. But it is not promoted, and no other voter takes
+WAL from it. It repairs its WAL from a member that has replayed the same records. It gives up the
+WAL behind the damage only if a primary serves, or if the operator accepts the loss.
+"""
+
+from dataclasses import replace
+
+from pgregent.core.effects import RepairWal, Stop
+from pgregent.core.rejoin import fork_from
+from pgregent.core.requests import new_incarnation, request
+from pgregent.core.state import State, WalRepair
+from pgregent.core.types import MEMBER_UNFIT, PgState, Position, Postgres, Problem, Record, Register
+from pgregent.core.wal_high_water import raise_high_water
+
+REPAIR_EVERY = 1.0
+REPAIR_AT_LEAST_EVERY = 30.0
+"""Seconds between attempts: each failure adds the first, up to the second."""
+GIVE_WAY_AFTER = 1.5
+"""Seconds without a repair after which an elected member asks for another election."""
+
+
+def damage_problem(lsn: int) -> Problem:
+    """The problem of a standby whose replay cannot get past `lsn`."""
+    where = f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
+    return Problem(MEMBER_UNFIT, f"the WAL record at {where} is damaged, so replay cannot continue")
+
+
+def replayable_end(member: Postgres | Record) -> Position | None:
+    """The member's end of WAL, without the part that it is known to be unable to replay."""
+    end = member.position
+    return Position(end.timeline, member.replay_lsn) if end and member.damaged_wal else end
+
+
+def repair_wal(state: State, register: Register) -> float:
+    """Take the next step if this standby's WAL is damaged. Returns for how many seconds the repair
+    has not succeeded."""
+    postgres, server = state.postgres, state.server
+    end = postgres.position
+    if end is None or not postgres.damaged_wal or isinstance(state.pg, Stop):
+        return 0.0
+    # After a restart its WAL seems to end at the damage, and has to count as lost then.
+    raise_high_water(state, state.me.id, end)
+    if state.durable.promoting and state.pg is None:
+        # PostgreSQL is asked to promote only after all replay, so there is no promotion to abort.
+        state.durable = replace(state.durable, promoting=0)
+    text = damage_problem(postgres.replay_lsn).text
+    if server.repair is None or server.repair.lsn != postgres.replay_lsn:
+        server.repair = WalRepair(postgres.replay_lsn, state.now)
+    repair, sources = server.repair, _intact_copies(state, register, end)
+    if state.settings.paused:
+        state.why, repair.since = f"{text}; it is repaired once the cluster is resumed", state.now
+    elif sources:
+        state.why = f"{text}; repairing it from {', '.join(e.source.name for e in sources)}"
+        due = state.now >= repair.next_at
+        if due and request(state, sources[repair.attempts % len(sources)]):
+            repair.attempts += 1
+            repair.next_at = state.now + min(repair.attempts * REPAIR_EVERY, REPAIR_AT_LEAST_EVERY)
+    else:
+        state.why = (
+            f"{text}; waiting for a member that has replayed it: if there is none and no primary, "
+            "run `pgregent failover --accept-loss`"
+        )
+    return state.now - repair.since
+
+
+def _intact_copies(state: State, register: Register, end: Position) -> list[RepairWal]:
+    """A repair from each running member that has replayed the damaged record."""
+    found: list[RepairWal] = []
+    fork, start = fork_from(register, end.timeline), state.postgres.replay_lsn
+    for name in sorted(state.peers):
+        record = state.recent_record_or_dcs(name)
+        if record is None or record.position is None or record.relayed:
+            continue
+        # Any other primary may have been promoted manually.
+        is_primary = record.state is PgState.PRIMARY and record.incarnation == register.primary
+        timeline, common = record.position.timeline, min(end.lsn, record.replay_lsn)
+        if timeline != end.timeline:
+            common = min(common, fork.start) if fork and timeline == register.term else 0
+        if common > start and (is_primary or record.state is PgState.STANDBY):
+            found.append(RepairWal(record.incarnation, start, Position(timeline, common)))
+    return found
+
+
+def give_up_damaged_wal(state: State) -> None:
+    """Restart the server, as a member that has lost WAL: its WAL then ends before the damage."""
+    text = damage_problem(state.postgres.replay_lsn).text
+    state.why = f"{text}; restarting PostgreSQL without the WAL from there on"
+    if request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop)):
+        state.announce("restart", state.why)
+        renewed = new_incarnation(state.durable, state.durable.stage)
+        state.durable = replace(renewed, promoted=state.durable.promoted)
+        state.server.vote, state.restarted_for_damage_at = None, state.postgres.replay_lsn
