@@ -84,6 +84,14 @@ groups:
           summary: "{{ $labels.scope }}: {{ $labels.name }} cannot be promoted in a failover"
           runbook: docs/troubleshooting.md#a-member-is-unfit
 
+      - alert: PgregentWorkFailing
+        expr: pgregent_work_failing == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: a clone, a start or other work keeps failing on {{ $labels.name }}"
+          runbook: docs/troubleshooting.md#work-keeps-failing
+
       - alert: PgregentDurabilityReduced
         expr: pgregent_durability_reduced == 1
         for: 1m

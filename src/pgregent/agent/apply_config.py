@@ -17,6 +17,7 @@ from pgregent.api.node import Node
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import AgentConfig, RestApi
 from pgregent.config.sections.base import needs_restart
+from pgregent.core.retries import reset_pauses
 from pgregent.ports.keyring import Keyring
 
 _RELOADABLE_REST_KEYS = [
@@ -55,6 +56,7 @@ class ConfigApplier:
             port=old.port,
             api_url=old.api_url,
         )
+        reset_pauses(self.node.state)
         self.key.renew(cluster_key(config))
         self.node.synchronous_mode = dynamic.synchronous_mode
         self.node.maximum_lag = dynamic.maximum_lag_on_failover

@@ -3,12 +3,11 @@
 from pgregent.core.cascading import can_be_upstream
 from pgregent.core.effects import PrepareClone
 from pgregent.core.events import Done, Failed
+from pgregent.core.retries import may_attempt, note_failure
 from pgregent.core.state import State
 from pgregent.core.types import Incarnation, Register
 from pgregent.core.upstream import clone_upstream
 
-CLONE_RETRY = 5.0
-"""Seconds before a failed base backup is retried."""
 DONOR_WAIT = 2.0
 """Seconds after its start for which an agent waits to hear from a standby tagged clonefrom."""
 
@@ -21,7 +20,7 @@ def ensure_clone(state: State, register: Register) -> bool:
     if state.clone_ready == wanted:
         return True
     state.clone_ready = None
-    if state.clone_in_progress != wanted and state.now - state.clone_failed_at >= CLONE_RETRY:
+    if state.clone_in_progress != wanted and may_attempt(state, wanted):
         state.clone_in_progress = wanted
         state.out.append(wanted)
     return False
@@ -59,7 +58,7 @@ def handle_clone_result(state: State, answer: Done | Failed) -> None:
         state.clone_from_primary = True
         state.announce("failed", f"base backup of {effect.donor.name}: {answer.reason}")
     else:
-        state.clone_failed_at = state.now
+        note_failure(state, effect, answer.reason)
         state.announce("failed", f"base backup: {answer.reason}")
         if state.reinitializing:
             # The member's own data is intact: the operator decides whether to try again.

@@ -1,6 +1,5 @@
 """Updates the state when an effect has succeeded or failed, and when the server has exited."""
 
-import re
 from dataclasses import replace
 
 from pgregent.core.cascading import verify_timeline
@@ -27,6 +26,7 @@ from pgregent.core.effects import (
 from pgregent.core.events import Created, Done, Failed, Promoted, Sealed
 from pgregent.core.failover.election import vote_is_eligible
 from pgregent.core.operations.restart import end_restart
+from pgregent.core.retries import START, action_name, note_failure, note_success
 from pgregent.core.state import ServerRun, ShortLease, State
 from pgregent.core.synchronous_standbys import synchronous_standby_names
 from pgregent.core.types import PgState, Position, Postgres, Stage, SyncSet, Vote
@@ -50,12 +50,19 @@ def handle_server_exit(state: State, why: str, *, data_at_fault: bool = True) ->
         _note_failed_promotion(state)
     if isinstance(state.pg, Start) or state.now - state.server_started_at < DIED_SOON:
         state.start_failures += data_at_fault
-        state.pg_failed_at = state.now
+        note_failure(state, Start(0, None, None), why)
         state.start_error = why if isinstance(state.pg, Start) or not data_at_fault else ""
     if not isinstance(state.pg, Initdb | Rewind | Clone):
         state.pg = None
     state.postgres = Postgres(PgState.STOPPED, system_id=state.postgres.system_id)
     _forget_server(state)
+
+
+def note_lasting_start(state: State) -> None:
+    """End the pauses between starts once the server works, or has not died soon."""
+    lasts = state.now - state.server_started_at >= DIED_SOON
+    if state.running and (lasts or state.postgres.streaming or state.server.opened):
+        state.retries.pop(START, None)
 
 
 def _note_failed_promotion(state: State) -> None:
@@ -78,6 +85,7 @@ def handle_done(state: State, answer: Done) -> None:
     if isinstance(effect, Barrier):
         if state.server.barrier == effect:
             state.server.barrier = None
+            note_success(state, effect)
             if state.server.applied == effect.sync_set:
                 state.server.confirmed, state.reclaim_armed = effect.sync_set, True
         return
@@ -90,6 +98,8 @@ def handle_done(state: State, answer: Done) -> None:
     state.effects_done += 1
     if answer.postgres is not None:
         state.postgres = answer.postgres
+    if not isinstance(effect, Start):
+        note_success(state, effect)
     _apply_result(state, effect, answer.result)
 
 
@@ -214,7 +224,7 @@ def handle_failed(state: State, answer: Failed) -> None:
         if state.server.barrier == answer.effect:
             # Perhaps other names are in force: apply the sync set again before the next barrier.
             state.server.barrier = state.server.applied = None
-            state.pg_failed_at = state.now
+            note_failure(state, answer.effect, answer.reason)
             state.announce("failed", f"barrier: {answer.reason}")
         return
     if isinstance(answer.effect, PrepareClone):
@@ -224,13 +234,13 @@ def handle_failed(state: State, answer: Failed) -> None:
         return
     state.pg = None
     state.effects_done += 1
-    state.pg_failed_at = state.now
     if answer.postgres is not None:
         state.postgres = answer.postgres
     if isinstance(answer.effect, Checkpoint):
         _note_checkpoint(state)
-    action = re.sub("(?<=.)(?=[A-Z])", " ", type(answer.effect).__name__).lower()
-    state.announce("failed", f"{action}: {answer.reason}")
+    else:
+        note_failure(state, answer.effect, answer.reason)
+    state.announce("failed", f"{action_name(answer.effect)}: {answer.reason}")
     if isinstance(answer.effect, Promote):
         _note_failed_promotion(state)
     if isinstance(answer.effect, ReadWalEnd):

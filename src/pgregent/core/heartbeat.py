@@ -9,6 +9,7 @@ from pgregent.core.lease import grant_for, has_lease
 from pgregent.core.locale_preference import unfit_for_locale
 from pgregent.core.poolers import pause_request
 from pgregent.core.problems import problems
+from pgregent.core.retries import failing_work
 from pgregent.core.state import State
 from pgregent.core.suspension import has_short_lease_expired, unresponsive_for
 from pgregent.core.types import NOBODY, PgState, Position, Record, Register
@@ -111,7 +112,7 @@ def record_of(state: State) -> Record:
         nostream=settings.nostream,
         plain_names=not settings.synchronous,
         logical_slots=postgres.logical_slots,
-        problems=(*problems(state), *unfit_for_locale(state)),
+        problems=(*problems(state), *failing_work(state), *unfit_for_locale(state)),
         stalled=is_stalled(state),
         flushed_lsn=postgres.flushed_lsn,
         damaged_wal=postgres.damaged_wal,

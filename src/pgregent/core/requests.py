@@ -6,20 +6,18 @@ from pgregent.core.effects import (
     ApplySyncSet,
     Barrier,
     CatchUp,
-    Clone,
     CompleteWal,
     Follow,
-    Initdb,
     PostgresEffect,
     Probe,
     Promote,
-    Rewind,
     Seal,
     Start,
     Stop,
     WriteRegister,
 )
 from pgregent.core.health import needs_restart, why_unfit
+from pgregent.core.retries import may_attempt
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import synchronous_standby_names
 from pgregent.core.types import NOBODY, Durable, Incarnation, PgState, Register, Stage, SyncSet
@@ -32,9 +30,6 @@ PROBE_DYING_EVERY = 0.01
 DYING_TIME = 0.2
 """Seconds after the end of a peer's agent in which its PostgreSQL may answer once more, although it
 is being killed too."""
-LIGHT_RETRY = 0.2
-HEAVY_RETRY = 2.0
-"""Seconds before a PostgreSQL effect that failed is tried again."""
 
 
 def write_register(state: State, register: Register) -> None:
@@ -53,9 +48,7 @@ def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> b
     one. Returns whether the effect was asked for."""
     if state.pg is not None and (not preempt or state.pg == effect):
         return False
-    heavy = isinstance(effect, Start | Initdb | Rewind | Clone)
-    wait = HEAVY_RETRY if heavy else LIGHT_RETRY
-    if not isinstance(effect, Stop) and state.now - state.pg_failed_at < wait:
+    if not may_attempt(state, effect):
         return False
     if isinstance(effect, Start | ApplySyncSet) and effect.sync_set is not None:
         # From here on the names may be empty, whatever becomes of the effect: only a CHECKPOINT
@@ -105,9 +98,10 @@ def commit_barrier(state: State, sync_set: SyncSet, term: int) -> None:
     """Request a barrier under `sync_set`. One under another set is abandoned, not cancelled."""
     barrier = state.server.barrier
     if barrier is None or barrier.sync_set != sync_set or barrier.term != term:
-        state.barriers += 1
-        state.server.barrier = Barrier(sync_set, term, state.barriers)
-        state.out.append(state.server.barrier)
+        barrier = Barrier(sync_set, term, state.barriers + 1)
+        if may_attempt(state, barrier):
+            state.barriers, state.server.barrier = barrier.number, barrier
+            state.out.append(barrier)
 
 
 def probe(state: State, name: str) -> None:

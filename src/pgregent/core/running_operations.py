@@ -101,9 +101,8 @@ class UpgradeWork:
     """The step in progress."""
     failed: UpgradeEffect | None = None
     failure: str = ""
-    failed_at: float = 0.0
     failures: int = 0
-    """The last step if it has failed; why, when, and how often in succession."""
+    """The last step if it has failed; why, and how often in succession."""
     report: UpgradeReport | None = None
     concluded: int = 0
     removed: int = 0

@@ -473,6 +473,8 @@ def _try_restore_backup(state: State, register: Register) -> bool:
 
 def _rewind_or_clone(state: State, register: Register, how: Rejoin, because: str) -> None:
     """Rewind or clone, once that cannot destroy WAL that an older sync set relies on."""
+    if isinstance(state.pg, Clone):
+        return
     source, term = clone_upstream(state, register), register.term
     if register.follows:
         away = why_upstream_unavailable(state, register)
@@ -500,7 +502,7 @@ def _rewind_or_clone(state: State, register: Register, how: Rejoin, because: str
         # is there after a failure can be started, and may be all that is left of the cluster.
         state.durable = replace(state.durable, stage=Stage.NONE, promoted=before.promoted)
     if not request(state, effect):
-        state.durable = before
+        state.durable, state.why = before, because
         return
     state.reinitializing, state.diverged_at, state.clone_failure = None, 0, ""
     action = "rewinding" if how is Rejoin.REWIND else "cloning"

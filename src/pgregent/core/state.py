@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field, replace
 
+from pgregent.core.backoff import Retry
 from pgregent.core.effects import (
     Announce,
     Barrier,
@@ -285,7 +286,10 @@ class State:
     cas: WriteRegister | None = None
     pg: PostgresEffect | None = None
     effects_done: int = 0
-    pg_failed_at: float = float("-inf")
+    retries: dict[str, Retry] = field(default_factory=dict[str, Retry])
+    """The work that has failed, by kind; see core/retries.py."""
+    retries_election: tuple[int, int, Incarnation] | None = None
+    """The term, round and primary for which their pauses hold."""
     cas_failed_at: float = float("-inf")
     cas_expected: int = 0
     """The seq that the last CAS expected."""
@@ -316,7 +320,6 @@ class State:
     """The base backup that is being taken next to this member's data directory."""
     clone_ready: PrepareClone | None = None
     """The base backup that is complete, and has not replaced the data directory yet."""
-    clone_failed_at: float = float("-inf")
     clone_from_primary: bool = False
     """A base backup of a standby has failed: take the next one from the primary."""
     needs_rewind: int = 0
@@ -413,6 +416,8 @@ class State:
     settled: bool = False
     """The result of `pace.is_settled` after the last decision."""
     why: str = "starting"
+    why_annotated: tuple[str, str] = ("", "")
+    """The last decision's `why`, before and after errors were added to it."""
     out: list[Effect] = field(default_factory=list[Effect])
 
     @classmethod

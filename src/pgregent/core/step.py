@@ -16,7 +16,12 @@ from pgregent.core.cluster_view import (
     handle_register_read,
 )
 from pgregent.core.dcs_restore import plan_restore, restore_by_operator
-from pgregent.core.effect_results import handle_done, handle_failed, handle_server_exit
+from pgregent.core.effect_results import (
+    handle_done,
+    handle_failed,
+    handle_server_exit,
+    note_lasting_start,
+)
 from pgregent.core.effects import (
     CatchUp,
     Clone,
@@ -81,6 +86,7 @@ from pgregent.core.pace import is_routine, is_settled
 from pgregent.core.poolers import forget_silent_poolers, handle_pooler_report
 from pgregent.core.primary import plan_primary
 from pgregent.core.problems import note_problems
+from pgregent.core.retries import explain_retries, review_retries
 from pgregent.core.short_lease import handle_suspend_confirmed, renew_short_lease
 from pgregent.core.standby import plan_standby
 from pgregent.core.standby_cluster import STAYS_STOPPED, plan_demotion, plan_standby_cluster
@@ -124,6 +130,10 @@ def _decide(state: State) -> None:
     register = state.register
     forget_silent_poolers(state)
     note_failovers(state)
+    note_lasting_start(state)
+    review_retries(state)
+    if state.why == state.why_annotated[1]:
+        state.why = state.why_annotated[0]  # A plan may keep it, and errors must not pile up.
     if state.register_lost:
         plan_restore(state)
     if register is not None and plan_upgrade(state, register):
@@ -148,15 +158,21 @@ def _decide(state: State) -> None:
         plan_primary(state)
     else:
         plan_standby(state)
-    if state.start_error and not state.running:
-        state.why = f"{state.why}; the last start failed: {state.start_error}"
     plan_accepted_loss(state)
     plan_removal(state)
+    _annotate_why(state)
+
+
+def _annotate_why(state: State) -> None:
+    """Add the errors that hold up the plan."""
+    plain = state.why
+    state.why += explain_retries(state)
     if state.register_lost:
         lost, blocker = "the DCS lost data", state.restore_blocker or "restoring the DCS keys"
         state.why = f"{lost}: {blocker}; meanwhile: {state.why}"
     if state.postgres.login_error:
         state.why += f"; the agent cannot log in to PostgreSQL: {state.postgres.login_error}"
+    state.why_annotated = plain, state.why
 
 
 def _plan_operation(state: State, register: Register) -> bool:

@@ -12,6 +12,7 @@ from pgregent.adapters.postgres.monitor.observer import Observer, now
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import catch_up_from_archive, divergence, upstream_archive
 from pgregent.adapters.postgres.standby.catch_up_from_archive import ArchiveRestorer
+from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import NEEDS_CLONE, Divergence, PgState, Position, Postgres, Problem
 from pgregent.ports.postgres import Upstream
@@ -19,7 +20,7 @@ from pgregent.ports.postgres import Upstream
 COMPARE_AFTER = 1.0
 COMPARE_EVERY = 5.0
 """Seconds between comparisons with the upstream cluster: the first while the member is not
-streaming or was never compared, the second otherwise."""
+streaming or was never compared, the second otherwise, and after repeated failures."""
 
 log = logging.getLogger("pgregent")
 
@@ -38,6 +39,7 @@ class BackgroundTasks:
         """The restore_command that was last saved for use in a promotion."""
         self._feeder: ArchiveRestorer | None = None
         self._last_comparison = divergence.Comparison()
+        self._failed_comparisons = 0
         self._last_warning = ""
         self._can_follow = False
         """True if the last comparison found that this standby can follow its upstream."""
@@ -94,7 +96,9 @@ class BackgroundTasks:
             self._feeder = ArchiveRestorer(config, self._files, self._observer)
             self._restore_task = asyncio.create_task(self._feeder.run(upstream))
         if config.upstream_cluster is not None and has_ended(self._compare_task):
-            wait = COMPARE_EVERY if seen.streaming and self._can_follow else COMPARE_AFTER
+            wait = Backoff(COMPARE_AFTER, COMPARE_EVERY, steady=5).pause(self._failed_comparisons)
+            if seen.streaming and self._can_follow:
+                wait = COMPARE_EVERY
             self._compare_task = asyncio.create_task(self._compare(config, upstream, wait))
 
     async def _compare(self, config: ServerConfig, upstream: Upstream, wait: float) -> None:
@@ -109,8 +113,10 @@ class BackgroundTasks:
                 config, self._observer, upstream_cluster, upstream, self._last_comparison
             )
         except (Refused, Unavailable) as error:
+            self._failed_comparisons += 1
             self._warn(f"could not compare this standby with the upstream cluster: {error}")
             return
+        self._failed_comparisons = 0
         self._last_comparison, self.no_primary = found, found.no_primary
         if found.wal_removed:
             self._record_removed_wal(config, self._feeder.failed_for if self._feeder else 0.0)
@@ -180,7 +186,7 @@ class BackgroundTasks:
         """Stop restoring and comparing WAL, because the upstream is changed or removed."""
         self.divergence, self._can_follow = None, False
         self._feeder, self._last_comparison = None, divergence.Comparison()
-        self._awaited, self.problems = None, ()
+        self._awaited, self.problems, self._failed_comparisons = None, (), 0
         cancel(self._compare_task, self._restore_task)
         self._compare_task = self._restore_task = None
 

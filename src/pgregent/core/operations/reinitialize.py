@@ -5,6 +5,7 @@ from pgregent.core.effects import Clone, Rewind, Stop
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.switchover import is_still_in_sync_set
 from pgregent.core.requests import request
+from pgregent.core.retries import reset_pauses
 from pgregent.core.running_operations import Reinitializing
 from pgregent.core.standby import can_be_spared, primary_serves
 from pgregent.core.state import State
@@ -56,6 +57,7 @@ def begin_reinitialize(state: State, from_leader: bool) -> None:
     # A restart may still be waiting to start the data directory that is replaced now.
     end_restart(state, "the member is being reinitialized")
     state.reinitializing, state.clone_failure = Reinitializing(state.now, from_leader), ""
+    reset_pauses(state)
     why = "reinitialization requested by the operator: cloning the primary"
     state.announce("reinitialize", why)
 

@@ -9,6 +9,7 @@ from pgregent.core.events import Restart
 from pgregent.core.operations.switchover import may_stop, why_dcs_unavailable
 from pgregent.core.poolers import pause_refusal
 from pgregent.core.requests import request
+from pgregent.core.retries import reset_pauses
 from pgregent.core.running_operations import Restarting
 from pgregent.core.state import State
 from pgregent.core.types import PgState, Register, Stage
@@ -46,6 +47,7 @@ def begin_restart(state: State, asked: Restart) -> None:
         return
     state.announce("restart", asked.why)
     state.restart_failure = ""
+    reset_pauses(state)
     state.suspicion, state.put_at = None, float("-inf")
     state.restarting = Restarting(
         state.now, ends_sessions=asked.ends_sessions, stopped=not state.running

@@ -20,6 +20,7 @@ from pgregent.core.effects import (
 )
 from pgregent.core.events import Installed, Upgraded, UpgradeEnded
 from pgregent.core.requests import new_incarnation, request
+from pgregent.core.retries import may_attempt, note_failure, note_success
 from pgregent.core.running_operations import Restarting
 from pgregent.core.state import State
 from pgregent.core.types import (
@@ -33,15 +34,11 @@ from pgregent.core.types import (
     UpgradeReport,
 )
 
-RETRY_AFTER = 2.0
-"""Seconds before a step that has failed is tried again."""
-
 
 def work(state: State, effect: UpgradeEffect) -> None:
     """Request a step in place of the running one, unless it runs already or has just failed."""
     own = state.upgrade_work
-    lately = own.failed == effect and state.now - own.failed_at < RETRY_AFTER
-    if own.effect != effect and not lately:
+    if own.effect != effect and may_attempt(state, effect):
         own.effect = effect
         state.out.append(effect)
 
@@ -65,7 +62,7 @@ def plan_install(state: State, register: Register, upgrade: Upgrade) -> bool:
     if state.running and postgres.system_id == register.system_id:
         state.durable = replace(state.durable, upgrade=0, upgraded=upgrade.id)
         return False
-    state.why = f"upgrade: changing to PostgreSQL {upgrade.major}{_last_failure(state)}"
+    state.why = f"upgrade: changing to PostgreSQL {upgrade.major}"
     if postgres == Postgres() and state.now - state.started_at < state.settings.startup_grace:
         pass  # This agent has yet to see whether a server runs.
     elif postgres.state not in (PgState.STOPPED, PgState.ABSENT) or state.pg is not None:
@@ -90,14 +87,8 @@ def plan_revert(state: State) -> bool:
     """Remove the files of a cancelled upgrade; False if the server runs, which they cannot harm."""
     work(state, RevertUpgrade())
     if not state.running:
-        state.why = f"upgrade: restoring the old cluster{_last_failure(state)}"
+        state.why = "upgrade: restoring the old cluster"
     return not state.running
-
-
-def _last_failure(state: State) -> str:
-    own = state.upgrade_work
-    retries = isinstance(own.failed, InstallUpgrade | RevertUpgrade)
-    return f"; the last attempt failed: {own.failure}" if retries else ""
 
 
 def plan_copy(state: State, register: Register, upgrade: Upgrade) -> None:
@@ -128,6 +119,7 @@ def handle_upgrade_result(state: State, answer: UpgradeEnded) -> None:
     if answer.failure:
         _note_failure(state, effect, answer.failure)
         return
+    note_success(state, effect)
     own.failed, own.failures, operation = None, 0, state.upgrading
     match effect, answer.result:
         case PrepareUpgrade(), _ if operation is not None:
@@ -155,7 +147,8 @@ def _note_failure(state: State, effect: UpgradeEffect, failure: str) -> None:
     if (own.failed, own.failure) != (effect, failure):
         state.announce("failed", f"upgrade: {failure}")
     own.failures = own.failures + 1 if own.failed == effect else 1
-    own.failed, own.failure, own.failed_at = effect, failure, state.now
+    own.failed, own.failure = effect, failure
+    note_failure(state, effect, failure)
     if isinstance(effect, CopyUpgrade):
         own.report = UpgradeReport(effect.upgrade.id, failure)
     if isinstance(effect, PrepareUpgrade | DrainConsumers | RunUpgrade) and state.upgrading:

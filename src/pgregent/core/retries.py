@@ -1,0 +1,192 @@
+"""Decides when failed work is tried again, and reports it meanwhile.
+
+Each kind of work has its own pause, so that a failure of one delays no other. A success or another
+target ends the pauses. An election, a reload and an operator's request shorten them to the first.
+"""
+
+import re
+from dataclasses import replace
+
+from pgregent.core.backoff import Backoff, Retry
+from pgregent.core.effects import (
+    ApplySyncSet,
+    Barrier,
+    CatchUp,
+    Clone,
+    CompleteWal,
+    Follow,
+    Initdb,
+    PostgresEffect,
+    PrepareClone,
+    RevertUpgrade,
+    Rewind,
+    Start,
+    Stop,
+    UpgradeEffect,
+    UpgradeStep,
+)
+from pgregent.core.state import State
+from pgregent.core.types import WORK_FAILING, Problem
+
+Work = PostgresEffect | PrepareClone | Barrier | UpgradeEffect
+
+QUICK = Backoff(0.2, 1.0, steady=5)
+"""For the steps of a failover, and other work on a running server."""
+STARTING = Backoff(2.0, 8.0, steady=5)
+"""For starts and the steps of an upgrade. Clients may be waiting for these, too."""
+COPYING = Backoff(2.0, 300.0)
+"""For clones and rewinds: each costs the primary a checkpoint, and may read all its data."""
+COPYING_URGENTLY = replace(COPYING, limit=30.0)
+"""For a new data directory without which nobody can commit."""
+AT_ONCE = Backoff(0.0, 0.0)
+"""For stops, which fence a primary."""
+
+REPORTED_AFTER = 5.0
+"""Seconds for which work has to keep failing before that is a problem."""
+REPORTED_FOR = 15.0
+FORGOTTEN_AFTER = 600.0
+"""Seconds for which failed work that is no longer wanted remains a problem, and is remembered."""
+ERROR_HEAD, ERROR_TAIL = 150, 650
+"""Characters that are kept of a long error: every heartbeat repeats them."""
+START = "start"
+
+
+def action_name(effect: Work) -> str:
+    """The effect's name in messages."""
+    return re.sub("(?<=.)(?=[A-Z])", " ", type(effect).__name__).lower()
+
+
+def _kind(effect: Work) -> str:
+    if isinstance(effect, Clone) and effect.backup_of:
+        return "restore"
+    return "clone" if isinstance(effect, PrepareClone) else action_name(effect)
+
+
+def _target(effect: Work) -> object:
+    match effect:
+        case Follow():
+            return effect.upstream
+        case Clone() | PrepareClone() | Rewind() | CatchUp() | CompleteWal():
+            return effect.source
+        case ApplySyncSet() | Barrier():
+            return effect.sync_set
+        case UpgradeStep():
+            return effect.upgrade.id
+        case _:
+            return None
+
+
+def _backoff(state: State, effect: Work) -> Backoff:
+    match effect:
+        case Stop():
+            return AT_ONCE
+        case Start() | UpgradeStep() | RevertUpgrade():
+            return STARTING
+        case Initdb():
+            return COPYING_URGENTLY
+        case Clone() if effect.backup_of:
+            return COPYING_URGENTLY
+        case Clone() | PrepareClone() | Rewind():
+            register = state.register
+            commits_wait = register is not None and register.rules and register.sync_set.strict
+            return COPYING_URGENTLY if commits_wait else COPYING
+        case _:
+            return QUICK
+
+
+def may_attempt(state: State, effect: Work) -> bool:
+    """Whether this work has no pause to wait for. Ask only if nothing else holds it up."""
+    if not state.retries or (retry := state.retries.get(_kind(effect))) is None:
+        return True
+    if retry.target != _target(effect):
+        del state.retries[_kind(effect)]
+        return True
+    retry.wanted_at = state.now
+    return state.now >= retry.due
+
+
+def note_failure(state: State, effect: Work, error: str) -> None:
+    """Begin the pause before the next attempt."""
+    retry = state.retries.setdefault(_kind(effect), Retry(_target(effect), state.now))
+    backoff = _backoff(state, effect)
+    retry.failures, retry.lasted = retry.failures + 1, state.now - retry.since
+    retry.error, retry.wanted_at = _shortened(error), state.now
+    retry.earliest = state.now + backoff.first
+    _schedule(state, retry, state.now + backoff.pause(retry.failures))
+
+
+def note_success(state: State, effect: Work) -> None:
+    """End the pauses of this kind of work."""
+    if state.retries:
+        state.retries.pop(_kind(effect), None)
+
+
+def reset_pauses(state: State) -> None:
+    """Begin again with the shortest pauses, because the cause of the failures may be gone."""
+    for retry in state.retries.values():
+        retry.failures = 0
+        _schedule(state, retry, retry.earliest)
+
+
+def _schedule(state: State, retry: Retry, due: float) -> None:
+    retry.due, retry.due_epoch = due, state.epoch + due - state.now
+
+
+def _shortened(error: str) -> str:
+    """One line, with the error's beginning and end."""
+    line = " ".join(error.split())
+    if len(line) <= ERROR_HEAD + ERROR_TAIL:
+        return line
+    return f"{line[:ERROR_HEAD]} … {line[-ERROR_TAIL:]}"
+
+
+def review_retries(state: State) -> None:
+    """Before each decision: reset the pauses at an election, and forget work that has ended."""
+    register = state.register
+    election = (register.term, register.round, register.primary) if register else None
+    if election != state.retries_election:
+        state.retries_election = election
+        reset_pauses(state)
+    if not state.retries:
+        return
+    running = _running(state)
+    for kind, retry in list(state.retries.items()):
+        if kind in running:
+            retry.wanted_at = state.now
+        elif state.now - retry.wanted_at > FORGOTTEN_AFTER:
+            del state.retries[kind]
+
+
+def _running(state: State) -> set[str]:
+    effects = (state.pg, state.clone_in_progress, state.server.barrier, state.upgrade_work.effect)
+    return {_kind(effect) for effect in effects if effect is not None}
+
+
+def explain_retries(state: State) -> str:
+    """What `why` adds about the failed work that the last decision wanted. The text changes only
+    when an attempt begins or ends."""
+    start_failed = bool(state.start_error) and not state.running
+    text = f"; the last start failed: {state.start_error}" if start_failed else ""
+    for kind, retry in sorted(state.retries.items(), key=lambda item: item[0] != START):
+        if retry.wanted_at < state.now:
+            continue
+        if not (kind == START and start_failed):
+            text += f"; the last attempt failed: {kind}: {retry.error}"
+        text += _next_attempt(state, retry)
+    return text
+
+
+def failing_work(state: State) -> tuple[Problem, ...]:
+    """The work that keeps failing."""
+    return tuple(
+        Problem(WORK_FAILING, f"{kind} keeps failing: {retry.error}" + _next_attempt(state, retry))
+        for kind, retry in state.retries.items()
+        if retry.lasted >= REPORTED_AFTER and state.now - retry.wanted_at < REPORTED_FOR
+    )
+
+
+def _next_attempt(state: State, retry: Retry) -> str:
+    if state.now >= retry.due:
+        return ""
+    minutes, seconds = divmod(round(retry.due_epoch) % 86400, 60)
+    return f"; next attempt at {minutes // 60:02}:{minutes % 60:02}:{seconds:02} UTC"
