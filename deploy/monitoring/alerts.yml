@@ -84,6 +84,14 @@ groups:
           summary: "{{ $labels.scope }}: {{ $labels.name }} cannot be promoted in a failover"
           runbook: docs/troubleshooting.md#a-member-is-unfit
 
+      - alert: PgregentTablespaceStalled
+        expr: pgregent_tablespace_stalled == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: the disk of a tablespace on {{ $labels.name }} does not complete writes"
+          runbook: docs/troubleshooting.md#a-tablespace-hangs
+
       - alert: PgregentWorkFailing
         expr: pgregent_work_failing == 1
         for: 1m

@@ -34,6 +34,7 @@ AROUND = {
     "adapters/postgres/supervisor.py": {"_on_guard_event", "_report_failed_start"},
     "adapters/postgres/slots/logical_copies.py": {"_request_restart"},
     "adapters/postgres/start_failure.py": {"_port_problem", "_ownership_problem"},
+    "adapters/postgres/monitor/tablespace_disks.py": {"problems"},
     "adapters/postgres/monitor/disks.py": {"full_disk_message", "check"},
     "adapters/postgres/monitor/observer.py": {"session_fault"},
     "adapters/postgres/monitor/safety_settings.py": {"_reload_error"},

@@ -134,6 +134,11 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
     ),
     "no locale": (of("pgregent_locale_missing", NEVER, ALWAYS, NEVER), "2m", {"LocaleMissing"}),
     "a member is unfit": (of("pgregent_member_unfit", NEVER, ALWAYS, NEVER), "2m", {"MemberUnfit"}),
+    "a tablespace hangs": (
+        of("pgregent_tablespace_stalled", NEVER, ALWAYS, NEVER),
+        "2m",
+        {"TablespaceStalled"},
+    ),
     "a clone fails": (of("pgregent_work_failing", NEVER, ALWAYS, NEVER), "2m", {"WorkFailing"}),
     "a role waits for no standby": (
         of("pgregent_durability_reduced", ALWAYS, NEVER, NEVER),

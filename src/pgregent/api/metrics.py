@@ -37,6 +37,7 @@ PROBLEMS = {
     types.STANDBY_STUCK: "1 if this standby has stopped receiving WAL.",
     types.MEMBER_UNFIT: "1 if a disk, watchdog or file problem would prevent promotion.",
     types.DURABILITY_REDUCED: "1 if a setting allows acknowledged commits to be lost.",
+    types.TABLESPACE_STALLED: "1 if the disk of a tablespace does not complete writes.",
     types.WORK_FAILING: "1 if a clone, a start or other work of the agent keeps failing.",
 }
 """The help text of the gauge pgregent_KIND, for each kind of problem."""

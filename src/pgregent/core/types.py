@@ -353,6 +353,8 @@ MEMBER_UNFIT = "member_unfit"
 """This member could not take over, for a reason that the operator has not chosen."""
 DURABILITY_REDUCED = "durability_reduced"
 """A setting lets commits be acknowledged that a failover can lose."""
+TABLESPACE_STALLED = "tablespace_stalled"
+"""The disk of a tablespace completes no writes."""
 WORK_FAILING = "work_failing"
 """A clone, a start or other work of the agent keeps failing."""
 

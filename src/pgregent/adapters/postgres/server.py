@@ -162,7 +162,8 @@ class LocalServer:
             fault = self._observer.session_fault or self._disks.check(self.config, observed)
         else:
             self._disks.close()
-        return replace(observed, problems=(*present, *self._locales.problems, *past), fault=fault)
+        monitored = (*self._locales.problems, *self._disks.problems)
+        return replace(observed, problems=(*present, *monitored, *past), fault=fault)
 
     def _root_upstream(self) -> Upstream | None:
         """Return the primary, even for a cascading standby; in a standby cluster, the upstream."""

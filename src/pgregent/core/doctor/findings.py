@@ -47,6 +47,7 @@ KINDS = {
     ),
     types.MEMBER_UNFIT: Kind(WARNING, _see("a-member-is-unfit")),
     types.STANDBY_STUCK: Kind(WARNING, _see("a-standby-gets-no-wal")),
+    types.TABLESPACE_STALLED: Kind(WARNING, _see("a-tablespace-hangs")),
     types.WORK_FAILING: Kind(WARNING, _see("work-keeps-failing")),
     types.FAILOVER_LAG: Kind(WARNING, _see("lag-prevents-a-failover")),
     "replay_lag": Kind(

@@ -8,10 +8,11 @@ import time
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
+from pgregent.adapters.postgres.monitor.tablespace_disks import TablespaceDisks
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.core.errors import Refused
-from pgregent.core.types import Fault, Postgres
+from pgregent.core.types import Fault, Postgres, Problem
 
 MIN_FREE_BYTES = 32 << 20
 """The minimum free space for a start or a promotion, each of which writes a new WAL segment."""
@@ -38,15 +39,22 @@ def full_disk_message(data_dir: Path, *others: Path) -> str:
 
 
 class DiskMonitor:
-    """The disks of the data directory and of pg_wal."""
+    """The disks of the data directory, of pg_wal and of the tablespaces."""
 
     def __init__(self) -> None:
         self._writers: list[_Writer] = []
         self._lock = threading.Lock()
         self._end, self._moved_at, self._tried_at = 0, 0.0, 0.0
+        self._tablespaces = TablespaceDisks()
+
+    @property
+    def problems(self) -> tuple[Problem, ...]:
+        """Those of the running server's tablespaces, which are no fault of the whole server."""
+        return self._tablespaces.problems() if self._writers else ()
 
     def check(self, config: ServerConfig, seen: Postgres) -> Fault | None:
         """Process an observation of the running server, and return any fault of its disks."""
+        self._tablespaces.start_due_check(config.data_dir)
         now, end = time.monotonic(), seen.position.lsn if seen.position else 0
         if end != self._end:
             self._end, self._moved_at = end, now
