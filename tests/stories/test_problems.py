@@ -1,8 +1,13 @@
 """Problems are published while they last, and announced once."""
 
+import pytest
+
 from pgregent.core import explain
+from pgregent.core.errors import Unavailable
 from pgregent.core.heartbeat import record_of
 from pgregent.core.types import ARCHIVE_FAILING, FAILOVER_LAG, STANDBY_STUCK, Problem
+from tests.sim.port import Port
+from tests.sim.world import Work
 from tests.stories.story import Story
 
 
@@ -71,3 +76,22 @@ def test_standbys_of_an_idle_primary_are_not_stuck() -> None:
     story.run(65.0)
     for node in story.cluster.nodes.values():
         assert node.agent is not None and not record_of(node.agent.state).problems
+
+
+def test_a_primary_shows_why_its_barrier_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    def barrier(port: Port, names: str) -> Work:
+        yield 0.01
+        raise Unavailable("postgres", "out of transaction IDs")
+
+    story = Story()
+    agents = [agent for name in ("n2", "n3") if (agent := story[name].agent) is not None]
+
+    def is_shown() -> bool:
+        return any("out of transaction IDs" in agent.state.why for agent in agents)
+
+    monkeypatch.setattr(Port, "barrier", barrier)
+    story["n1"].kill_server()
+    story.until("it is shown", is_shown, 3.0)
+    monkeypatch.undo()
+    story.well()
+    assert not is_shown()

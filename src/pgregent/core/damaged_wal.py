@@ -16,8 +16,7 @@ from pgregent.core.types import MEMBER_UNFIT, PgState, Position, Postgres, Probl
 from pgregent.core.wal_high_water import raise_high_water
 
 REPAIR_EVERY = 1.0
-REPAIR_AT_LEAST_EVERY = 30.0
-"""Seconds between attempts: each failure adds the first, up to the second."""
+"""Seconds that replay gets to continue after an attempt."""
 GIVE_WAY_AFTER = 1.5
 """Seconds without a repair after which an elected member asks for another election."""
 
@@ -57,7 +56,7 @@ def repair_wal(state: State, register: Register) -> float:
         due = state.now >= repair.next_at
         if due and request(state, sources[repair.attempts % len(sources)]):
             repair.attempts += 1
-            repair.next_at = state.now + min(repair.attempts * REPAIR_EVERY, REPAIR_AT_LEAST_EVERY)
+            repair.next_at = state.now + REPAIR_EVERY
     else:
         state.why = (
             f"{text}; waiting for a member that has replayed it: if there is none and no primary, "

@@ -18,6 +18,7 @@ from pgregent.core.effects import (
     Initdb,
     PostgresEffect,
     PrepareClone,
+    RepairWal,
     RevertUpgrade,
     Rewind,
     Start,
@@ -33,7 +34,7 @@ Work = PostgresEffect | PrepareClone | Barrier | UpgradeEffect
 QUICK = Backoff(0.2, 1.0, steady=5)
 """For the steps of a failover, and other work on a running server."""
 STARTING = Backoff(2.0, 8.0, steady=5)
-"""For starts and the steps of an upgrade. Clients may be waiting for these, too."""
+"""For starts, repairs of WAL and upgrades. Clients may be waiting for these, too."""
 COPYING = Backoff(2.0, 300.0)
 """For clones and rewinds: each costs the primary a checkpoint, and may read all its data."""
 COPYING_URGENTLY = replace(COPYING, limit=30.0)
@@ -80,7 +81,7 @@ def _backoff(state: State, effect: Work) -> Backoff:
     match effect:
         case Stop():
             return AT_ONCE
-        case Start() | UpgradeStep() | RevertUpgrade():
+        case Start() | UpgradeStep() | RevertUpgrade() | RepairWal():
             return STARTING
         case Initdb():
             return COPYING_URGENTLY
