@@ -72,6 +72,26 @@ def test_without_a_candidate_a_server_whose_sessions_fail_is_restarted(
     assert story.register.term == 1
 
 
+def test_a_primary_stays_while_a_restart_does_not_cure_its_standbys() -> None:
+    story = Story(clients=False)
+    starts, standbys = story["n1"].starts, (story["n2"], story["n3"])
+
+    def infect() -> bool:
+        for node in standbys:
+            if node.server is not None:
+                story.observes(node.name, fault=SESSIONS_FAIL)
+        return False
+
+    infect()
+    story.cluster.run(3.0, infect)
+    story.observes("n1", fault=SESSIONS_FAIL)
+    story.cluster.run(20.0, infect)
+    assert (story["n1"].starts, story.register.term) == (starts, 1)
+    story.silent("election")
+    story.until("it follows a cured standby's example", lambda: story["n1"].starts > starts, 70.0)
+    story.well()
+
+
 def test_a_standby_with_a_full_disk_is_not_elected() -> None:
     story = Story(clients=False)
     agent = story["n1"].agent

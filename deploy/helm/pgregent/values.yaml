@@ -55,6 +55,8 @@ clusterDomain: cluster.local
 
 # The members' pods.
 resources:
+  # Set no CPU limit. The agent shares it with PostgreSQL, so many busy sessions delay its heartbeats:
+  # the primary can then be suspended, or replaced. See docs/troubleshooting.md#a-cpu-limit-is-used-up.
   requests: {cpu: 250m, memory: 512Mi}
 antiAffinity:
   # false: members may share a node if no other one has room.

@@ -33,6 +33,8 @@ PROBLEMS = {
     types.SLOT_MISSING: "1 if this standby has no usable copy of a logical slot.",
     types.SLOT_LOST: "1 if a logical consumer missed changes, or received discarded ones.",
     types.SLOT_UNPROTECTED: "1 if a logical consumer can receive commits that no standby has.",
+    types.CATALOG_LOCKED: "1 if new sessions wait for a lock on a system catalog.",
+    types.CPU_THROTTLED: "1 if PostgreSQL has used up the CPU quota of its control group.",
     types.FAILOVER_LAG: "1 if all standbys lag by more than maximum_lag_on_failover.",
     types.STANDBY_STUCK: "1 if this standby has stopped receiving WAL.",
     types.MEMBER_UNFIT: "1 if a disk, watchdog or file problem would prevent promotion.",

@@ -7,7 +7,7 @@ storage, the primary stays.
 
 from pgregent.core.locale_preference import unfit_for_locale
 from pgregent.core.state import State
-from pgregent.core.types import MEMBER_UNFIT, Fault, PgState, Register
+from pgregent.core.types import CPU_THROTTLED, MEMBER_UNFIT, Fault, PgState, Problem, Register
 
 STALL = 0.3
 """Seconds after which a fault is reported to the other members."""
@@ -18,11 +18,39 @@ HEALTHY_FOR = 2.0
 shortly before the primary does."""
 RESTART_EVERY = 60.0
 """Seconds between restarts of a server whose new sessions fail."""
+SLOW_LIMIT = 10.0
+"""See `slow_limit`."""
+WAL_GAP = 2.0
+"""Seconds without new WAL after which a primary no longer counts as committing."""
 
 
 def is_stalled(state: State) -> bool:
     """Whether its server has a fault that the others should know of."""
     return state.postgres.fault is not None and state.postgres.fault.seconds >= STALL
+
+
+def do_sessions_fail(state: State) -> bool:
+    """Whether every new session of its server fails."""
+    return state.postgres.fault is not None and not state.postgres.fault.of_disk
+
+
+def last_wal_from_primary(state: State, register: Register) -> float:
+    """When this standby last received WAL directly from the primary."""
+    is_direct = state.server.upstream == register.primary and state.postgres.streaming
+    return (state.postgres.wal_received_at if is_direct else 0.0) or float("-inf")
+
+
+def slow_limit(problems: tuple[Problem, ...]) -> float:
+    """Seconds for which a primary with these problems may leave its agent without a response, while
+    its postmaster runs and its WAL still arrives. Under a CPU limit, the agent is as slow as its
+    server, and the next primary would be no faster."""
+    return float("inf") if any(p.kind == CPU_THROTTLED for p in problems) else SLOW_LIMIT
+
+
+def is_still_committing(state: State) -> bool:
+    """Whether this primary's postmaster runs, and a standby has just reported new WAL."""
+    advances = any(state.now - peer.advanced_at < WAL_GAP for peer in state.peers.values())
+    return advances and state.postgres.postmaster_runs
 
 
 def lasting_fault(state: State) -> Fault | None:
@@ -63,7 +91,11 @@ def has_healthy_candidate(state: State, register: Register, fault: Fault) -> boo
 
 
 def needs_restart(state: State) -> bool:
-    """Whether new sessions keep failing, and a restart, which mostly cures that, is due."""
+    """Whether new sessions keep failing, and a restart, which mostly cures that, is due. If a
+    standby has the same fault, the primary waits to see whether a restart cures it there."""
+    heard = (peer for name, peer in state.peers.items() if state.recent_record(name) is not None)
+    if state.is_primary and any(peer.sessions_fail for peer in heard):
+        return False
     fault = lasting_fault(state)
     due = state.now - state.restarted_for_fault_at >= RESTART_EVERY
     return fault is not None and not fault.of_disk and due and not state.settings.paused

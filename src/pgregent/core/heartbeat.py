@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from pgregent.core.agent_restart import awaited_term
 from pgregent.core.effects import Publish, PutMember, Start
-from pgregent.core.health import is_eligible, is_stalled
+from pgregent.core.health import do_sessions_fail, is_eligible, is_stalled
 from pgregent.core.lease import grant_for, has_lease
 from pgregent.core.locale_preference import unfit_for_locale
 from pgregent.core.poolers import pause_request
@@ -116,6 +116,8 @@ def record_of(state: State) -> Record:
         stalled=is_stalled(state),
         flushed_lsn=postgres.flushed_lsn,
         damaged_wal=postgres.damaged_wal,
+        sessions_fail=do_sessions_fail(state),
+        slow=postgres.postmaster_runs and answered_ago > SUSPECTED_AFTER,
         promotion_steps=postgres.promotion_steps,
         restarts=_starts_after_planned_stop(state),
         knows_short_lease=settings.short_lease,
@@ -246,6 +248,8 @@ def _is_equivalent(stored: Record | None, record: Record, mark_delegated: bool) 
         why=record.why,
         problems=record.problems,
         stalled=record.stalled,
+        sessions_fail=record.sessions_fail,
+        slow=record.slow,
         short_lease=record.short_lease,
         short_lease_for=record.short_lease_for,
     )

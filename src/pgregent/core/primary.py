@@ -27,7 +27,12 @@ from pgregent.core.failover.voting import (
     seal_and_vote,
     try_elect_winner,
 )
-from pgregent.core.health import has_healthy_candidate, lasting_fault
+from pgregent.core.health import (
+    has_healthy_candidate,
+    is_still_committing,
+    lasting_fault,
+    slow_limit,
+)
 from pgregent.core.in_place_restore import is_restored, why_not_served
 from pgregent.core.lease import has_lease, lease_end
 from pgregent.core.rejoin import loss_accepted_after
@@ -119,6 +124,8 @@ def _stop_if_unresponsive(state: State) -> None:
     silent = state.now - max(state.postgres.answered_at, state.observing_since)
     state.why = "waiting for PostgreSQL to respond"
     limit = UNANSWERED_LIMIT if state.server.opened else state.settings.primary_start_timeout
+    if is_still_committing(state):
+        limit = max(limit, slow_limit(state.postgres.problems))
     if silent > limit and state.pg is None and not state.settings.paused:
         state.why = (
             f"PostgreSQL has not responded to a new connection for {silent:.0f} s; stopping it"

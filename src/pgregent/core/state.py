@@ -126,6 +126,10 @@ class Peer:
     """When its heartbeat in the DCS was last seen to change."""
     stalled_at: float = float("-inf")
     """When it last reported a fault of its server."""
+    sessions_fail: bool = False
+    """Whether new sessions failed on its server when that last ran."""
+    advanced_at: float = float("-inf")
+    """When its end of WAL was last heard to advance."""
     primary_wal_end: Position | None = None
     """The end of WAL that it reported in its last term as the primary."""
 
@@ -134,6 +138,11 @@ class Peer:
         before = self.record.vote if self.record is not None else None
         if record.vote is not None and (before is None or before.round != record.vote.round):
             self.voted_at = now
+        known = self.record.position if self.record is not None else None
+        if known is not None and record.position is not None and record.position > known:
+            self.advanced_at = now
+        if record.state in (PgState.STANDBY, PgState.PRIMARY):
+            self.sessions_fail = record.sessions_fail
         self.record = record
         if record.stalled:
             self.stalled_at = now

@@ -343,6 +343,10 @@ SLOT_LOST = "slot_lost"
 """The consumer of a logical slot has missed changes, or received some that were discarded."""
 SLOT_UNPROTECTED = "slot_unprotected"
 """The consumer of a logical slot can receive commits that no standby has yet."""
+CATALOG_LOCKED = "catalog_locked"
+"""New sessions, or the agent's queries, wait for a lock on a system catalog."""
+CPU_THROTTLED = "cpu_throttled"
+"""The server's control group has used up its CPU quota."""
 FAILOVER_LAG = "failover_lag"
 """All standbys lag by more than maximum_lag_on_failover, so none would take over."""
 STANDBY_STUCK = "standby_stuck"
@@ -416,6 +420,10 @@ class Postgres:
     login_error: str = ""
     """Why the server rejects new connections of its agent; empty if it does not. Such a server is
     alive, and the other fields are from the last successful observation."""
+    postmaster_runs: bool = False
+    """Whether the postmaster is neither frozen nor known to leave new connections unanswered."""
+    wal_received_at: float = 0.0
+    """When WAL last arrived at this standby by streaming; 0: never."""
     system_id: str = ""
     newest_history: int = 0
     started_at: float = 0.0
@@ -559,6 +567,10 @@ class Record:
     problems: tuple[Problem, ...] = ()
     stalled: bool | None = None
     """Whether its server has a Fault, however short; None: its release does not say."""
+    sessions_fail: bool = False
+    """Whether that fault is that every new session fails."""
+    slow: bool = False
+    """Whether its server's response is late although the postmaster runs."""
     flushed_lsn: int = 0
     """See Postgres."""
     promotion_steps: int = 0

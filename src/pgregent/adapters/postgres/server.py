@@ -155,6 +155,7 @@ class LocalServer:
         observed = self.slots.with_slot_status(self.config, observed)
         past = incidents.current(self.config.state_dir)
         present = (*self._archiving.problems, *self._background.problems, *observed.problems)
+        present += self._observer.problems
         data, fault = self.config.data_dir, None
         unfit = self._supervisor.watchdog.failure or disks.full_disk_message(data, data / "pg_wal")
         present += (*self._settings.problems, *([Problem(MEMBER_UNFIT, unfit)] if unfit else []))

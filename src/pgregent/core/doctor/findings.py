@@ -137,6 +137,8 @@ KINDS = {
     "pooler_blocked": Kind(
         CRITICAL, "run RESUME or ENABLE in PgBouncer's admin console, or start PgBouncer"
     ),
+    types.CATALOG_LOCKED: Kind(WARNING, _see("a-system-catalog-is-locked")),
+    types.CPU_THROTTLED: Kind(WARNING, _see("a-cpu-limit-is-used-up")),
     "hba_invalid": Kind(WARNING, "correct the line, then run `pgregent reload`"),
     "unsafe_setting": Kind(
         WARNING, "change it with `pgregent edit-config --pg`, or where else it is set"

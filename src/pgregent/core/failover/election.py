@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from pgregent.core.agent_restart import suspicion_timeouts
 from pgregent.core.failover.damping import is_damped, was_only_silent
-from pgregent.core.health import why_unfit
+from pgregent.core.health import WAL_GAP, last_wal_from_primary, slow_limit, why_unfit
 from pgregent.core.isolation import explains_silence
 from pgregent.core.rejoin import MAX_TERMS, extends
 from pgregent.core.state import State
@@ -67,7 +67,10 @@ def suspicion(state: State) -> Suspicion | None:
     # After a stall of this agent, a long limit does not start again: the promise would expire.
     awake = state.now - state.awake_since >= max(AWAKE_LIMIT, state.settings.suspect_after)
     heard = first if awake else max(first, state.awake_since)
-    silent = state.now - max(heard, peer.probed_ok_at)
+    # WAL that arrives while heartbeats are overdue shows a busy host. A frozen one stops both.
+    wal_at = last_wal_from_primary(state, register)
+    is_busy = wal_at > heard + 2 * state.settings.heartbeat
+    silent = state.now - max(wal_at if is_busy else heard, peer.probed_ok_at)
     answer_limit, heartbeat_limit = suspicion_timeouts(state, register)
     if is_damped(state) and not register.sync_set.asynchronous:
         answer_limit = max(answer_limit, state.settings.damped_timeout)
@@ -87,6 +90,8 @@ def suspicion(state: State) -> Suspicion | None:
         return Suspicion(term, reported, why)
     stuck = record.answered_ago if record is not None and record.serving else 0.0
     limit = max(3 * state.settings.suspect_after, STUCK_LIMIT)
+    if record is not None and record.slow and state.now - wal_at < WAL_GAP:
+        limit = max(limit, slow_limit(record.problems))
     if stuck >= limit and silent < state.settings.suspect_after:
         why = f"PostgreSQL on primary {name} has not responded for {stuck:.1f} s"
         return Suspicion(term, False, why)

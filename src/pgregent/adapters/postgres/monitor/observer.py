@@ -1,13 +1,13 @@
 """Observes the local server over a persistent connection, or from its files if it is stopped.
 
 A server is alive while it responds on that connection and its postmaster runs. A login check every
-5 s, or sooner if in doubt, shows that it accepts connections. A rejected login counts as a
-response. While the CPUs are overloaded, a late response does not count as a failure.
+3 s, or sooner if in doubt, shows that it accepts connections. A rejected login counts as a
+response. A late response is no failure while the CPUs are overloaded, the server's CPU limit is
+saturated, or it waits for a lock.
 """
 
 import asyncio
 import contextlib
-import re
 import time
 from collections.abc import AsyncGenerator
 from dataclasses import replace
@@ -15,7 +15,13 @@ from typing import Any
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
-from pgregent.adapters.postgres.monitor.probe import cannot_connect_now, read_first_message
+from pgregent.adapters.postgres.monitor import catalog_locks
+from pgregent.adapters.postgres.monitor.cpu_limit import CpuLimit
+from pgregent.adapters.postgres.monitor.probe import (
+    cannot_connect_now,
+    fault_in,
+    read_first_message,
+)
 from pgregent.adapters.postgres.postmaster import postmaster_status
 from pgregent.adapters.postgres.process import liveness
 from pgregent.adapters.postgres.process.progress import Progress
@@ -30,10 +36,20 @@ from pgregent.adapters.postgres.wal.records import (
 )
 from pgregent.adapters.postgres.wal.timelines import newest_history, wal_timeline_at
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import Fault, PgState, Position, Postgres, Walsender
+from pgregent.core.types import (
+    CATALOG_LOCKED,
+    CPU_THROTTLED,
+    Fault,
+    PgState,
+    Position,
+    Postgres,
+    Problem,
+    Walsender,
+)
 
-LOGIN_EVERY = 5.0
-"""Seconds between routine login checks. With log_connections, each logs three lines."""
+LOGIN_EVERY = 3.0
+"""Seconds between routine login checks. With log_connections, each logs three lines. Standbys must
+notice a fault that they share before their primary gives up, after `health.FAULT_LIMIT`."""
 RESPONSE_TIMEOUT = 1.0
 BUSY_LIMIT = 30.0
 """Seconds after which a server counts as unresponsive, however busy its machine is."""
@@ -46,8 +62,6 @@ UNKNOWN_AFTER = 4.0
 reports its last observation and its age, so the other members can start an election earlier."""
 RAN_AS_PRIMARY = ("in production", "shutting down", "shut down")
 """The pg_controldata states of a primary. A base backup has one too, but also a backup_label."""
-_SYSTEM_ERROR = re.compile(rb"E.*?\0C(?:58|XX)...\0M([^\0]*)", re.DOTALL)
-"""Matches an error of SQLSTATE class 58 (system) or XX (internal), and captures its text."""
 
 
 def now() -> float:
@@ -68,7 +82,8 @@ class Observer:
         self.loaded_at = 0.0
         """The Unix time of the server's last configuration reload."""
         self._session_error: tuple[str, float] | None = None
-        """The system error with which every new session fails, and since when."""
+        """The error with which every new session fails, and since when."""
+        self._lock_wait, self._cpu_limit = catalog_locks.LockWait(), CpuLimit()
         self._control_file = ControlFile()
         self._has_responded = False
         self._recovery: Progress | None = None
@@ -95,7 +110,7 @@ class Observer:
         self._last_observed: Postgres | None = None
         self._last_walreceiver: tuple[int, int] | None = None
         """Its process and received LSN, if the last observation showed it as streaming."""
-        self._responded_at = 0.0
+        self._responded_at = self._wal_received_at = 0.0
         self._ran_at = self._ran_before = self._busy_at = float("-inf")
         self._login_checked_at = self._flushed_at = float("-inf")
         self._pending_flush_lsn: int = 0
@@ -114,6 +129,7 @@ class Observer:
         self.login_error = self.restored_segment = ""
         self._responded_at, self._login_unanswered, self.restored_lsn = 0.0, False, 0
         self._session_error, self._has_responded, self._recovery = None, False, None
+        self._lock_wait = catalog_locks.LockWait()
         self.clear_observation()
         self._drop_connection()
 
@@ -166,14 +182,14 @@ class Observer:
             return False
         self._login_checked_at = asked_at = now()
         try:
-            conn = await sql.connect(
-                self.config.local, self.config.superuser, timeout=timeout, superuser=True
-            )
+            conn = await self._log_in(timeout)
         except Unavailable as error:
-            refuses = await self._probe_after_failed_login()
+            refuses = bool(self._session_error) and error.reason == self._session_error[0]
+            refuses = refuses or self._lock_wait.is_recent or await self._probe_login()
             if self._login_checked_at != asked_at:
                 return refuses  # A later login check has already updated the state.
-            self.login_error = error.reason if refuses else ""
+            reason = self._session_error[0] if self._session_error else error.reason
+            self.login_error = reason if refuses else ""
             self._login_unanswered = not refuses
         else:
             self.login_error, self._login_unanswered, self._session_error = "", False, None
@@ -190,16 +206,25 @@ class Observer:
             self._responded_at = max(self._responded_at, asked_at)
         return True
 
-    async def _probe_after_failed_login(self) -> bool:
-        """After a failed login, return True if the server rejects only that login, not all."""
+    async def _log_in(self, timeout: float) -> sql.Connection:
+        """Raises Unavailable. A failed login takes several connections, so one probe replaces it
+        for as long as all sessions fail."""
+        if self._session_error and await self._probe_login() and self._session_error:
+            raise Unavailable("postgres", self._session_error[0])
+        server, user = self.config.local, self.config.superuser
+        settings = catalog_locks.SESSION_SETTINGS
+        return await sql.connect(server, user, timeout=timeout, settings=settings, superuser=True)
+
+    async def _probe_login(self) -> bool:
+        """Record the error that all new sessions fail with, if any. Return True if the server
+        responds, and is neither starting nor stopping."""
         server, user = self.config.local, self.config.superuser.user
         try:
             reply = await read_first_message(server, user, timeout=RESPONSE_TIMEOUT)
         except OSError:
             return False
         since = self._session_error[1] if self._session_error else now()
-        error = _SYSTEM_ERROR.match(reply)
-        self._session_error = (error[1].decode(errors="replace"), since) if error else None
+        self._session_error = (error, since) if (error := fault_in(reply)) else None
         return not cannot_connect_now(reply)
 
     @contextlib.asynccontextmanager
@@ -216,9 +241,10 @@ class Observer:
                 raise Unavailable("postgres", self.login_error or "the server does not respond")
             try:
                 yield conn
-            except (Unavailable, asyncio.CancelledError):
+            except (Unavailable, asyncio.CancelledError) as error:
                 # The server may still be answering a query: the next user would read that answer.
-                self._conn = None if self._conn is conn else self._conn
+                if self._conn is conn and not catalog_locks.is_lock_timeout(error):
+                    self._conn = None
                 raise
             finally:
                 self._in_use = None
@@ -237,7 +263,14 @@ class Observer:
         self._ran_before = self._ran_at
         self._start_login_check()
         seen = await self._poll()
-        if seen is None or self._is_unresponsive():
+        self._cpu_limit.sample(self.postmaster)
+        if self.postmaster is not None and not liveness.is_stopped(self.postmaster):
+            self._ran_at = now()
+        runs = self._ran_at > self._ran_before and not self._login_unanswered
+        if seen is not None and runs and self._cpu_limit.is_saturated:
+            # The agent shares the limit, and may itself have taken seconds to get here.
+            self._responded_at = now()
+        elif seen is None or self._is_unresponsive():
             if self._last_observed is not None and now() - self._responded_at < UNKNOWN_AFTER:
                 seen = self._last_observed
             elif self.is_starting():
@@ -245,7 +278,20 @@ class Observer:
                 return Postgres(PgState.STARTING, self.starting_wal_end, answered_at=at)
             else:
                 seen = Postgres(PgState.UNKNOWN)
-        return replace(seen, answered_at=self._responded_at, login_error=self.login_error)
+        lock = self._lock_wait.message if self._conn is None else ""
+        return replace(
+            seen,
+            answered_at=self._responded_at,
+            login_error=self.login_error or lock,
+            postmaster_runs=runs,
+        )
+
+    @property
+    def problems(self) -> tuple[Problem, ...]:
+        """What delays the responses of the running server."""
+        found = {CATALOG_LOCKED: self._lock_wait.message, CPU_THROTTLED: self._cpu_limit.message}
+        runs = self.postmaster is not None
+        return tuple(Problem(kind, text) for kind, text in found.items() if text and runs)
 
     def _start_login_check(self) -> None:
         """Start a login check, if one is due."""
@@ -262,16 +308,16 @@ class Observer:
 
     def _is_unresponsive(self) -> bool:
         """True if new clients get no response."""
-        if self.postmaster is not None and not liveness.is_stopped(self.postmaster):
-            self._ran_at = now()
         waits = not has_ended(self._login) and not self._is_busy()
         late = waits and now() - max(self._login_checked_at, self._busy_at) >= RESPONSE_TIMEOUT
         return late or self._login_unanswered or now() - self._ran_at >= RESPONSE_TIMEOUT
 
     def _is_busy(self) -> bool:
         """True if processes have waited for a CPU within the last second."""
-        if liveness.machine_is_busy():
+        self._cpu_limit.sample(self.postmaster)
+        if liveness.machine_is_busy() or self._cpu_limit.is_saturated:
             self._busy_at = now()
+            return True
         return now() - self._busy_at < RESPONSE_TIMEOUT
 
     async def _poll(self) -> Postgres | None:
@@ -280,6 +326,12 @@ class Observer:
         self._pending_query = None
         try:
             await asyncio.wait({query}, timeout=RESPONSE_TIMEOUT)
+            logs_in = not query.done() and self._conn is None and self._in_use is None
+            if logs_in and await asyncio.to_thread(
+                catalog_locks.has_waiting_login, self.postmaster
+            ):
+                self._lock_wait.record()
+                since = now()
         except asyncio.CancelledError:
             query.cancel()
             raise
@@ -288,7 +340,7 @@ class Observer:
         frozen = self._in_use is not None and liveness.is_stopped(self._in_use.info.backend_pid)
         # A seal or a promotion uses the connection until replay is done: the query waits for that.
         not_asked_yet = self._lock.locked() and self._conn_task is not query
-        busy = self._is_busy()
+        busy = self._is_busy() or self._lock_wait.is_recent
         waited = now() - max(since, self._replayed_at)
         if frozen or not (busy or not_asked_yet) or waited >= BUSY_LIMIT:
             query.cancel()
@@ -319,13 +371,18 @@ class Observer:
             except Unavailable:
                 # Somebody may have terminated the session: try once more on a new one.
                 status, end = await self._status()
-        except (Refused, Unavailable):
-            # If the server is alive but rejects the agent, only the last observation is known.
-            return self._last_observed if self.login_error else None
-        self.version, self.loaded_at = status.version, status.loaded_at
-        self._record_flush(status)
-        seen = self._standby(status, end) if status.in_recovery else self._primary(status)
-        self._last_observed = seen
+        except (Refused, Unavailable) as error:
+            if not catalog_locks.is_lock_timeout(error):
+                # If the server is alive but rejects the agent, only the last observation is known.
+                return self._last_observed if self.login_error else None
+            self._lock_wait.record()
+            seen = self._last_observed
+        else:
+            self.version, self.loaded_at = status.version, status.loaded_at
+            self._record_flush(status)
+            self._record_receipt(status, asked_at)
+            seen = self._standby(status, end) if status.in_recovery else self._primary(status)
+            self._last_observed = seen
         # A response on this connection does not show that new clients can connect. So it
         # counts only from a moment at which the postmaster, too, was seen to run.
         if not self._login_unanswered:
@@ -334,6 +391,8 @@ class Observer:
 
     async def _status(self) -> tuple[status_queries.PgStatus, Position | None]:
         async with self.connection() as conn:
+            if not has_ended(self._login) and now() - self._login_checked_at >= RESPONSE_TIMEOUT:
+                await self._lock_wait.check(conn, timeout=BUSY_LIMIT)
             status = await status_queries.observe(conn, timeout=BUSY_LIMIT)
             await self._compare_settings(conn, status)
             end = self._unchanged_wal_end(status) or await self.wal_end(conn, status)
@@ -359,6 +418,12 @@ class Observer:
         pending = status.insert_lsn > status.flush_lsn
         if not pending or status.flush_lsn != self._pending_flush_lsn:
             self._pending_flush_lsn, self._flushed_at = status.flush_lsn if pending else 0, now()
+
+    def _record_receipt(self, status: status_queries.PgStatus, asked_at: float) -> None:
+        """Record when WAL last arrived. A message alone may be a keepalive."""
+        receiver, before = status.walreceiver, self._last_walreceiver
+        if receiver is not None and before is not None and status.receive_lsn > before[1]:
+            self._wal_received_at = asked_at - receiver.silent_for
 
     async def _compare_settings(
         self, conn: sql.Connection, status: status_queries.PgStatus
@@ -431,6 +496,7 @@ class Observer:
             newest_history=newest_history(self.config.data_dir),
             started_at=status.started_at,
             replayed_at=status.replayed_at,
+            wal_received_at=self._wal_received_at,
             has_restore_command=bool(self.config.restore_command),
         )
 

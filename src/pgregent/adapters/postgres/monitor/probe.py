@@ -12,6 +12,16 @@ DNS_TIMEOUT_S = 3.0
 _PROTOCOL = 3 << 16
 _CANNOT_CONNECT_NOW = b"C57P03\0"
 """The SQLSTATE field of the error "cannot connect now", which is the same in every language."""
+_HARMLESS = (
+    b"28",  # the password, the role, or pg_hba.conf
+    b"3D000",  # The database does not exist,
+    b"55000",  # accepts no connections,
+    b"42501",  # or is not open to this role.
+    b"53300",  # too many clients
+    b"55P03",  # lock_timeout
+    b"57",  # starting up, shutting down, cancelled or terminated
+)
+"""The SQLSTATE codes and classes with which a sound server refuses a session."""
 _REPLY_BYTES = 4096
 
 
@@ -37,6 +47,18 @@ async def probe(server: sql.Server, superuser: sql.Credentials) -> Answer:
 def cannot_connect_now(reply: bytes) -> bool:
     """True if this first message means starting up, recovering or shutting down."""
     return reply.startswith(b"E") and _CANNOT_CONNECT_NOW in reply
+
+
+def fault_in(reply: bytes) -> str:
+    """Return the error in this first message; empty if there is none, or a harmless refusal."""
+    if not reply.startswith(b"E"):
+        return ""
+    if reply[1:2] != b"\0":
+        # No length follows: a postmaster that cannot fork sends bare text, as in protocol 2.
+        return reply[1:].decode(errors="replace").strip("\0\n")
+    fields = {field[:1]: field[1:] for field in reply[5:].split(b"\0")}
+    is_harmless = fields.get(b"C", b"").startswith(_HARMLESS)
+    return "" if is_harmless else fields.get(b"M", b"").decode(errors="replace")
 
 
 async def read_first_message(server: sql.Server, user: str, *, timeout: float) -> bytes:

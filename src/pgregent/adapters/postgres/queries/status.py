@@ -1,4 +1,8 @@
-"""Queries for a server's role, WAL positions and replication connections."""
+"""Queries for a server's role, WAL positions and replication connections.
+
+They call the functions behind the statistics views. The views join catalogs such as pg_authid, and
+would wait for a user's lock on those.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -21,6 +25,8 @@ class Walreceiver:
     sender_end: int
     """The sender's end of WAL, as last reported."""
     slot: str
+    silent_for: float = 0.0
+    """Seconds since the sender's last message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,12 +91,15 @@ SELECT r.in_recovery,
        END AS replay_pause,
        current_setting('synchronous_standby_names') AS synchronous_standby_names,
        (SELECT to_json(w) FROM (
-            SELECT pid, status, sender_host, sender_port, received_tli, latest_end_lsn, slot_name
-            FROM pg_stat_wal_receiver WHERE pid IS NOT NULL) w) AS walreceiver,
+            SELECT pid, status, sender_host, sender_port, received_tli, latest_end_lsn, slot_name,
+                   extract(epoch FROM clock_timestamp() - last_msg_receipt_time) AS silent_for
+            FROM pg_stat_get_wal_receiver() WHERE pid IS NOT NULL) w) AS walreceiver,
        (SELECT coalesce(json_agg(s), '[]') FROM (
-            SELECT pid, usename, application_name, host(client_addr) AS client_addr, state,
-                   sync_state, flush_lsn, replay_lsn
-            FROM pg_stat_replication) s) AS walsenders
+            SELECT pid, pg_get_userbyid(a.usesysid) AS usename, a.application_name,
+                   host(a.client_addr) AS client_addr, w.state, w.sync_state, w.flush_lsn,
+                   w.replay_lsn
+            FROM pg_stat_get_activity(NULL) a JOIN pg_stat_get_wal_senders() w USING (pid)) s)
+       AS walsenders
 FROM (SELECT pg_is_in_recovery() AS in_recovery OFFSET 0) r
 """
 
@@ -141,6 +150,7 @@ def _walreceiver(row: Mapping[str, Any]) -> Walreceiver:
         received_timeline=row["received_tli"] or 0,
         sender_end=lsn_of(row["latest_end_lsn"]),
         slot=row["slot_name"] or "",
+        silent_for=max(0.0, row["silent_for"] or 0.0),
     )
 
 
@@ -160,7 +170,7 @@ def _walsender(row: Mapping[str, Any]) -> Walsender:
 async def is_walreceiver_gone(conn: Connection, *, timeout: float = 1.0) -> bool:
     """True if no walreceiver runs, not even a connecting one. Recovery may still start one with the
     primary_conninfo that it read last: see standby.seal. Raises Unavailable."""
-    query = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walreceiver'"
+    query = "SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'walreceiver'"
     return not await fetch(conn, query, timeout=timeout)
 
 
@@ -168,7 +178,7 @@ async def is_waiting_for_wal(conn: Connection, *, timeout: float = 1.0) -> bool:
     """True if recovery has read all local WAL and waits for more. In any other wait (a recovery
     conflict, a pause, the disk), local WAL may be left. Raises Unavailable."""
     query = (
-        "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"
+        "SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'startup'"
         " AND wait_event IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')"
     )
     return bool(await fetch(conn, query, timeout=timeout))

@@ -37,9 +37,11 @@ it applies a record, but the first record may have been started before the signa
 _STARTUP: LiteralString = """
 SELECT pid, wait_event_type, coalesce(wait_event, '') AS wait_event,
        pg_last_wal_replay_lsn()::text AS replayed, current_setting('primary_conninfo') AS conninfo
-FROM pg_stat_activity WHERE backend_type = 'startup'
+FROM pg_stat_get_activity(NULL) WHERE backend_type = 'startup'
 """
-_WALRECEIVER: LiteralString = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walreceiver'"
+_WALRECEIVER: LiteralString = """
+SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'walreceiver'
+"""
 
 
 async def wait_until_sealed(conn: sql.Connection, config: ServerConfig) -> None:

@@ -1,0 +1,68 @@
+"""Notices that the server's control group has used up its CPU quota, as in a pod with a limit.
+
+The kernel does not count throttled processes as runnable, so the machine looks idle.
+"""
+
+import contextlib
+import time
+from pathlib import Path
+
+SAMPLE_EVERY = 1.0
+SATURATED = 0.5
+"""The part of the scheduler's periods in which a saturated group is throttled."""
+REMEMBERED_FOR = 5.0
+"""Seconds for which a group still counts as saturated."""
+
+
+class CpuLimit:
+    """Watches the control groups, of version 1 or 2, that contain a process."""
+
+    def __init__(self, proc: Path = Path("/proc"), cgroups: Path = Path("/sys/fs/cgroup")) -> None:
+        self._proc, self._cgroups = proc, cgroups
+        self._counters: dict[Path, tuple[int, int]] = {}
+        self._sampled_at = self._saturated_at = float("-inf")
+
+    @property
+    def is_saturated(self) -> bool:
+        """True if a quota has held the process back in most periods. Only a sample ends that: an
+        agent in the same group may not run for seconds."""
+        return self._sampled_at < self._saturated_at + REMEMBERED_FOR
+
+    @property
+    def message(self) -> str:
+        """The warning about a saturated limit; empty if there is none."""
+        text = "PostgreSQL has used up its CPU limit, which delays clients; raise or remove it"
+        return text if self.is_saturated else ""
+
+    def sample(self, pid: int | None) -> None:
+        """Read the counters of the process's groups, if that is due."""
+        now = time.monotonic()
+        if pid is not None and now - self._sampled_at >= SAMPLE_EVERY:
+            before, self._counters, self._sampled_at = self._counters, self._read(pid), now
+            for group, (periods, throttled) in self._counters.items():
+                periods_before, throttled_before = before.get(group, (periods, throttled))
+                if throttled - throttled_before > SATURATED * (periods - periods_before):
+                    self._saturated_at = now
+
+    def _read(self, pid: int) -> dict[Path, tuple[int, int]]:
+        """Return the number of all periods, and of the throttled ones, for each group."""
+        found: dict[Path, tuple[int, int]] = {}
+        for group in self._groups(pid):
+            with contextlib.suppress(OSError, KeyError, ValueError):
+                stat = dict(line.split() for line in (group / "cpu.stat").read_text().splitlines())
+                found[group] = int(stat["nr_periods"]), int(stat["nr_throttled"])
+        return found
+
+    def _groups(self, pid: int) -> list[Path]:
+        """Return the process's group and those above it. A container may see its own as the top."""
+        try:
+            lines = (self._proc / str(pid) / "cgroup").read_text(errors="replace").splitlines()
+        except OSError:
+            return []
+        groups: list[Path] = []
+        for line in lines:
+            controllers, _, name = line.partition(":")[2].partition(":")
+            if not controllers or "cpu" in controllers.split(","):
+                top, path = self._cgroups / ("cpu" if controllers else ""), Path(name.lstrip("/"))
+                groups += [top / group for group in (path, *path.parents)]
+        return groups

@@ -1,0 +1,146 @@
+"""Servers that run, but whose sessions wait for a lock, cannot be forked, or lack CPU time."""
+
+import asyncio
+import os
+import resource
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.monitor import catalog_locks, cpu_limit, observer
+from pgregent.adapters.postgres.monitor.probe import fault_in
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.core.types import CATALOG_LOCKED, PgState
+from tests.conformance import pg
+from tests.conformance.test_health import has_fault, reports
+from tests.conformance.test_liveness import error, primary, run, soon, wait_for_login
+from tests.conformance.test_settings import NOBODY, Members, members
+
+__all__ = ["members", "soon"]
+
+
+@pytest.fixture(autouse=True)
+def idle(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A busy machine would excuse any late response."""
+    monkeypatch.setattr(observer.liveness, "machine_is_busy", lambda: False)
+    monkeypatch.setattr(catalog_locks, "REMEMBERED_FOR", 2.0)
+
+
+async def lock(server: LocalServer, catalogs: str) -> sql.Connection:
+    conn = await sql.connect(server.config.local, server.config.superuser, timeout=5)
+    await conn.execute(f"BEGIN; LOCK {catalogs} IN ACCESS EXCLUSIVE MODE".encode())
+    await conn.execute("SELECT pg_switch_wal()")  # This sends the lock to the standbys.
+    return conn
+
+
+async def responds(server: LocalServer) -> None:
+    since = observer.now()
+
+    async def has_responded() -> bool:
+        return (await server.observe()).answered_at > since
+
+    await pg.eventually("it responds", has_responded)
+
+
+@pytest.mark.every_version
+async def test_a_standby_that_has_replayed_a_catalog_lock_can_take_over(members: Members) -> None:
+    server = await primary(members)
+    await server.keep_slots(("n2",))
+    standby = await members.add("n2")
+    await members.start_standby(standby, server)
+    assert (await server.observe()).walsenders
+    holder = await lock(server, "pg_authid, pg_database")
+    await reports(server, CATALOG_LOCKED, f"process {holder.info.backend_pid}")
+    await reports(standby, CATALOG_LOCKED, "process")
+    await responds(server)
+    await responds(standby)
+    assert [w.user for w in (await server.observe()).walsenders] == ["replicator"]
+    await server.stop(immediate=True)
+    await sql.close(holder)
+    await standby.seal(1, NOBODY)
+    await standby.promote(2, NOBODY)
+    await run(standby, "SELECT 1")
+
+
+async def test_a_lock_is_no_failure_for_a_new_agent(members: Members) -> None:
+    server = await primary(members)
+    holder = await lock(server, "pg_authid")
+    successor = LocalServer(server.config, lambda path, size: None)
+    members.made.append(successor)
+    await server.close()
+    await successor.open(lambda why: None)
+    await reports(successor, CATALOG_LOCKED, "lock")
+    await responds(successor)
+    assert (await successor.observe()).login_error, "without one, the lease is not renewed"
+    await sql.close(holder)
+    await wait_for_login(successor)
+    assert (await successor.observe()).state is PgState.PRIMARY
+
+
+async def test_a_statement_that_meets_a_lock_does_not_cost_the_connection(members: Members) -> None:
+    server = await primary(members)
+    holder = await lock(server, "pg_authid")
+    monitor = server._observer  # pyright: ignore[reportPrivateUsage]
+    with pytest.raises(Exception, match="lock"):
+        async with monitor.connection() as conn:
+            await sql.fetch(conn, "SELECT FROM pg_roles", timeout=5)
+    async with asyncio.timeout(5), monitor.connection() as conn:
+        assert await sql.fetch(conn, "SELECT 1", timeout=5)
+    await sql.close(holder)
+
+
+def limit_processes(server: LocalServer, limit: int) -> None:
+    """Set the postmaster's limit as its own user: root may lack the capability for that."""
+    pid, hard = server.processes()[1], resource.getrlimit(resource.RLIMIT_NPROC)[1]
+    owner = server.config.data_dir.stat()
+    become = f"os.setgid({owner.st_gid}); os.setuid({owner.st_uid}); " if os.getuid() == 0 else ""
+    limits = f"resource.prlimit({pid}, resource.RLIMIT_NPROC, ({limit}, {hard}))"
+    subprocess.run([sys.executable, "-Ic", f"import os, resource; {become}{limits}"], check=True)
+
+
+async def test_a_postmaster_that_cannot_fork_has_a_fault(members: Members) -> None:
+    server = await primary(members)
+    limit_processes(server, 1)
+    await has_fault(server, "could not fork")
+    limit_processes(server, resource.getrlimit(resource.RLIMIT_NPROC)[0])
+    await wait_for_login(server)
+    fault = (await server.observe()).fault
+    assert fault is None or fault.of_disk
+
+
+@pytest.mark.parametrize("code", ["28000", "28P01", "3D000", "53300", "57P03"])
+def test_a_sound_server_may_refuse_a_session(code: str) -> None:
+    assert fault_in(error("FATAL", code, "no")) == ""
+
+
+@pytest.mark.parametrize("code", ["53200", "53000", "58P01", "XX000", "F0000", "42704"])
+def test_any_other_error_is_a_fault(code: str) -> None:
+    assert fault_in(error("ВАЖНО", code, "нет")) == "нет"
+
+
+@pytest.mark.parametrize(
+    ("membership", "limited"),
+    [
+        ("0::/", ""),
+        ("0::/pods/pod/container", "pods/pod"),
+        ("5:cpuset:/\n4:cpu,cpuacct:/unit\n0::/", "cpu/unit"),
+        ("4:cpu,cpuacct:/outside/the/container", "cpu"),
+    ],
+)
+def test_a_saturated_cpu_limit_is_noticed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, membership: str, limited: str
+) -> None:
+    monkeypatch.setattr(cpu_limit, "SAMPLE_EVERY", 0.0)
+    monkeypatch.setattr(cpu_limit, "REMEMBERED_FOR", 1e-6)
+    (tmp_path / "7").mkdir()
+    (tmp_path / "7" / "cgroup").write_text(membership)
+    (group := tmp_path / "cgroup" / limited).mkdir(parents=True)
+    limit, seen = cpu_limit.CpuLimit(tmp_path, tmp_path / "cgroup"), list[bool]()
+    for periods, throttled in ((100, 90), (110, 91), (120, 100), (130, 100)):
+        (group / "cpu.stat").write_text(f"nr_periods {periods}\nnr_throttled {throttled}\n")
+        limit.sample(7)
+        seen.append(limit.is_saturated)
+    assert seen == [False, False, True, False]

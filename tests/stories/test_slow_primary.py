@@ -1,0 +1,82 @@
+"""A primary that responds late keeps its role while its WAL arrives."""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+import pytest
+
+from pgregent.core.effects import Follow, Stop
+from pgregent.core.events import Done, Observed, PeerHeard, RegisterRead
+from pgregent.core.state import State
+from pgregent.core.step import step
+from pgregent.core.types import (
+    CPU_THROTTLED,
+    Durable,
+    PgState,
+    Position,
+    Postgres,
+    Problem,
+    Record,
+    Settings,
+)
+from tests.stories.test_busy_and_refusing import N1, N2, OFFICE, PRIMARY, STANDBY
+
+THROTTLED = (Problem(CPU_THROTTLED, "the limit is used up"),)
+NEVER = float("inf")
+
+
+def suspected_after(heartbeat: Callable[[float], Record | None], wal_until: float) -> float:
+    """When a standby suspects its primary, in seconds after the last timely heartbeat."""
+    state = State.at_start(Settings("n2"), Durable(N2, OFFICE), 90.0, 1e9)
+    seen = Postgres(PgState.STANDBY, Position(1, 9000), 9000, streaming=True, system_id="1")
+    for tick in range(-100, 600):
+        late, now = tick / 10, 100.0 + tick / 10
+        step(state, RegisterRead(OFFICE, now), now)
+        if (record := heartbeat(late) if late > 0 else PRIMARY) is not None:
+            step(state, PeerHeard(replace(record, beat=tick + 101)), now)
+        seen = replace(seen, answered_at=now, wal_received_at=100.0 + min(late, wal_until))
+        step(state, Observed(seen, state.effects_done), now)
+        if isinstance(state.pg, Follow):
+            step(state, Done(state.pg), now)
+        if state.suspicion is not None:
+            return late
+    return NEVER
+
+
+@pytest.mark.parametrize(
+    ("wal_until", "expected"),
+    [(0.0, 1.0), (0.1, 1.0), (2.0, 3.0), (NEVER, 5.0)],
+    ids=["frozen", "frozen-between-heartbeats", "busy-then-frozen", "until-the-lease-ends"],
+)
+def test_wal_excuses_missing_heartbeats(wal_until: float, expected: float) -> None:
+    assert suspected_after(lambda late: None, wal_until) == pytest.approx(expected, abs=0.05)
+
+
+@pytest.mark.parametrize(
+    ("record", "wal_until", "expected"),
+    [
+        (PRIMARY, NEVER, 3.0),
+        (replace(PRIMARY, slow=True), 0.0, 3.0),
+        (replace(PRIMARY, slow=True), NEVER, 10.0),
+        (replace(PRIMARY, slow=True, problems=THROTTLED), NEVER, NEVER),
+        (replace(PRIMARY, slow=True, problems=THROTTLED), 20.0, 22.0),
+    ],
+    ids=["frozen-postmaster", "no-commits", "slow", "throttled", "throttled-then-hung"],
+)
+def test_wal_excuses_late_responses(record: Record, wal_until: float, expected: float) -> None:
+    found = suspected_after(lambda late: replace(record, answered_ago=late), wal_until)
+    assert found == pytest.approx(expected, abs=0.05)
+
+
+@pytest.mark.parametrize(("commits", "expected"), [(False, 5.1), (True, 10.1)])
+def test_an_agent_waits_longer_for_a_server_that_commits(commits: bool, expected: float) -> None:
+    state = State.at_start(Settings("n1"), Durable(N1, OFFICE, promoted=1), 100.0, 1e9)
+    state.server.opened = True
+    seen = Postgres(PgState.UNKNOWN, answered_at=100.0, postmaster_runs=True)
+    for tick in range(200):
+        now = 100.0 + tick / 10
+        record = replace(STANDBY, beat=tick, position=Position(1, 9000 + tick * commits))
+        events = (RegisterRead(OFFICE, now), PeerHeard(record), Observed(seen, state.effects_done))
+        if any(isinstance(e, Stop) for event in events for e in step(state, event, now)):
+            break
+    assert state.now - 100.0 == pytest.approx(expected, abs=0.15)
