@@ -61,6 +61,7 @@ async def stays_alive(server: LocalServer, why: str) -> None:
     after = await server.observe()
     assert before.state is after.state is PgState.PRIMARY
     assert after.answered_at > before.answered_at
+    assert after.fault is None or after.fault.of_disk
 
 
 async def wait_for_login(server: LocalServer) -> None:

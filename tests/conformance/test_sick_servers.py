@@ -111,6 +111,25 @@ async def test_a_postmaster_that_cannot_fork_has_a_fault(members: Members) -> No
     assert fault is None or fault.of_disk
 
 
+async def test_an_error_after_authentication_is_a_fault(members: Members) -> None:
+    server = await primary(members)
+    await run(server, "ALTER ROLE admin SET session_preload_libraries = 'missing'")
+    await has_fault(server, "missing")
+    fault = (await server.observe()).fault
+    assert fault is not None and not fault.restart_helps
+
+
+async def test_logins_that_hang_are_a_fault(
+    members: Members, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server = await primary(members)
+    monkeypatch.setattr(observer, "LOGIN_HANGS_AFTER", 1.0)
+    await run(server, "ALTER SYSTEM SET pre_auth_delay = 60")
+    await run(server, "SELECT pg_reload_conf()")
+    await has_fault(server, "every new session fails (no response)")
+    assert (await server.observe()).state is PgState.PRIMARY
+
+
 @pytest.mark.parametrize("code", ["28000", "28P01", "3D000", "53300", "57P03"])
 def test_a_sound_server_may_refuse_a_session(code: str) -> None:
     assert fault_in(error("FATAL", code, "no")) == ""

@@ -92,6 +92,13 @@ def test_a_primary_stays_while_a_restart_does_not_cure_its_standbys() -> None:
     story.well()
 
 
+def test_a_server_is_not_restarted_for_a_fault_that_would_outlast_that() -> None:
+    story = Story(1, clients=False)
+    story.observes("n1", fault=Fault("sessions fail", 5.0, of_disk=False, restart_helps=False))
+    story.run(3.0)
+    story.silent("restart")
+
+
 def test_a_standby_with_a_full_disk_is_not_elected() -> None:
     story = Story(clients=False)
     agent = story["n1"].agent

@@ -97,5 +97,6 @@ def needs_restart(state: State) -> bool:
     if state.is_primary and any(peer.sessions_fail for peer in heard):
         return False
     fault = lasting_fault(state)
+    helps = fault is not None and fault.restart_helps and not fault.of_disk
     due = state.now - state.restarted_for_fault_at >= RESTART_EVERY
-    return fault is not None and not fault.of_disk and due and not state.settings.paused
+    return helps and due and not state.settings.paused

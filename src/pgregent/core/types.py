@@ -372,6 +372,8 @@ class Fault:
     seconds: float
     of_disk: bool
     """Whether its disk completes no writes; a restart does not help then."""
+    restart_helps: bool = True
+    """False if the cause of failing sessions would probably outlast a restart."""
 
 
 NEEDS_CLONE = -1

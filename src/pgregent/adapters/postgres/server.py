@@ -161,6 +161,7 @@ class LocalServer:
         present += (*self._settings.problems, *([Problem(MEMBER_UNFIT, unfit)] if unfit else []))
         if observed.state in (PgState.PRIMARY, PgState.STANDBY) and not self._supervisor.closing:
             fault = self._observer.session_fault or self._disks.check(self.config, observed)
+            fault = fault or self._observer.login_hang
         else:
             self._disks.close()
         monitored = (*self._locales.problems, *self._disks.problems)

@@ -17,11 +17,8 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
 from pgregent.adapters.postgres.monitor import catalog_locks
 from pgregent.adapters.postgres.monitor.cpu_limit import CpuLimit
-from pgregent.adapters.postgres.monitor.probe import (
-    cannot_connect_now,
-    fault_in,
-    read_first_message,
-)
+from pgregent.adapters.postgres.monitor.login_probe import probe_login
+from pgregent.adapters.postgres.monitor.probe import cannot_connect_now, fault_in
 from pgregent.adapters.postgres.postmaster import postmaster_status
 from pgregent.adapters.postgres.process import liveness
 from pgregent.adapters.postgres.process.progress import Progress
@@ -51,6 +48,8 @@ LOGIN_EVERY = 3.0
 """Seconds between routine login checks. With log_connections, each logs three lines. Standbys must
 notice a fault that they share before their primary gives up, after `health.FAULT_LIMIT`."""
 RESPONSE_TIMEOUT = 1.0
+LOGIN_HANGS_AFTER = 4.0
+"""Seconds after which a login that is late for no known reason is tried anew, and is a fault."""
 BUSY_LIMIT = 30.0
 """Seconds after which a server counts as unresponsive, however busy its machine is."""
 COMPARE_EVERY = 1.0
@@ -81,8 +80,11 @@ class Observer:
         """Why the server rejects the agent's login; empty if it does not."""
         self.loaded_at = 0.0
         """The Unix time of the server's last configuration reload."""
-        self._session_error: tuple[str, float] | None = None
-        """The error with which every new session fails, and since when."""
+        self._session_error: tuple[str, float, bool] | None = None
+        """The error with which every new session fails, since when, and whether it comes only after
+        authentication."""
+        self._login_late_for: float = 0.0
+        """Seconds for which logins have been late for no known reason, while queries worked."""
         self._lock_wait, self._cpu_limit = catalog_locks.LockWait(), CpuLimit()
         self._control_file = ControlFile()
         self._has_responded = False
@@ -129,7 +131,7 @@ class Observer:
         self.login_error = self.restored_segment = ""
         self._responded_at, self._login_unanswered, self.restored_lsn = 0.0, False, 0
         self._session_error, self._has_responded, self._recovery = None, False, None
-        self._lock_wait = catalog_locks.LockWait()
+        self._lock_wait, self._login_late_for = catalog_locks.LockWait(), 0.0
         self.clear_observation()
         self._drop_connection()
 
@@ -151,8 +153,17 @@ class Observer:
         """The error that all new sessions fail with, according to the last login check."""
         if self._session_error is None:
             return None
-        error, since = self._session_error
-        return Fault(f"every new session fails ({error})", now() - since, of_disk=False)
+        error, since, late = self._session_error
+        # After authentication, the cause is in the files or settings, which a restart leaves.
+        text = f"every new session fails ({error})"
+        return Fault(text, now() - since, of_disk=False, restart_helps=not late)
+
+    @property
+    def login_hang(self) -> Fault | None:
+        """The fault of a server that answers queries, but no logins."""
+        seconds = self._login_late_for - LOGIN_HANGS_AFTER
+        text = "every new session fails (no response)"
+        return Fault(text, seconds, of_disk=False, restart_helps=False) if seconds > 0 else None
 
     def clear_observation(self) -> None:
         """Discard the last observation, because the server has changed (by a promotion, say)."""
@@ -218,13 +229,13 @@ class Observer:
     async def _probe_login(self) -> bool:
         """Record the error that all new sessions fail with, if any. Return True if the server
         responds, and is neither starting nor stopping."""
-        server, user = self.config.local, self.config.superuser.user
+        server, user = self.config.local, self.config.superuser
         try:
-            reply = await read_first_message(server, user, timeout=RESPONSE_TIMEOUT)
+            reply, late = await probe_login(server, user, timeout=RESPONSE_TIMEOUT)
         except OSError:
             return False
         since = self._session_error[1] if self._session_error else now()
-        self._session_error = (error, since) if (error := fault_in(reply)) else None
+        self._session_error = (error, since, late) if (error := fault_in(reply)) else None
         return not cannot_connect_now(reply)
 
     @contextlib.asynccontextmanager
@@ -262,11 +273,13 @@ class Observer:
                 return Postgres(PgState.STOPPED)
         self._ran_before = self._ran_at
         self._start_login_check()
+        responded_before = self._responded_at
         seen = await self._poll()
         self._cpu_limit.sample(self.postmaster)
         if self.postmaster is not None and not liveness.is_stopped(self.postmaster):
             self._ran_at = now()
         runs = self._ran_at > self._ran_before and not self._login_unanswered
+        self._time_login(self._responded_at - responded_before if runs else 0.0)
         if seen is not None and runs and self._cpu_limit.is_saturated:
             # The agent shares the limit, and may itself have taken seconds to get here.
             self._responded_at = now()
@@ -305,6 +318,17 @@ class Observer:
         doubtful = self._login_unanswered or self._session_error or flush_hangs or state != "ready"
         if now() - self._login_checked_at >= (RESPONSE_TIMEOUT if doubtful else LOGIN_EVERY):
             self._login = asyncio.create_task(self.check_login())
+
+    def _time_login(self, seconds: float) -> None:
+        """Count these seconds, in which the server answered queries, against a pending login."""
+        if has_ended(self._login) or self._lock_wait.is_recent:
+            self._login_late_for = 0.0
+        elif not self._is_busy():
+            before = self._login_late_for
+            self._login_late_for += min(seconds, RESPONSE_TIMEOUT)
+            if before < LOGIN_HANGS_AFTER <= self._login_late_for:
+                cancel(self._login)  # Perhaps only that one session hangs.
+                self._login = asyncio.create_task(self.check_login())
 
     def _is_unresponsive(self) -> bool:
         """True if new clients get no response."""

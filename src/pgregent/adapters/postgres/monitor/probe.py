@@ -1,6 +1,8 @@
 """Checks that a server is alive, without logging in, by reading its first protocol message."""
 
 import asyncio
+from collections.abc import AsyncGenerator
+from contextlib import asynccontextmanager
 
 from pgregent.adapters import dns, round_trips
 from pgregent.adapters.postgres import sql
@@ -22,7 +24,7 @@ _HARMLESS = (
     b"57",  # starting up, shutting down, cancelled or terminated
 )
 """The SQLSTATE codes and classes with which a sound server refuses a session."""
-_REPLY_BYTES = 4096
+REPLY_BYTES = 4096
 
 
 async def probe(server: sql.Server, superuser: sql.Credentials) -> Answer:
@@ -50,7 +52,7 @@ def cannot_connect_now(reply: bytes) -> bool:
 
 
 def fault_in(reply: bytes) -> str:
-    """Return the error in this first message; empty if there is none, or a harmless refusal."""
+    """Return the error in this message; empty if there is none, or a harmless refusal."""
     if not reply.startswith(b"E"):
         return ""
     if reply[1:2] != b"\0":
@@ -64,23 +66,32 @@ def fault_in(reply: bytes) -> str:
 async def read_first_message(server: sql.Server, user: str, *, timeout: float) -> bytes:
     """Send a startup packet and return the reply: an authentication request or an error. Raises
     TimeoutError, ConnectionError if the connection is refused, or another OSError."""
-    async with asyncio.timeout(timeout):
-        if server.host.startswith("/"):
-            path = f"{server.host}/.s.PGSQL.{server.port}"
-            reader, writer = await asyncio.open_unix_connection(path)
-        else:
-            reader, writer = await dns.open_connection(server.host, int(server.port))
-        try:
-            writer.write(_startup_packet(user))
-            if not (reply := await reader.read(_REPLY_BYTES)):
-                raise ConnectionResetError("the server closed the connection without a response")
-            return reply
-        finally:
-            writer.close()
+    async with asyncio.timeout(timeout), start_session(server, user) as (_, _, reply):
+        return reply
 
 
-def _startup_packet(user: str) -> bytes:
-    texts = ("user", user, "database", sql.MAINTENANCE_DATABASE, "application_name")
+@asynccontextmanager
+async def start_session(
+    server: sql.Server, user: str, *settings: str
+) -> AsyncGenerator[tuple[asyncio.StreamReader, asyncio.StreamWriter, bytes]]:
+    """Send a startup packet, and yield the connection and its first bytes. `settings` are names and
+    values in turn. Raises OSError."""
+    if server.host.startswith("/"):
+        path = f"{server.host}/.s.PGSQL.{server.port}"
+        reader, writer = await asyncio.open_unix_connection(path)
+    else:
+        reader, writer = await dns.open_connection(server.host, int(server.port))
+    try:
+        writer.write(_startup_packet(user, *settings))
+        if not (reply := await reader.read(REPLY_BYTES)):
+            raise ConnectionResetError("the server closed the connection without a response")
+        yield reader, writer, reply
+    finally:
+        writer.close()
+
+
+def _startup_packet(user: str, *settings: str) -> bytes:
+    texts = ("user", user, "database", sql.MAINTENANCE_DATABASE, *settings, "application_name")
     fields = b"".join(text.encode() + b"\0" for text in texts)
     body = _PROTOCOL.to_bytes(4, "big") + fields + b"pgregent probe\0\0"
     return (len(body) + 4).to_bytes(4, "big") + body
