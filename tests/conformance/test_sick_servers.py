@@ -71,7 +71,7 @@ async def test_a_lock_is_no_failure_for_a_new_agent(members: Members) -> None:
     successor = LocalServer(server.config, lambda path, size: None)
     members.made.append(successor)
     await server.close()
-    await successor.open(lambda why: None)
+    await successor.open(lambda why, *, data_at_fault=False: None)
     await reports(successor, CATALOG_LOCKED, "lock")
     await responds(successor)
     assert (await successor.observe()).login_error, "without one, the lease is not renewed"

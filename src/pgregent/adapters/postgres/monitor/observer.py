@@ -276,9 +276,7 @@ class Observer:
         responded_before = self._responded_at
         seen = await self._poll()
         self._cpu_limit.sample(self.postmaster)
-        if self.postmaster is not None and not liveness.is_stopped(self.postmaster):
-            self._ran_at = now()
-        runs = self._ran_at > self._ran_before and not self._login_unanswered
+        runs = self._check_postmaster() and not self._login_unanswered
         self._time_login(self._responded_at - responded_before if runs else 0.0)
         if seen is not None and runs and self._cpu_limit.is_saturated:
             # The agent shares the limit, and may itself have taken seconds to get here.
@@ -318,6 +316,12 @@ class Observer:
         doubtful = self._login_unanswered or self._session_error or flush_hangs or state != "ready"
         if now() - self._login_checked_at >= (RESPONSE_TIMEOUT if doubtful else LOGIN_EVERY):
             self._login = asyncio.create_task(self.check_login())
+
+    def _check_postmaster(self) -> bool:
+        """Record and return whether the postmaster can run."""
+        if runs := self.postmaster is not None and not liveness.is_stopped(self.postmaster):
+            self._ran_at = now()
+        return runs
 
     def _time_login(self, seconds: float) -> None:
         """Count these seconds, in which the server answered queries, against a pending login."""
