@@ -60,6 +60,22 @@ groups:
           summary: "{{ $labels.scope }}: standby {{ $labels.name }} is not streaming"
           runbook: docs/troubleshooting.md#a-standby-does-not-come-back
 
+      - alert: PgregentCatalogLocked
+        expr: pgregent_catalog_locked == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: new sessions on {{ $labels.name }} wait for a lock on a system catalog"
+          runbook: docs/troubleshooting.md#a-system-catalog-is-locked
+
+      - alert: PgregentCpuThrottled
+        expr: pgregent_cpu_throttled == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: PostgreSQL on {{ $labels.name }} has used up its CPU limit"
+          runbook: docs/troubleshooting.md#a-cpu-limit-is-used-up
+
       - alert: PgregentStandbyStuck
         expr: pgregent_standby_stuck == 1
         for: 1m

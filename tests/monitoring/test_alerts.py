@@ -121,6 +121,8 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
         "11m",
         {"SlotMissing"},
     ),
+    "a lock": (of("pgregent_catalog_locked", ALWAYS, NEVER, NEVER), "2m", {"CatalogLocked"}),
+    "a CPU limit": (of("pgregent_cpu_throttled", ALWAYS, NEVER, NEVER), "2m", {"CpuThrottled"}),
     "a slot was lost": (of("pgregent_slot_lost", ALWAYS, NEVER, NEVER), "0m", {"SlotLost"}),
     "a slot is unprotected": (
         of("pgregent_slot_unprotected", ALWAYS, NEVER, NEVER),
