@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from pgregent.adapters import faults
+from tests.cluster import sickness
 from tests.cluster.processes import belonging_to, working_in
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.system import SITE_SLOT, TAGS, Cluster, System, eventually, say
@@ -123,6 +124,34 @@ class Operations:
         with faults.frozen(sorted(set().union(*(belonging_to(site.base / h) for h in hosts)))):
             time.sleep(6.0 if system.synchronous else 12.0)
         assert system.execute(started) == before, f"{name} was replaced or restarted"
+
+    def lock(self) -> None:
+        """A session blocks all logins for a while. The same server has to go on."""
+        system, started = self._system, "SELECT pg_postmaster_start_time()"
+        name, before = system.primary(), system.execute(started)
+        with sickness.catalog_locked(system.active.conninfo(name)):
+            time.sleep(10.0)
+        assert system.execute(started) == before, f"{name} was replaced or restarted"
+
+    def no_fork(self) -> None:
+        """The primary cannot start new sessions."""
+        site, name = self._system.active, self._system.primary()
+        say(f"    {name}")
+        pid_file = site.base / name / "data" / "postmaster.pid"
+        with sickness.unable_to_fork(int(pid_file.read_text().split()[0])):
+            self._wait_for_successor(site, name)
+
+    def damage(self) -> None:
+        """A standby's WAL is damaged, and at once the primary's host dies."""
+        self._start_absent()
+        site, primary = self._system.active, self._system.primary()
+        name = self._random.choice(self._candidates(site))
+        say(f"    on {name}; {primary} dies")
+        servers = site.conninfo(primary), site.conninfo(name)
+        sickness.damage_received_wal(*servers, site.base / name / "data")
+        self._kill(site, primary)
+        self._wait_for_successor(site, primary)
+        site.start(primary)
 
     def restart(self) -> None:
         site, name = self._victim()
@@ -354,6 +383,9 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "kill": (Operations.kill, 5),
     "freeze": (Operations.freeze, 2),
     "stall": (Operations.stall, 2),
+    "lock": (Operations.lock, 1),
+    "no-fork": (Operations.no_fork, 1),
+    "damage": (Operations.damage, 1),
     "restart": (Operations.restart, 2),
     "reinit": (Operations.reinit, 2),
     "rewind": (Operations.rewind, 2),

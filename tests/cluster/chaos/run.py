@@ -17,10 +17,11 @@ from tests.cluster.chaos.machines import MACHINES, DcsRefusesWrites, DiskFrozen
 from tests.cluster.chaos.nemesis import SIGNALS, Nemesis
 from tests.cluster.chaos.rounds import Player, Round
 from tests.cluster.chaos.settings import drawn
+from tests.cluster.chaos.sick_servers import SICK_SERVERS
 from tests.cluster.chaos.twice import DoubleStrike
 from tests.cluster.workloads import WORKLOADS
 
-NEMESES = {kind.name: kind for kind in (*SIGNALS, *LINKS, *MACHINES, DoubleStrike)}
+NEMESES = {kind.name: kind for kind in (*SIGNALS, *LINKS, *MACHINES, *SICK_SERVERS, DoubleStrike)}
 _ROUNDS_OF_A_CLUSTER = (8, 16)
 PAIRS = 0.4
 
