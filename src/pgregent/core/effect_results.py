@@ -18,6 +18,7 @@ from pgregent.core.effects import (
     PrepareClone,
     Promote,
     ReadWalEnd,
+    RepairWal,
     Rewind,
     Seal,
     Start,
@@ -147,6 +148,8 @@ def _apply_result(
             _note_checkpoint(state)
         case Initdb():
             _note_created(state, result)
+        case RepairWal():
+            pass  # The next observations show whether replay continues.
 
 
 def _note_sealed(state: State, result: Sealed | Promoted | Created | None) -> None:
