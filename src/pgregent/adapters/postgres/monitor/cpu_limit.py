@@ -4,14 +4,21 @@ The kernel does not count throttled processes as runnable, so the machine looks 
 """
 
 import contextlib
+import os
+import re
 import time
 from pathlib import Path
+
+from pgregent.adapters.postgres.postmaster import process_stat
 
 SAMPLE_EVERY = 1.0
 SATURATED = 0.5
 """The part of the scheduler's periods in which a saturated group is throttled."""
 REMEMBERED_FOR = 5.0
 """Seconds for which a group still counts as saturated."""
+SESSION_NICENESS = 10
+"""By how much sessions are nicer than an agent that shares a saturated limit with them."""
+_SESSION = re.compile(rb"postgres: (?!(?:\S+: )?walsender ).*(?:\[local\]|\(\d+\)|parallel worker)")
 
 
 class CpuLimit:
@@ -21,6 +28,8 @@ class CpuLimit:
         self._proc, self._cgroups = proc, cgroups
         self._counters: dict[Path, tuple[int, int]] = {}
         self._sampled_at = self._saturated_at = float("-inf")
+        self._saturated: set[Path] = set()
+        """The groups that were found saturated since sessions were last made nicer."""
 
     @property
     def is_saturated(self) -> bool:
@@ -43,6 +52,23 @@ class CpuLimit:
                 periods_before, throttled_before = before.get(group, (periods, throttled))
                 if throttled - throttled_before > SATURATED * (periods - periods_before):
                     self._saturated_at = now
+                    self._saturated.add(group)
+
+    def make_sessions_nicer(self, postmaster: int | None) -> None:
+        """Lower the priority of the sessions in this agent's own group, if that is saturated. Among
+        many equals, the agent would get too little time for its heartbeats. A priority counts only
+        within the group, so the sessions lose nothing to other services. Blocks."""
+        groups, self._saturated = self._saturated, set()
+        niceness = min(19, os.getpriority(os.PRIO_PROCESS, 0) + SESSION_NICENESS)
+        for group in groups:
+            pids: list[int] = []
+            with contextlib.suppress(OSError):
+                pids = [int(pid) for pid in (group / "cgroup.procs").read_text().split()]
+            for pid in pids if os.getpid() in pids else ():
+                with contextlib.suppress(OSError):
+                    lacks = os.getpriority(os.PRIO_PROCESS, pid) < niceness
+                    if lacks and _is_session(pid, postmaster):
+                        os.setpriority(os.PRIO_PROCESS, pid, niceness)
 
     def _read(self, pid: int) -> dict[Path, tuple[int, int]]:
         """Return the number of all periods, and of the throttled ones, for each group."""
@@ -66,3 +92,10 @@ class CpuLimit:
                 top, path = self._cgroups / ("cpu" if controllers else ""), Path(name.lstrip("/"))
                 groups += [top / group for group in (path, *path.parents)]
         return groups
+
+
+def _is_session(pid: int, postmaster: int | None) -> bool:
+    """True for a client's backend or its parallel worker. Raises OSError."""
+    if (process := process_stat(pid)) is None or process.parent != postmaster:
+        return False
+    return _SESSION.match(Path(f"/proc/{pid}/cmdline").read_bytes()) is not None

@@ -276,6 +276,8 @@ class Observer:
         responded_before = self._responded_at
         seen = await self._poll()
         self._cpu_limit.sample(self.postmaster)
+        if self._cpu_limit.is_saturated:
+            await asyncio.to_thread(self._cpu_limit.make_sessions_nicer, self.postmaster)
         runs = self._check_postmaster() and not self._login_unanswered
         self._time_login(self._responded_at - responded_before if runs else 0.0)
         if seen is not None and runs and self._cpu_limit.is_saturated:
