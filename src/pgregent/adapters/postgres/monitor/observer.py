@@ -49,7 +49,7 @@ LOGIN_EVERY = 3.0
 notice a fault that they share before their primary gives up, after `health.FAULT_LIMIT`."""
 RESPONSE_TIMEOUT = 1.0
 LOGIN_HANGS_AFTER = 4.0
-"""Seconds after which a login that is late for no known reason is tried anew, and is a fault."""
+"""Seconds after which a login that is late for no known reason is tried again, and is a fault."""
 BUSY_LIMIT = 30.0
 """Seconds after which a server counts as unresponsive, however busy its machine is."""
 COMPARE_EVERY = 1.0

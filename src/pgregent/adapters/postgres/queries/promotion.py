@@ -28,10 +28,11 @@ async def terminate_sessions_blocking_replay(conn: Connection, *, timeout: float
         """
         SELECT pg_is_in_recovery() AS standby, count(*) FILTER (
                    WHERE pg_is_in_recovery() AND pg_terminate_backend(pid)) AS ended
-        FROM pg_stat_activity
+        FROM pg_stat_get_activity(NULL)
         WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()
           AND state IS DISTINCT FROM 'idle'
-          AND NOT (usename = current_user AND application_name = %s)
+          AND NOT (application_name = %s
+                   AND usesysid = (SELECT usesysid FROM pg_stat_get_activity(pg_backend_pid())))
         """,
         (APPLICATION_NAME,),
         timeout=timeout,
