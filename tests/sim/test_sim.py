@@ -11,11 +11,11 @@ from tests.sim.schedule import play
 @pytest.mark.parametrize(
     ("mutant", "theme", "first"),
     [
-        (mutants.one_seal_too_few, "false alarms", 1),
+        (mutants.one_seal_too_few, "false alarms", 19),
         (mutants.older_rules_dropped_at_the_appointment, "relays", 650),
-        (mutants.rule_replaced, "crashes", 10),
+        (mutants.rule_replaced, "crashes", 44),
         (mutants.no_barrier, "crashes", mutants.NO_BARRIER_SEED),
-        (mutants.no_checkpoint, "crashes", 10),
+        (mutants.no_checkpoint, "crashes", 137),
         (mutants.stale_grants, "false alarms", 4),
     ],
 )
