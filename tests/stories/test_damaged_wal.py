@@ -1,5 +1,6 @@
 """A standby has confirmed WAL that it cannot replay. The checker sees every lost commit."""
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -77,6 +78,20 @@ def test_a_winner_that_cannot_repair_its_wal_gives_way() -> None:
     story.primary_is("n3", within=5.0)
     recovers(story)
     assert "clone" not in story.transcript()
+
+
+@pytest.mark.parametrize("setting", [{"replicate_from": "n2"}, {"use_slots": False}])
+def test_no_intact_copy_is_overwritten_from_a_winner_with_damaged_wal(setting: Any) -> None:
+    """A walreceiver begins at the start of its segment, and writes over what is there."""
+    story = Story(clients=False)
+    damage_backlog(story)
+    intact = state_of(story, "n3")
+    story["n1"].kill()
+    intact.settings = replace(intact.settings, **setting)
+    story.until("n2 is elected", lambda: story.register.primary.name == "n2", 3.0)
+    story.until("n3 follows or leads", lambda: intact.server.upstream or intact.is_primary, 10.0)
+    assert intact.is_primary or story["n2"].disk.damaged < 0
+    recovers(story)
 
 
 def test_two_damaged_standbys_repair_each_other() -> None:

@@ -149,6 +149,7 @@ def build_settings(config: AgentConfig, dynamic: Dcs) -> Settings:
         maximum_lag=dynamic.maximum_lag_on_failover,
         primary_start_timeout=max(START_TIMEOUT_MIN, dynamic.primary_start_timeout),
         slot_ttl=dynamic.slot_ttl,
+        use_slots=dynamic.postgresql.use_slots,
         paused=dynamic.pause,
         nofailover=config.tags.never_primary or bool(watchdog_error(config)),
         priority=config.tags.failover_priority,

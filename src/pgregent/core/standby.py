@@ -301,7 +301,8 @@ def _may_follow_primary(state: State, register: Register) -> bool:
         state.why = f"waiting to learn the address of the primary {register.primary.name}"
         return False
     needed = rejoin(register, position)
-    if needed is Rejoin.FOLLOW and _history_may_be_wrong(state, register):
+    is_early = _history_may_be_wrong(state, register) or _wal_may_be_damaged(state, register)
+    if needed is Rejoin.FOLLOW and is_early:
         state.why = f"waiting for the promotion of {register.primary.name}"
         return False
     if needed is Rejoin.FOLLOW:
@@ -325,6 +326,17 @@ def _history_may_be_wrong(state: State, register: Register) -> bool:
     end = record.position if record is not None else None
     promoted = fork_is_final(register) or (end is not None and end.timeline == register.term)
     return not promoted and fork_from(register, register.term - 1) is None
+
+
+def _wal_may_be_damaged(state: State, register: Register) -> bool:
+    """Whether this standby could stream WAL that the elected member has yet to replay. It would
+    overwrite its own intact copy of that segment. Usually it has no slot there until then."""
+    name, settings = register.primary.name, state.settings
+    record = state.peer(name).record
+    if record is None or record.state is not PgState.STANDBY or record.position is None:
+        return False
+    can_stream = not settings.use_slots or settings.replicate_from == name
+    return can_stream and record.replay_lsn < record.position.lsn
 
 
 def _is_configured_for(state: State, source: Incarnation, term: int, name: str) -> bool:

@@ -646,6 +646,7 @@ class Settings:
     promotes: bool = False
     """Whether the operator promotes this standby cluster, so that it gets a primary."""
     use_pg_rewind: bool = True
+    use_slots: bool = True
     host: str = ""
     port: int = 0
     api_url: str = ""
