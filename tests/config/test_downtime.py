@@ -52,7 +52,7 @@ def test_the_tolerance_of_an_asynchronous_cluster(
     own: Pgregent, dcs: Dcs, rides_out: float, loses: float
 ) -> None:
     line = describe_tolerance(timing_settings(own, dcs))
-    assert [float(n) for n in re.findall(r"([\d.]+) s\b", line)][:2] == [rides_out, loses]
+    assert [float(n) for n in re.findall(r"([\d.]+)(?:-| s\b)", line)][:2] == [rides_out, loses]
     downtime = bounds(own, dcs)["primary's host crashes, freezes or is cut off"]
     assert downtime == pytest.approx(rides_out + 1.2, abs=0.02)
 

@@ -1,5 +1,7 @@
 """Cases in which a sync set that is too weak, or dropped too early, would lose commits."""
 
+from dataclasses import replace
+
 import pytest
 
 from pgregent.core.events import Switchover
@@ -67,9 +69,18 @@ def test_the_switchover_candidate_dies_and_only_a_lagging_standby_is_left() -> N
 
 @pytest.mark.parametrize("seed", range(1, 11))
 def test_a_cut_off_primary_does_not_shrink_its_sync_set_by_itself(seed: int) -> None:
-    story = Story(2, seed=seed, lease=30.0)
-    story.isolate("n1")
+    """It still hears n3, which is tagged nosync: without any contact, it would not even try."""
+    story = Story(seed=seed, lease=30.0)
+    agent = story["n3"].agent
+    assert agent is not None
+    agent.state.settings = replace(agent.state.settings, nosync=True)
+    story.until("n3 leaves the sync set", lambda: "n3" not in story.rule(), 5.0)
+    for name in ("n1", "n3"):
+        story.isolate(name, "dcs")
+        story.block("peers", name, "n2")
+        story.block("sql", name, "n2")
     story.never_acknowledges("n1", for_seconds=15.0)
+    agent.state.settings = story["n3"].settings
     story.heal()
     story.well(60)
 
