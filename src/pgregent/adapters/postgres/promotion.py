@@ -5,6 +5,7 @@ import time
 from collections.abc import Sequence
 
 from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.monitor.catalog_locks import is_lock_timeout
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.stalled_replay import ReplayMonitor
 from pgregent.adapters.postgres.process.progress import wait_while_progressing
@@ -49,7 +50,12 @@ async def finish_replay(
             observer.record_replay_progress(status)
         if await replay.has_replayed_all(conn, status):
             return status
-        await promotion_queries.terminate_sessions_blocking_replay(conn)
+        try:
+            await promotion_queries.terminate_sessions_blocking_replay(conn)
+        except Unavailable as error:
+            # pg_terminate_backend reads pg_authid, which the old primary may have left locked.
+            if not is_lock_timeout(error):
+                raise
         await asyncio.sleep(POLL)
     raise Unavailable("postgres", f"cannot promote: WAL replay is stuck at {format_lsn(replayed)}")
 

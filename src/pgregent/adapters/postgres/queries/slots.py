@@ -93,7 +93,7 @@ async def create_slot(conn: sql.Connection, name: str, *, timeout: float = 1.0) 
     await sql.fetch(
         conn,
         "SELECT pg_create_physical_replication_slot(%s::name, true) WHERE NOT EXISTS"
-        " (SELECT FROM pg_replication_slots WHERE slot_name = %s)",
+        " (SELECT FROM pg_get_replication_slots() WHERE slot_name = %s)",
         (name, name),
         timeout=timeout,
     )
@@ -112,6 +112,15 @@ async def drop_idle(conn: sql.Connection, name: str, *, timeout: float = 1.0) ->
         return False
     await drop_slot(conn, name, timeout=timeout)
     return True
+
+
+async def has_logical_slot_after(conn: sql.Connection, lsn: int) -> bool:
+    """True if a logical slot starts after `lsn`. Unlike the view, this locks no catalog."""
+    query = (
+        "SELECT 1 FROM pg_get_replication_slots()"
+        " WHERE slot_type = 'logical' AND restart_lsn > %s::pg_lsn"
+    )
+    return bool(await sql.fetch(conn, query, (format_lsn(lsn),), timeout=1.0))
 
 
 async def logical_slots(conn: sql.Connection, *, timeout: float = 1.0) -> dict[str, LogicalSlot]:

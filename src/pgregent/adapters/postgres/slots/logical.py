@@ -197,6 +197,8 @@ async def drop_copies_beyond_wal(conn: sql.Connection, config: ServerConfig) -> 
     while True:
         ended = await status_queries.is_waiting_for_wal(conn) or time.monotonic() > until
         end = (await status_queries.observe(conn)).replay_lsn
+        if not await slot_queries.has_logical_slot_after(conn, end):
+            return
         slots = slots_to_preserve(config, await slot_queries.logical_slots(conn))
         beyond = [name for name, slot in slots.items() if slot.restart_lsn > end]
         if ended or not beyond:
