@@ -14,6 +14,7 @@ from pgregent.adapters.postgres.monitor import catalog_locks, cpu_limit, observe
 from pgregent.adapters.postgres.monitor.probe import fault_in
 from pgregent.adapters.postgres.postmaster import children_titled
 from pgregent.adapters.postgres.server import LocalServer
+from pgregent.adapters.postgres.slots import logical
 from pgregent.core.types import CATALOG_LOCKED, PgState
 from tests.conformance import pg
 from tests.conformance.test_health import has_fault, reports
@@ -62,7 +63,9 @@ async def test_a_standby_that_has_replayed_a_catalog_lock_can_take_over(members:
     await server.stop(immediate=True)
     await sql.close(holder)
     await standby.seal(1, NOBODY)
-    await standby.promote(2, NOBODY)
+    async with standby._observer.connection() as conn:
+        await logical.drop_copies_beyond_wal(conn, standby.config)
+    await standby.promote(2, NOBODY, ("n1",))
     await run(standby, "SELECT 1")
 
 
@@ -118,6 +121,23 @@ async def test_an_error_after_authentication_is_a_fault(members: Members) -> Non
     await has_fault(server, "missing")
     fault = (await server.observe()).fault
     assert fault is not None and not fault.restart_helps
+
+
+async def test_a_busy_machine_does_not_excuse_queries_that_always_hang(
+    members: Members, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server = await primary(members)
+    monkeypatch.setattr(observer.liveness, "machine_is_busy", lambda: True)
+    monkeypatch.setattr(observer, "BUSY_LIMIT", 1.5)
+
+    async def hang(conn: sql.Connection, timeout: float) -> None:
+        await sql.fetch(conn, "SELECT pg_sleep(60)", timeout=60)
+
+    async def is_unresponsive() -> bool:
+        return observer.now() - (await server.observe()).answered_at > 4.0
+
+    monkeypatch.setattr(observer.status_queries, "observe", hang)
+    await pg.eventually("it counts as unresponsive", is_unresponsive)
 
 
 async def test_logins_that_hang_are_a_fault(

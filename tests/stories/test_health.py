@@ -121,3 +121,12 @@ def test_no_guarantee_is_reported_while_a_setting_breaks_it() -> None:
     assert (
         "allows commits to be lost" in explain_failures(agent.state, record_of(agent.state))["n1"]
     )
+
+
+def test_one_sick_standby_does_not_keep_a_sick_primary_from_restarting() -> None:
+    story = Story(clients=False)
+    story.observes("n3", fault=Fault("every new session fails (x)", 99, False, restart_helps=False))
+    story.run(10.0)
+    server = story["n1"].server
+    story.observes("n1", fault=Fault("every new session fails (fork)", 99, False))
+    story.until("n1 is stopped", lambda: story["n1"].server is not server, 15.0)

@@ -40,8 +40,9 @@ def repair_wal(state: State, register: Register) -> float:
     end = postgres.position
     if end is None or not postgres.damaged_wal or isinstance(state.pg, Stop):
         return 0.0
-    # After a restart its WAL seems to end at the damage, and has to count as lost then.
-    raise_high_water(state, state.me.id, end)
+    # After a restart its WAL seems to end at the damage, and has to count as lost then. `end` may
+    # be too high for that mark: behind damage, a torn record is not always recognised.
+    raise_high_water(state, state.me.id, Position(end.timeline, postgres.replay_lsn + 1))
     if state.durable.promoting and state.pg is None:
         # PostgreSQL is asked to promote only after all replay, so there is no promotion to abort.
         state.durable = replace(state.durable, promoting=0)

@@ -91,10 +91,10 @@ def has_healthy_candidate(state: State, register: Register, fault: Fault) -> boo
 
 
 def needs_restart(state: State) -> bool:
-    """Whether new sessions keep failing, and a restart, which mostly cures that, is due. If a
-    standby has the same fault, the primary waits to see whether a restart cures it there."""
-    heard = (peer for name, peer in state.peers.items() if state.recent_record(name) is not None)
-    if state.is_primary and any(peer.sessions_fail for peer in heard):
+    """Whether new sessions keep failing, and a restart, which mostly cures that, is due. If all
+    standbys have the same fault, the primary waits to see whether a restart cures it there."""
+    heard = [peer for name, peer in state.peers.items() if state.recent_record(name) is not None]
+    if state.is_primary and heard and all(peer.sessions_fail for peer in heard):
         return False
     fault = lasting_fault(state)
     helps = fault is not None and fault.restart_helps and not fault.of_disk

@@ -8,6 +8,7 @@ saturated, or it waits for a lock.
 
 import asyncio
 import contextlib
+import math
 import time
 from collections.abc import AsyncGenerator
 from dataclasses import replace
@@ -71,6 +72,10 @@ def now() -> float:
 class Observer:
     """Owns the monitoring connection. `postmaster` is the pid of the guard's child, or None."""
 
+    _hangs_since = math.inf
+    """When the first of the queries began that have hung for longer than BUSY_LIMIT."""
+    _login_timed_out = False
+
     def __init__(self, config: ServerConfig) -> None:
         self.config = config
         self.postmaster: int | None = None
@@ -132,6 +137,7 @@ class Observer:
         self._responded_at, self._login_unanswered, self.restored_lsn = 0.0, False, 0
         self._session_error, self._has_responded, self._recovery = None, False, None
         self._lock_wait, self._login_late_for = catalog_locks.LockWait(), 0.0
+        self._hangs_since, self._login_timed_out = math.inf, False
         self.clear_observation()
         self._drop_connection()
 
@@ -209,6 +215,7 @@ class Observer:
             else:
                 self._drop_connection()
                 self._conn = conn
+        self._login_timed_out = now() - asked_at >= BUSY_LIMIT
         if self._login_unanswered or self.postmaster is None:
             return False
         self._has_responded = True
@@ -327,7 +334,7 @@ class Observer:
 
     def _time_login(self, seconds: float) -> None:
         """Count these seconds, in which the server answered queries, against a pending login."""
-        if has_ended(self._login) or self._lock_wait.is_recent:
+        if (has_ended(self._login) and not self._login_timed_out) or self._lock_wait.is_recent:
             self._login_late_for = 0.0
         elif not self._is_busy():
             before = self._login_late_for
@@ -353,7 +360,7 @@ class Observer:
     async def _poll(self) -> Postgres | None:
         """Return the status: the previous one if the query is merely delayed, None if it hangs."""
         since, query = self._pending_query or (now(), asyncio.create_task(self._query()))
-        self._pending_query = None
+        since, self._pending_query = min(since, self._hangs_since), None
         try:
             await asyncio.wait({query}, timeout=RESPONSE_TIMEOUT)
             logs_in = not query.done() and self._conn is None and self._in_use is None
@@ -366,6 +373,7 @@ class Observer:
             query.cancel()
             raise
         if query.done():
+            self._hangs_since = math.inf
             return None if query.cancelled() else query.result()
         frozen = self._in_use is not None and liveness.is_stopped(self._in_use.info.backend_pid)
         # A seal or a promotion uses the connection until replay is done: the query waits for that.
@@ -373,6 +381,8 @@ class Observer:
         busy = self._is_busy() or self._lock_wait.is_recent
         waited = now() - max(since, self._replayed_at)
         if frozen or not (busy or not_asked_yet) or waited >= BUSY_LIMIT:
+            # The next query does not get BUSY_LIMIT again.
+            self._hangs_since = since if busy and waited >= BUSY_LIMIT else math.inf
             query.cancel()
             return None
         self._pending_query = (since, query)
