@@ -5,6 +5,7 @@ each event as a line: the time, the peer, and the payload or the evidence.
 """
 
 import asyncio
+import os
 import sys
 import time
 
@@ -18,9 +19,13 @@ KEY = bytes(32)
 
 def tell(event: PeerEvent) -> None:
     if isinstance(event, PeerMessage):
-        print(time.monotonic(), event.name, event.payload.decode(), flush=True)
+        what = event.payload.decode()
     elif isinstance(event, PeerClosed):
-        print(time.monotonic(), event.name, event.evidence.name, flush=True)
+        what = event.evidence.name
+    else:
+        return
+    # In one write, so that a kill leaves no part of a line.
+    os.write(1, f"{time.monotonic()} {event.name} {what}\n".encode())
 
 
 async def main(name: str, host: str, port: str, *peers: str) -> None:
