@@ -5,10 +5,10 @@ from typing import LiteralString
 import pytest
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.monitor import locales, safety_settings
+from pgregent.adapters.postgres.monitor import catalog_locks, locales, safety_settings
 from pgregent.adapters.postgres.queries.doctor import server_facts
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.errors import Unavailable
 from pgregent.core.types import DURABILITY_REDUCED, LOCALE_MISSING
 from tests.conformance import pg
 from tests.conformance.test_reconfigure import members  # noqa: F401 (a fixture)
@@ -92,6 +92,7 @@ async def test_background_queries_do_not_wait_for_a_locked_catalog(
     """The monitoring connection must survive, because the same lock blocks every login."""
     monkeypatch.setattr(safety_settings, "CHECK_AFTER", 0.0)
     monkeypatch.setattr(safety_settings, "CHECK_EVERY", 0.0)
+    monkeypatch.delitem(catalog_locks.SESSION_SETTINGS, "log_min_messages")
     server = await members.add("n1")
     await members.start_primary(server)
     await server.apply_names(NOBODY, checkpoint=False)
@@ -102,7 +103,7 @@ async def test_background_queries_do_not_wait_for_a_locked_catalog(
         before = await sql.fetch(dba, sessions, timeout=5)
         async with dba.transaction(force_rollback=True):
             await dba.execute("LOCK pg_database, pg_db_role_setting")
-            with pytest.raises(Refused):
+            with pytest.raises(Unavailable):
                 await server.keep_slots(("n2",))
 
             async def has_given_up_twice() -> bool:

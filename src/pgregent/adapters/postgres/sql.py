@@ -93,10 +93,6 @@ T = TypeVar("T")
 Connection = psycopg.AsyncConnection[DictRow]
 
 
-class _LockTimeout(Unavailable):
-    """The server gave up waiting for a lock. The connection is still usable."""
-
-
 @dataclass(frozen=True, slots=True)
 class Server:
     """A server's address. `host` is a name, an IP address or a Unix socket directory."""
@@ -315,8 +311,6 @@ async def fetch(
         return await with_timeout(work(), timeout, conn)
     except TimeoutError:
         raise Unavailable("postgres", f"query timed out after {timeout:g} s") from None
-    except errors.LockNotAvailable as error:
-        raise _LockTimeout("postgres", error_text(error)) from None
     except _PERMANENT_ERRORS as error:
         raise Refused(f"PostgreSQL rejected the query: {error_text(error)}") from error
     except (psycopg.OperationalError, errors.InterfaceError) as error:
@@ -325,25 +319,3 @@ async def fetch(
         raise Bug(f"pgregent sent an invalid query: {error_text(error)}") from error
     except psycopg.Error as error:
         raise Refused(f"PostgreSQL rejected the query: {error_text(error)}") from error
-
-
-@asynccontextmanager
-async def short_lock_waits(conn: Connection) -> AsyncGenerator[None]:
-    """Within the block, a query that meets a lock soon raises Refused, and `conn` stays usable.
-
-    For background work on the monitoring connection: a failover may be waiting for that connection,
-    and it cannot be replaced while a shared catalog is locked.
-    """
-    await fetch(conn, "SET lock_timeout = '100ms'", timeout=2.0)
-    try:
-        yield
-    except _LockTimeout as error:
-        refusal = Refused(f"a system catalog is locked: {error.reason}")
-    except Refused as error:
-        refusal = error
-    else:
-        refusal = None
-    # Not after other errors or a cancellation: the server may be frozen, and `conn` is given up.
-    await fetch(conn, "RESET lock_timeout", timeout=2.0)
-    if refusal is not None:
-        raise refusal

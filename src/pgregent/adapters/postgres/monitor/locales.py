@@ -60,7 +60,7 @@ class LocaleMonitor:
     async def _check(self) -> None:
         await asyncio.sleep(LIST_EVERY)
         with contextlib.suppress(Refused, Unavailable):
-            async with self._observer.connection() as conn, sql.short_lock_waits(conn):
+            async with self._observer.connection() as conn:
                 rows = await sql.fetch(conn, _NEEDED, timeout=TIMEOUT)
             locales = {row["locale"] for row in rows}
             is_due = now() - self._tested_at >= TEST_EVERY

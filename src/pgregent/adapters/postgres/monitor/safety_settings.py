@@ -95,7 +95,7 @@ class SettingsMonitor:
     async def _check(self, *, synchronous: bool) -> None:
         await asyncio.sleep(CHECK_AFTER)
         with contextlib.suppress(Refused, Unavailable):
-            async with self._observer.connection() as conn, sql.short_lock_waits(conn):
+            async with self._observer.connection() as conn:
                 rejected = await sql.fetch(conn, _REJECTED, timeout=2.0)
                 weak = await sql.fetch(conn, _ASYNC_COMMITS, timeout=2.0) if synchronous else []
             self.problems = (

@@ -4,7 +4,6 @@ import logging
 import time
 from dataclasses import replace
 
-from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.atomic_files import FileRunner
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -40,7 +39,7 @@ class MemberSlots:
         self, config: ServerConfig, members: physical.SlotMembers, standby: bool
     ) -> None:
         """Create, advance and drop the members' slots. Raises Refused, Unavailable."""
-        async with self._observer.connection() as conn, sql.short_lock_waits(conn):
+        async with self._observer.connection() as conn:
             await physical.maintain(conn, config, members, self._files)
             self.kept = await physical.slot_positions(conn, config, members.members)
             if standby:
