@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core.state import State
+from pgregent.core.short_lease import renew_short_lease
+from pgregent.core.state import ServerRun, State
 from pgregent.core.types import Postgres
 from tests.sim.port import Port
 from tests.sim.world import Work
@@ -306,3 +307,20 @@ def test_a_new_agent_extends_the_deadline_before_its_server_responds(
         story["n1"].start_agent()
         story.run(1.5)
     keeps_its_primary(story)
+
+
+def test_an_elected_member_that_stays_a_standby_is_not_suspended() -> None:
+    """A former primary remembers its promises when it is elected again."""
+    story = Story(synchronous=False)
+    state = state_of(story, "n2")
+    register = replace(story.register, primary=state.me, term=story.register.term + 1)
+    durable = replace(state.durable, register=register)
+    elected = replace(state, durable=durable, out=[], server=ServerRun())
+    elected.server.short_lease.seq = register.seq
+    elected.server.short_lease.promised_at = {state_of(story, "n3").me: state.now}
+    elected.peer("n3").granted_term, elected.peer("n3").granted_at = register.term, state.now
+    renew_short_lease(elected)
+    assert elected.out == []
+    elected.durable = replace(elected.durable, promoting=register.term)
+    renew_short_lease(elected)
+    assert elected.out

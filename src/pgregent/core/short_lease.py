@@ -15,7 +15,7 @@ tests/model/short_lease.py checks this argument.
 
 from dataclasses import replace
 
-from pgregent.core.effects import Suspend
+from pgregent.core.effects import Start, Suspend
 from pgregent.core.events import SuspendConfirmed
 from pgregent.core.lease import granted_at
 from pgregent.core.requests import write_register
@@ -48,7 +48,7 @@ def renew_short_lease(state: State) -> None:
     lease.holders = ()
     if register is None or not state.is_primary:
         return
-    if state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
+    if state.postgres.state in (PgState.STOPPED, PgState.ABSENT) or _is_standby(state, register):
         return
     if lease.suspend_at is None:
         lease.seconds = short_lease_seconds(state.settings)
@@ -62,6 +62,14 @@ def renew_short_lease(state: State) -> None:
     if to_revoke and state.dcs_ok and not register.electing:
         lease.silent_at.update({member.name: state.now for member in to_revoke})
         write_register(state, replace(register, seq=register.seq + 1))
+
+
+def _is_standby(state: State, register: Register) -> bool:
+    """Whether the server is a standby whose promotion has not been requested. If another member is
+    elected, it keeps running, and nothing would end a suspension."""
+    starts = isinstance(state.pg, Start) and state.pg.sync_set is None
+    is_promoted = state.durable.promoting or state.durable.promoted == register.term
+    return (starts or state.postgres.state is PgState.STANDBY) and not is_promoted
 
 
 def _responsive_standbys(state: State, register: Register, lease: ShortLease) -> list[Incarnation]:
