@@ -1282,8 +1282,8 @@ state.read_at = state.now
     Mutant(
         name="known damage forgotten by a restart",
         file="core/damaged_wal.py",
-        old="    raise_high_water(state, state.me.id, end)\n",
-        new="",
+        old="Position(end.timeline, postgres.replay_lsn + 1)",
+        new="Position(end.timeline, 0)",
         why="A restarted standby is promoted without the commits behind its damaged WAL.",
         caught_by=DAMAGED_WAL + "test_a_restart_does_not_hide_known_damage",
         says="S1",
