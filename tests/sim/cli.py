@@ -10,6 +10,7 @@ from pgregent.core.errors import Refused
 from tests.sim.nightly import TALLY, StoredTally
 from tests.sim.nightly import report as write_report
 from tests.sim.pool import cores, play_on_all_cores
+from tests.sim.recording import digests, effects_of
 from tests.sim.schedule import ALL_THEMES, Outcome, play, replay
 from tests.sim.shrink import shrink as shrunk
 from tests.sim.tally import COVERAGE_MIN_SCHEDULES, Tally
@@ -164,6 +165,21 @@ def _summary(outcome: Outcome) -> None:
 
 def _choices(tape: Tape) -> str:
     return ", ".join(f"{name} {value}" for name, value in tape.choices.items())
+
+
+@main.command("effects")
+@click.option("--seeds", type=Seeds(), default="1-1000", show_default=True, help="Which to play.")
+@jobs_option
+def effects_command(seeds: range, jobs: int | None) -> None:
+    """Print a hash of the core's effects for each seed; for a single seed, the effects themselves.
+
+    Compare the output before and after a change that is meant to leave the behaviour as it is.
+    """
+    if len(seeds) == 1:
+        click.echo("\n".join(effects_of(seeds.start)))
+        return
+    for seed, digest in digests(seeds, jobs or cores()):
+        click.echo(f"{seed} {digest}")
 
 
 @main.command("shrink")
