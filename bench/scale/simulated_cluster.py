@@ -21,7 +21,10 @@ from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.core.codec import Keys, encode
 from pgregent.core.effects import Announce
 from pgregent.core.state import State
-from pgregent.core.types import Durable, Incarnation, PgState, Register, Settings, SyncSet, Term
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
+from pgregent.core.types.settings import Settings
 from pgregent.ports.clock import Clock
 from pgregent.ports.peers import Evidence, PeerClosed, PeerMessage
 

@@ -4,7 +4,8 @@ import asyncio
 import time
 
 from pgregent.core.events import Promoted, Sealed
-from pgregent.core.types import PgState, Position, Postgres, Walsender
+from pgregent.core.types.observation import PgState, Postgres, Walsender
+from pgregent.core.types.register import Position
 from pgregent.ports.clock import Clock
 from pgregent.ports.postgres import Answer, Upstream
 

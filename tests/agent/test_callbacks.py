@@ -14,7 +14,7 @@ from pgregent.agent.callbacks import Callbacks
 from pgregent.config.sections.callbacks import Callbacks as Section
 from pgregent.core.running_operations import Shutdown
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Postgres
+from pgregent.core.types.observation import PgState, Postgres
 from tests.api.members import N1, N2, PRIMARY, STANDBY, primary, standby, with_register
 from tests.conformance import pg
 

@@ -15,16 +15,11 @@ from pgregent.core.events import PeerHeard, RegisterRead
 from pgregent.core.state import State
 from pgregent.core.step import step
 from pgregent.core.synchronous_standbys import with_old_sets_dropped, with_set_appended
-from pgregent.core.types import (
-    Durable,
-    Incarnation,
-    PgState,
-    Record,
-    Register,
-    Settings,
-    SyncSet,
-    Term,
-)
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
+from pgregent.core.types.settings import Settings
 
 N1, N2 = Incarnation("n1", "a"), Incarnation("n2", "b")
 ALONE, WITH_N2 = SyncSet(N1, 0, ()), SyncSet(N1, 1, (N2,))

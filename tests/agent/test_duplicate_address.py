@@ -6,7 +6,9 @@ from pathlib import Path
 import pytest
 
 from pgregent.core.codec import encode
-from pgregent.core.types import Incarnation, PgState, Record
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation
 from pgregent.ports.peers import PeerMessage
 from tests.agent.test_loop import Clock, member
 from tests.conformance.fakes.memory_dcs import MemoryDcs

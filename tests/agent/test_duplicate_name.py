@@ -13,7 +13,9 @@ from pgregent.agent.identity_checks import (
 )
 from pgregent.core.codec import Keys, encode
 from pgregent.core.errors import Refused
-from pgregent.core.types import Incarnation, PgState, Record, Register
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Register
 from pgregent.ports.dcs import Versioned
 
 KEYS = Keys("/service/demo/pgregent")

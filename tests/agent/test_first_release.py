@@ -17,7 +17,9 @@ from pgregent.agent.state_file import StateFile
 from pgregent.config.dynamic import document
 from pgregent.config.load import parse_dynamic, parse_stored
 from pgregent.core.codec import decode, encode, plain
-from pgregent.core.types import Durable, Incarnation, Record, Register, Stage, SyncSet
+from pgregent.core.types.durable import Durable, Stage
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Register, SyncSet
 from pgregent.up.cluster_dir import ClusterDir, Node, Server, open_cluster, save_cluster
 from tests.releases import FIRST, run_with, source_of
 

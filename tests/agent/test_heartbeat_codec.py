@@ -7,7 +7,9 @@ import pytest
 
 from pgregent.core.codec import HeartbeatDecoder, HeartbeatEncoder, decode, encode
 from pgregent.core.errors import Refused
-from pgregent.core.types import PgState, Position, Record
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Position
 from tests.api.members import N1, PRIMARY, REGISTER, record
 
 FIRST = record(N1, PRIMARY, serving=True, heard={"n2": 1}, why="two,\nlines")

@@ -16,16 +16,10 @@ from pgregent.core.codec import Keys, decode, encode
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import RestartAgent
 from pgregent.core.state import State
-from pgregent.core.types import (
-    Incarnation,
-    PgState,
-    Postgres,
-    Record,
-    Register,
-    Settings,
-    SyncSet,
-    Term,
-)
+from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
+from pgregent.core.types.settings import Settings
 from pgregent.ports.dcs import CasResult, Versioned
 from tests.conformance.fakes.memory_dcs import MemoryDcs
 

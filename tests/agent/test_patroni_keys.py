@@ -25,7 +25,8 @@ from pgregent.core.codec import Keys, encode
 from pgregent.core.errors import Refused
 from pgregent.core.running_operations import Shutdown
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Position, Register, SyncSet
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Position, Register, SyncSet
 from pgregent.ports.dcs import CasDone
 from tests.api.members import (
     END,

@@ -5,7 +5,9 @@ import time
 from pgregent.adapters.entry.route_feed import RouteFeed
 from pgregent.core.codec import encode
 from pgregent.core.routes import Routes
-from pgregent.core.types import Incarnation, PgState, Record, Register, SyncSet, Term
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
 from pgregent.ports.peers import PeerMessage
 
 DAY = 86400.0

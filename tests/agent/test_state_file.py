@@ -7,7 +7,8 @@ import pytest
 
 from pgregent.agent.state_file import SLOTS, StateFile
 from pgregent.core.errors import Refused
-from pgregent.core.types import Durable, Incarnation
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.register import Incarnation
 
 MEMBER = Durable(Incarnation("n1", "abcd"))
 

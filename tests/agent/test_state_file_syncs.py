@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from pgregent.agent.state_file import SLOTS, StateFile
-from pgregent.core.types import Durable, Incarnation
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.register import Incarnation
 
 MEMBER = Durable(Incarnation("n1", "abcd"))
 

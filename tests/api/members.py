@@ -12,19 +12,11 @@ from pgregent.api import cluster, server
 from pgregent.api.access import Access
 from pgregent.api.node import Node
 from pgregent.core.state import Peer, State
-from pgregent.core.types import (
-    Durable,
-    Incarnation,
-    PgState,
-    Position,
-    Postgres,
-    Record,
-    Register,
-    Settings,
-    SyncSet,
-    Term,
-    Walsender,
-)
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.observation import PgState, Postgres, Walsender
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
+from pgregent.core.types.settings import Settings
 
 LOOPBACK = "127.0.0.1"
 NOW = 1000.0

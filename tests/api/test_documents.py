@@ -10,7 +10,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from pgregent import __version__
 from pgregent.api import metrics, patroni_documents, status
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Postgres, SyncSet, Walsender
+from pgregent.core.types.observation import PgState, Postgres, Walsender
+from pgregent.core.types.register import SyncSet
 from tests.api.members import (
     END,
     EPOCH,

@@ -13,7 +13,8 @@ from pgregent.core.effects import Clone, Stop
 from pgregent.core.events import Switchover
 from pgregent.core.running_operations import SwitchingOver
 from pgregent.core.state import ServerRun, State
-from pgregent.core.types import PgState, Position, Postgres
+from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.register import Position
 from tests.api.members import (
     END,
     LOOPBACK,

@@ -12,7 +12,8 @@ from pgregent.cli import list as list_command
 from pgregent.cli import why
 from pgregent.cli.problems import warnings
 from pgregent.core.state import Peer, State
-from pgregent.core.types import ARCHIVE_GAP, SLOT_MISSING, Problem
+from pgregent.core.types.observation import Problem
+from pgregent.core.types.problem_kinds import ARCHIVE_GAP, SLOT_MISSING
 from tests.api.members import N2, N3, NOW, PRIMARY, STANDBY, node, primary, record, standby
 from tests.cli.test_list import TARGET
 

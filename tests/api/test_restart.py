@@ -15,7 +15,7 @@ from pgregent.core.effects import Clone
 from pgregent.core.events import Event, Reinitialize, Restart
 from pgregent.core.running_operations import Reinitializing, Restarting
 from pgregent.core.state import State
-from pgregent.core.types import Postgres
+from pgregent.core.types.observation import Postgres
 from tests.api.members import LOOPBACK, N1, node, primary, served, standby
 
 Reaction = Callable[[State], None]

@@ -24,7 +24,8 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
 from pgregent.core.running_operations import SwitchingOver
 from pgregent.core.state import State
-from pgregent.core.types import PgState, SyncSet
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import SyncSet
 from tests.api.members import (
     LOOPBACK,
     N1,

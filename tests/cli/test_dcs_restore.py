@@ -12,7 +12,7 @@ from pgregent.cli.restored_primary import PrimarySearch
 from pgregent.cli.target import Target
 from pgregent.core.codec import plain
 from pgregent.core.errors import Unavailable
-from pgregent.core.types import Incarnation, Register, SyncSet
+from pgregent.core.types.register import Incarnation, Register, SyncSet
 
 N1, N2, N3 = (Incarnation(name, f"id-{name}") for name in ("n1", "n2", "n3"))
 ALONE = SyncSet(N1, 0, ())

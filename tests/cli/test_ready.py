@@ -18,7 +18,7 @@ from pgregent.adapters.postgres.process.tools import initdb
 from pgregent.adapters.processes import descendants, is_alive
 from pgregent.api.client import Statuses
 from pgregent.core.codec import plain
-from pgregent.core.types import Incarnation, SyncSet
+from pgregent.core.types.register import Incarnation, SyncSet
 from pgregent.up import plan, processes
 from pgregent.up.cluster_dir import ClusterDir, write_file
 from pgregent.up.create import make_cluster

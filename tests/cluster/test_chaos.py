@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.core.types import Incarnation, Register, SyncSet, Term
+from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
 from pgregent.drill.history import Attempt
 from tests.cluster.chaos import leftovers, net, tally
 from tests.cluster.chaos.disks import Disk, make_base, remove_base

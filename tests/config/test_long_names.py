@@ -6,7 +6,7 @@ import pytest
 
 from pgregent.adapters.postgres.process import installation
 from pgregent.config.types import parse_host_port
-from pgregent.core.types import Incarnation
+from pgregent.core.types.register import Incarnation
 
 
 def test_a_label_fits_however_long_the_name_is() -> None:

@@ -25,7 +25,7 @@ from pgregent.adapters.postgres.wal.segments import format_lsn, segment_name, se
 from pgregent.adapters.postgres.wal.timelines import STUB, history_name
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
-from pgregent.core.types import ARCHIVE_GAP
+from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.test_clone import NOBODY, configure, directory, follow, member

@@ -3,7 +3,7 @@
 import pytest
 
 from pgregent.adapters.postgres.standby.divergence import divergence_point
-from pgregent.core.types import Position
+from pgregent.core.types.register import Position
 
 
 def _history(*forks: int) -> bytes:

@@ -27,7 +27,9 @@ from pgregent.adapters.peers.auth import derive_key
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.core.codec import encode
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import Incarnation, PgState, Record, Register, SyncSet
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Register, SyncSet
 from tests.conformance.pg import Pg, Servers, servers_of
 from tests.places import make_directory
 from tests.ports import free_ports

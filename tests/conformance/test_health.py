@@ -9,7 +9,8 @@ from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.conf.auto_conf import read_owned_settings
 from pgregent.adapters.postgres.monitor import safety_settings
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.types import DURABILITY_REDUCED, MEMBER_UNFIT, PgState
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.problem_kinds import DURABILITY_REDUCED, MEMBER_UNFIT
 from tests.cluster.chaos.disks import Disk
 from tests.cluster.chaos.net import run as run_program
 from tests.conformance import pg

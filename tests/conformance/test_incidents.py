@@ -5,7 +5,8 @@ from functools import partial
 from pathlib import Path
 
 from pgregent.adapters.postgres import incidents
-from pgregent.core.types import SLOT_LOST, Problem
+from pgregent.core.types.observation import Problem
+from pgregent.core.types.problem_kinds import SLOT_LOST
 
 
 def test_incidents_that_threads_add_at_once_are_all_kept(tmp_path: Path) -> None:

@@ -19,7 +19,7 @@ from pgregent.adapters.postgres.process.guard_client import Guard, Started
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
-from pgregent.core.types import PgState
+from pgregent.core.types.observation import PgState
 from pgregent.ports.postgres import Answer
 from tests.conformance import pg
 from tests.conformance.test_reconfigure import members  # noqa: F401 (a fixture)

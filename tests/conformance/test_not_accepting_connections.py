@@ -10,7 +10,8 @@ from pathlib import Path
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.synchronous_standbys import placeholder_names
-from pgregent.core.types import PgState, Position
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Position
 from tests.conformance import pg
 from tests.conformance.trio import Trio, label, real_standbys, real_trio
 

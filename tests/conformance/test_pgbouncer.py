@@ -18,7 +18,9 @@ from pgregent.adapters.postgres.conf.saved_passwords import _update_auth_file
 from pgregent.adapters.postgres.sql import Credentials
 from pgregent.core.codec import decode, encode
 from pgregent.core.routes import Routes
-from pgregent.core.types import Incarnation, PauseRequest, PgState, PoolerReport, Record, Register
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import PauseRequest, PoolerReport, Record
+from pgregent.core.types.register import Incarnation, Register
 from pgregent.ports.peers import PeerEvent, SubscriberMessage
 from tests.cluster.plain import PlainCluster, PlainServer
 from tests.cluster.pooler import HOST, Pooler

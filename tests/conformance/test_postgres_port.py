@@ -12,7 +12,8 @@ from pgregent.adapters.postgres import server as real
 from pgregent.adapters.postgres.monitor.walreceiver import Walreceiver
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.synchronous_standbys import placeholder_names
-from pgregent.core.types import PgState, Position
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Position
 from tests.cluster.servers import bin_dir_of
 from tests.conformance.trio import Trio, Write, any_of, fake_trio, label, real_trio
 from tests.suites.postgresql import on

@@ -8,7 +8,7 @@ import pytest
 from pgregent.adapters.postgres import background
 from pgregent.adapters.postgres.standby import catch_up_from_archive, divergence
 from pgregent.core.divergence import ARCHIVE_TIMEOUT, diverged_at
-from pgregent.core.types import NEEDS_CLONE, PgState, Postgres
+from pgregent.core.types.observation import NEEDS_CLONE, PgState, Postgres
 from pgregent.ports.postgres import Upstream
 
 UPSTREAM = Upstream("the upstream cluster", "db1", 5432)

@@ -12,7 +12,7 @@ from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Refused
-from pgregent.core.types import Position
+from pgregent.core.types.register import Position
 from tests.conformance import pg
 from tests.conformance.test_settings import NOBODY, SMALL, Members, members, shown, upstream
 from tests.conformance.trio import any_of, label

@@ -38,7 +38,7 @@ from pgregent.adapters.postgres.wal.timelines import (
     wal_timeline_at,
 )
 from pgregent.core.errors import Refused
-from pgregent.core.types import ARCHIVE_FAILING, ARCHIVE_GAP
+from pgregent.core.types.problem_kinds import ARCHIVE_FAILING, ARCHIVE_GAP
 from tests.conformance import pg
 from tests.conformance.segments import fake_data_dir
 from tests.conformance.test_archiving import promote, switch_wal

@@ -23,7 +23,7 @@ from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Unavailable
 from pgregent.core.synchronous_standbys import placeholder_names
-from pgregent.core.types import PgState
+from pgregent.core.types.observation import PgState
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
 from tests.conformance.trio import SERVERS_END_AFTER, end, label

@@ -14,7 +14,7 @@ from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.wal.control_file import controldata, tool_environment
 from pgregent.core.errors import Unavailable
-from pgregent.core.types import PgState
+from pgregent.core.types.observation import PgState
 from tests.conformance import pg
 from tests.conformance.test_clone import NOBODY, configure, directory, follow, member, session
 from tests.conformance.trio import RealTrio, real_trio

@@ -24,7 +24,8 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.slots import logical
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
-from pgregent.core.types import CATALOG_LOCKED, WRAPAROUND, PgState
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.problem_kinds import CATALOG_LOCKED, WRAPAROUND
 from tests.conformance import pg
 from tests.conformance.test_health import has_fault, reports
 from tests.conformance.test_liveness import error, primary, run, soon, wait_for_login

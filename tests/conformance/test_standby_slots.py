@@ -15,7 +15,7 @@ from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import LogicalSlotConfig
 from pgregent.adapters.postgres.slots import manager
-from pgregent.core.types import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED
+from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE

@@ -17,7 +17,9 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.effect_results import handle_server_exit
 from pgregent.core.effects import Start
 from pgregent.core.state import State
-from pgregent.core.types import Durable, Incarnation, Settings
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.register import Incarnation
+from pgregent.core.types.settings import Settings
 from tests.conformance import pg
 from tests.conformance.test_settings import SMALL, Members, members
 

@@ -5,7 +5,8 @@ import threading
 import pytest
 
 from pgregent.adapters.postgres.monitor import tablespace_disks
-from pgregent.core.types import TABLESPACE_STALLED, PgState
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.problem_kinds import TABLESPACE_STALLED
 from tests.cluster.chaos.disks import Disk
 from tests.cluster.chaos.net import run as run_program
 from tests.conformance import pg

@@ -18,7 +18,7 @@ from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.adapters.postgres.wal.timelines import newest_segments
 from pgregent.core.errors import Unavailable
 from pgregent.core.synchronous_standbys import placeholder_names
-from pgregent.core.types import PgState
+from pgregent.core.types.observation import PgState
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.trio import Trio, any_of, label, real_standbys, real_trio

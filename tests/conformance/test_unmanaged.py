@@ -18,7 +18,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.timelines import STUB, history_name
 from pgregent.core.migration.adoption import DataDir, EndedTimeline
-from pgregent.core.types import PgState
+from pgregent.core.types.observation import PgState
 from tests.conformance import pg
 from tests.conformance.test_settings import NOBODY
 from tests.conformance.trio import end

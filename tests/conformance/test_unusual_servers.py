@@ -9,7 +9,7 @@ from pgregent.adapters.postgres.monitor import catalog_locks, locales, safety_se
 from pgregent.adapters.postgres.queries.doctor import server_facts
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
-from pgregent.core.types import DURABILITY_REDUCED, LOCALE_MISSING
+from pgregent.core.types.problem_kinds import DURABILITY_REDUCED, LOCALE_MISSING
 from tests.conformance import pg
 from tests.conformance.test_reconfigure import members  # noqa: F401 (a fixture)
 from tests.conformance.test_settings import NOBODY, SMALL, Members, shown, upstream

@@ -13,7 +13,8 @@ from pgregent.adapters.postgres.slots import physical_copies
 from pgregent.adapters.postgres.standby import catch_up_from_archive, upstream_archive
 from pgregent.adapters.postgres.wal.timelines import newest_segments
 from pgregent.core.divergence import diverged_at
-from pgregent.core.types import NEEDS_CLONE, SLOT_LOST, SLOT_MISSING, STANDBY_STUCK
+from pgregent.core.types.observation import NEEDS_CLONE
+from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_MISSING, STANDBY_STUCK
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.test_clone import configure

@@ -14,7 +14,8 @@ from pgregent.adapters.postgres.process.watchdog import Watchdog
 from pgregent.agent.settings import build_settings, watchdog_error
 from pgregent.config.load import load
 from pgregent.core.errors import Unavailable
-from pgregent.core.types import MEMBER_UNFIT, PgState
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.problem_kinds import MEMBER_UNFIT
 from tests.conformance.test_clone import follow, member, trio
 from tests.conformance.test_guard import Site, boottime, server, site, until
 from tests.conformance.trio import RealTrio

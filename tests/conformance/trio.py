@@ -24,7 +24,8 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import Promoted, Sealed
 from pgregent.core.synchronous_standbys import placeholder_names
-from pgregent.core.types import Incarnation, Postgres
+from pgregent.core.types.observation import Postgres
+from pgregent.core.types.register import Incarnation
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
 from tests.ports import free_port

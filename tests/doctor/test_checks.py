@@ -25,7 +25,8 @@ from pgregent.core.doctor.facts import Cluster, Facts, OldestId, ServerFacts
 from pgregent.core.doctor.findings import KINDS, finding
 from pgregent.core.doctor.report import report, run_checks
 from pgregent.core.state import State
-from pgregent.core.types import FINISHED, UPGRADED, PgState, Problem, SyncSet, Upgrade
+from pgregent.core.types.observation import PgState, Problem
+from pgregent.core.types.register import FINISHED, UPGRADED, SyncSet, Upgrade
 from pgregent.ports.keyring import Keyring
 from tests.api.members import (
     N1,

@@ -12,14 +12,14 @@ from pgregent.api import metrics
 from pgregent.api.client import Statuses
 from pgregent.api.status import status
 from pgregent.cli.problems import warnings
-from pgregent.core import types
 from pgregent.core.backoff import Retry
 from pgregent.core.damaged_wal import damage_problem
 from pgregent.core.doctor.facts import Cluster
 from pgregent.core.doctor.findings import KINDS
 from pgregent.core.doctor.report import run_checks
 from pgregent.core.state import State
-from pgregent.core.types import Fault, PgState, Problem
+from pgregent.core.types import problem_kinds as kinds
+from pgregent.core.types.observation import Fault, PgState, Problem
 from tests.api import members
 
 
@@ -36,23 +36,23 @@ def failing_to_clone() -> State:
 
 
 CONDITIONS: dict[str, tuple[State, str]] = {
-    "0/5000000": (observing(problems=(damage_problem(0x5000000),)), types.MEMBER_UNFIT),
-    "could not fork": (observing(fault=Fault("could not fork", 9.0, False)), types.MEMBER_UNFIT),
-    "a disk hangs": (observing(fault=Fault("a disk hangs", 9.0, True)), types.MEMBER_UNFIT),
-    "no libpq": (observing(state=PgState.STOPPED, control_error="no libpq"), types.MEMBER_UNFIT),
+    "0/5000000": (observing(problems=(damage_problem(0x5000000),)), kinds.MEMBER_UNFIT),
+    "could not fork": (observing(fault=Fault("could not fork", 9.0, False)), kinds.MEMBER_UNFIT),
+    "a disk hangs": (observing(fault=Fault("a disk hangs", 9.0, True)), kinds.MEMBER_UNFIT),
+    "no libpq": (observing(state=PgState.STOPPED, control_error="no libpq"), kinds.MEMBER_UNFIT),
     "no walsender": (
         observing(streaming=False, upstream_error="no walsender"),
-        types.STANDBY_STUCK,
+        kinds.STANDBY_STUCK,
     ),
-    "Permission denied": (failing_to_clone(), types.WORK_FAILING),
+    "Permission denied": (failing_to_clone(), kinds.WORK_FAILING),
     **{
         f"cause of {kind}": (observing(problems=(Problem(kind, f"cause of {kind}"),)), kind)
         for kind in (
-            types.CATALOG_LOCKED,
-            types.WRAPAROUND,
-            types.CPU_THROTTLED,
-            types.LOCALE_MISSING,
-            types.TABLESPACE_STALLED,
+            kinds.CATALOG_LOCKED,
+            kinds.WRAPAROUND,
+            kinds.CPU_THROTTLED,
+            kinds.LOCALE_MISSING,
+            kinds.TABLESPACE_STALLED,
         )
     },
 }

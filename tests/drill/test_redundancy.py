@@ -7,7 +7,7 @@ import pytest
 
 from pgregent.api.client import Statuses
 from pgregent.api.status import status
-from pgregent.core.types import SyncSet
+from pgregent.core.types.register import SyncSet
 from pgregent.drill.redundancy import why_not_redundant
 from tests.api.members import N1, N2, N3, node, primary, with_register
 

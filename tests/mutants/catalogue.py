@@ -199,7 +199,7 @@ MUTANTS: tuple[Mutant, ...] = (
     # Elections
     Mutant(
         name="one seal too few",
-        file="core/types.py",
+        file="core/types/register.py",
         old=">= len(self.members) - self.k + 1",
         new=">= len(self.members) - self.k",
         why="The voters may include no member that confirmed the last commit.",
@@ -208,7 +208,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="LSNs compared without their terms",
-        file="core/types.py",
+        file="core/types/register.py",
         old="""\
     timeline: int
     lsn: int
@@ -303,7 +303,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="recreated member counted",
-        file="core/types.py",
+        file="core/types/register.py",
         old="return sum(m in holders for m in self.members)",
         new="""\
 names = {h.name for h in holders}
@@ -314,7 +314,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="recreated writer counted",
-        file="core/types.py",
+        file="core/types/register.py",
         old="if self.writer in holders:",
         new="if self.writer.name in {h.name for h in holders}:",
         why="A former primary restored from a backup lacks commits that it acknowledged.",

@@ -67,7 +67,8 @@ from pgregent.core.heartbeat import serving
 from pgregent.core.state import State
 from pgregent.core.step import step
 from pgregent.core.synchronous_standbys import placeholder_names, synchronous_standby_names
-from pgregent.core.types import Incarnation, Record
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation
 from pgregent.core.upstream import REMOTE
 from tests.sim.fake_upgrade import Upgrader
 from tests.sim.world import Proc, Task, Work

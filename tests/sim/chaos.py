@@ -5,7 +5,8 @@ from random import Random
 
 from pgregent.core.events import RestoreDcs
 from pgregent.core.synchronous_standbys import can_elect, satisfies_all
-from pgregent.core.types import Register, Stage
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.register import Register
 from pgregent.core.wal_high_water import has_lost_wal
 from tests.sim.cluster import Cluster
 from tests.sim.fake_link import FAST

@@ -4,7 +4,10 @@ from collections.abc import Callable
 from typing import Any
 
 from pgregent.core.routes import TimedRecord, replaces, route
-from pgregent.core.types import PgState, Record, Register, Settings
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Register
+from pgregent.core.types.settings import Settings
 from tests.sim.agent import Channel
 from tests.sim.fake_dcs import FakeDcs
 from tests.sim.fake_wal import Wal

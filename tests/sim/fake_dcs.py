@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 from pgregent.core.effects import WriteRegister
 from pgregent.core.errors import Unavailable
-from pgregent.core.types import Record, Register
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Register
 from tests.sim.world import Work, World
 
 if TYPE_CHECKING:

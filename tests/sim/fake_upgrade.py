@@ -21,7 +21,8 @@ from pgregent.core.effects import (
 )
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Installed, Upgraded
-from pgregent.core.types import PgState, Upgrade
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Upgrade
 from tests.sim.fake_postgres import Server
 from tests.sim.fake_wal import FIRST_MAJOR, Disk, Wal
 from tests.sim.world import Work

@@ -7,7 +7,8 @@ import itertools
 from collections.abc import Callable
 from dataclasses import replace
 
-from pgregent.core.types import PgState, Stage
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
 from pgregent.core.wal_high_water import has_lost_wal
 from tests.sim.chaos import Chaos
 from tests.sim.node import Node, Snapshot

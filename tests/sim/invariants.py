@@ -6,7 +6,8 @@ from pgregent.core.effects import Announce
 from pgregent.core.heartbeat import serving
 from pgregent.core.rejoin import is_accepted_loss
 from pgregent.core.state import State
-from pgregent.core.types import ANALYZING, FINISHED, Incarnation, PgState, Register, Upgrade
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import ANALYZING, FINISHED, Incarnation, Register, Upgrade
 from tests.sim.fake_postgres import Server
 from tests.sim.fake_wal import CATCH_UP, Wal, holds
 

@@ -14,17 +14,10 @@ from pgregent.core.failover import election, voting
 from pgregent.core.operations import switchover
 from pgregent.core.requests import request
 from pgregent.core.state import State
-from pgregent.core.types import (
-    Durable,
-    Incarnation,
-    PgState,
-    Position,
-    Record,
-    Register,
-    Stage,
-    SyncSet,
-    Vote,
-)
+from pgregent.core.types.durable import Durable, Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record, Vote
+from pgregent.core.types.register import Incarnation, Position, Register, SyncSet
 from tests.sim import scenes
 from tests.sim.agent import SimAgent
 from tests.sim.node import Guard, Node

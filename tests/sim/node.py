@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING
 from pgregent.core.agent_restart import ANNOUNCE_LIMIT
 from pgregent.core.events import Leave, PostgresExited, RestartAgent
 from pgregent.core.lease import AGENT_RESTART_LIMIT
-from pgregent.core.types import Durable, Incarnation, Settings
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.register import Incarnation
+from pgregent.core.types.settings import Settings
 from tests.sim.agent import SimAgent
 from tests.sim.fake_postgres import Server
 from tests.sim.fake_upgrade import UpgradeFiles

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from pgregent.core.events import AcceptLoss, Reinitialize, Restart, RestoreDcs, Switchover
 from pgregent.core.operations.accepted_loss import ALIVE_WITHIN, loss_refusal, missing_members
-from pgregent.core.types import PgState
+from pgregent.core.types.observation import PgState
 from tests.sim.chaos import Chaos
 from tests.sim.faults import fault
 from tests.sim.node import Node

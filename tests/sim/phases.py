@@ -11,7 +11,8 @@ from pgregent.core.effects import (
     Seal,
 )
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Register
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Register
 from tests.sim.cluster import Cluster
 
 _UPGRADE_STEPS: dict[type, str] = {

@@ -11,16 +11,16 @@ from pgregent.core.damaged_wal import damage_problem
 from pgregent.core.divergence import diverged_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
-from pgregent.core.types import (
-    MEMBER_UNFIT,
+from pgregent.core.types.observation import (
     NEEDS_CLONE,
     Divergence,
     Fault,
     PgState,
-    Position,
     Postgres,
     Problem,
 )
+from pgregent.core.types.problem_kinds import MEMBER_UNFIT
+from pgregent.core.types.register import Position
 from tests.sim.fake_postgres import Server
 from tests.sim.fake_wal import CATCH_UP, Conf, Disk, extends
 from tests.sim.world import Signal, Work

@@ -1,4 +1,4 @@
-"""Records what the core does in a schedule, to show that a change of the code changes none of it."""
+"""Records what the core does in a schedule, to show that a refactoring changes none of it."""
 
 import gc
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ from typing import Any
 from pgregent.core.effects import Effect
 from pgregent.core.events import Event
 from pgregent.core.state import State
-from pgregent.core.types import Record
+from pgregent.core.types.record import Record
 from tests.sim import agent
 from tests.sim.schedule import Schedule
 from tests.sim.tape import Tape

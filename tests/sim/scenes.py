@@ -8,7 +8,7 @@ from pgregent.core.effects import WriteRegister
 from pgregent.core.events import Switchover
 from pgregent.core.failover.election import choose_winner, votes, with_election
 from pgregent.core.state import State
-from pgregent.core.types import Stage
+from pgregent.core.types.durable import Stage
 from tests.sim.cluster import Cluster
 from tests.sim.node import Node
 

@@ -8,15 +8,12 @@ from typing import TYPE_CHECKING
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.synchronous_standbys import placeholder_names
-from pgregent.core.types import (
+from pgregent.core.types.observation import Fault, PgState, Postgres, Problem
+from pgregent.core.types.problem_kinds import (
     CATALOG_LOCKED,
     CPU_THROTTLED,
     LOCALE_MISSING,
     TABLESPACE_STALLED,
-    Fault,
-    PgState,
-    Postgres,
-    Problem,
 )
 from tests.sim.fake_postgres import Server
 from tests.sim.port import UNOPENED_AFTER, Port

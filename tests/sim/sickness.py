@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from pgregent.core.timing import short_lease_seconds
-from pgregent.core.types import PgState
+from pgregent.core.types.observation import PgState
 from tests.sim.chaos import OPERATOR_AFTER, Chaos
 from tests.sim.cluster import Cluster
 from tests.sim.fake_postgres import CUT_AT_DAMAGE, Server

@@ -4,7 +4,9 @@ import copy
 from dataclasses import dataclass, replace
 from functools import cache
 
-from pgregent.core.types import Durable, Record, Register
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Register
 from tests.sim.cluster import Cluster
 from tests.sim.fake_postgres import Disk
 from tests.sim.invariants import Checker

@@ -1,7 +1,7 @@
 """The operator's commands for a major upgrade. Only some schedules draw them."""
 
 from pgregent.core.events import AbortUpgrade, FinishUpgrade, RollBackUpgrade, StartUpgrade
-from pgregent.core.types import UPGRADED
+from pgregent.core.types.register import UPGRADED
 from tests.sim.chaos import Chaos
 from tests.sim.fake_wal import FIRST_MAJOR
 from tests.sim.faults import Fault

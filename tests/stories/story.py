@@ -6,7 +6,8 @@ from dataclasses import replace
 from typing import Any
 
 from pgregent.core.heartbeat import serving
-from pgregent.core.types import PgState, Postgres, Register
+from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.register import Register
 from tests.sim.cluster import Cluster
 from tests.sim.node import Node
 

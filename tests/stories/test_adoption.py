@@ -23,7 +23,9 @@ from pgregent.core.migration.adoption import (
 from pgregent.core.migration.release import Release, Stopped, release
 from pgregent.core.migration.standby_adoption import adopt_standby
 from pgregent.core.rejoin import Rejoin, rejoin
-from pgregent.core.types import Durable, Incarnation, Position, Register, SyncSet, Vote
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.record import Vote
+from pgregent.core.types.register import Incarnation, Position, Register, SyncSet
 from tests.stories.story import Story
 
 NOW = 1_700_000_000.0

@@ -4,7 +4,7 @@ import pytest
 
 from pgregent.core.effects import WriteRegister
 from pgregent.core.failover.election import with_election
-from pgregent.core.types import PgState
+from pgregent.core.types.observation import PgState
 from tests.stories.story import Story
 
 pytestmark = pytest.mark.slow

@@ -7,7 +7,7 @@ import pytest
 
 from pgregent.core.errors import Unavailable
 from pgregent.core.state import State
-from pgregent.core.types import PgState
+from pgregent.core.types.observation import PgState
 from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story

@@ -6,7 +6,10 @@ from pgregent.core.effects import Start
 from pgregent.core.events import Observed, RegisterRead
 from pgregent.core.state import State
 from pgregent.core.step import step
-from pgregent.core.types import Durable, Incarnation, PgState, Postgres, Register, Settings
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.register import Incarnation, Register
+from pgregent.core.types.settings import Settings
 from tests.sim.cluster import Cluster
 
 N1 = Incarnation("n1", "a")

@@ -7,18 +7,11 @@ from pgregent.core.effects import Deadline, Effect, PrepareClone, Stop
 from pgregent.core.events import Observed, PeerHeard, RegisterRead, Tick
 from pgregent.core.state import State
 from pgregent.core.step import step
-from pgregent.core.types import (
-    Durable,
-    Incarnation,
-    PgState,
-    Position,
-    Postgres,
-    Record,
-    Register,
-    Settings,
-    SyncSet,
-    Term,
-)
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
+from pgregent.core.types.settings import Settings
 
 N1, N2 = Incarnation("n1", "a"), Incarnation("n2", "b")
 OFFICE = Register(9, 0, 1, N1, (SyncSet(N1, 1, (N2,)),), False, "1", (Term(1, N1, 0, 0),))

@@ -7,7 +7,9 @@ import pytest
 
 from pgregent.core.effects import Clone, Rewind
 from pgregent.core.heartbeat import record_of
-from pgregent.core.types import MEMBER_UNFIT, NEEDS_CLONE, Divergence, PgState, Stage
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import NEEDS_CLONE, Divergence, PgState
+from pgregent.core.types.problem_kinds import MEMBER_UNFIT
 from tests.stories.story import Story
 from tests.stories.test_accepted_loss import ask
 

@@ -10,7 +10,9 @@ from pgregent.core.effects import WriteRegister
 from pgregent.core.events import CasAnswer, RegisterRead, RestoreDcs
 from pgregent.core.state import State
 from pgregent.core.step import step
-from pgregent.core.types import NOBODY, Durable, Incarnation, Register, Settings, SyncSet, Term
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.register import NOBODY, Incarnation, Register, SyncSet, Term
+from pgregent.core.types.settings import Settings
 from tests.stories.story import Story
 
 pytestmark = pytest.mark.slow

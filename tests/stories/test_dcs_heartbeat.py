@@ -8,7 +8,7 @@ from pgregent.core.events import Switchover
 from pgregent.core.explain import failover_candidates
 from pgregent.core.heartbeat import record_of
 from pgregent.core.operations.accepted_loss import missing_members
-from pgregent.core.types import Position
+from pgregent.core.types.register import Position
 from tests.stories.story import Story
 
 pytestmark = pytest.mark.slow

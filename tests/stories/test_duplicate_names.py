@@ -4,7 +4,9 @@ from dataclasses import replace
 
 from pgregent.core.events import PeerHeard
 from pgregent.core.heartbeat import PUT_EVERY
-from pgregent.core.types import Incarnation, PgState, Position, Record, Register, SyncSet, Term
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
 from tests.stories.story import Story
 
 

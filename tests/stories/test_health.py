@@ -4,7 +4,8 @@ import pytest
 
 from pgregent.core.explain import explain_failover, explain_failures
 from pgregent.core.heartbeat import record_of
-from pgregent.core.types import DURABILITY_REDUCED, Fault, Problem
+from pgregent.core.types.observation import Fault, Problem
+from pgregent.core.types.problem_kinds import DURABILITY_REDUCED
 from tests.stories.story import Story
 
 SESSIONS_FAIL = Fault("every new session fails", 5.0, of_disk=False)

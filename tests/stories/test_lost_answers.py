@@ -8,7 +8,7 @@ import pytest
 
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import Reinitialize, Restart
-from pgregent.core.types import Incarnation
+from pgregent.core.types.register import Incarnation
 from tests.sim.agent import SimAgent
 from tests.sim.fake_link import Link
 from tests.sim.fake_postgres import Server

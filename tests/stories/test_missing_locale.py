@@ -3,7 +3,8 @@
 import pytest
 
 from pgregent.core.heartbeat import record_of
-from pgregent.core.types import LOCALE_MISSING, MEMBER_UNFIT, Problem
+from pgregent.core.types.observation import Problem
+from pgregent.core.types.problem_kinds import LOCALE_MISSING, MEMBER_UNFIT
 from tests.stories.story import Story
 
 

@@ -8,18 +8,11 @@ from pgregent.core.effects import WriteRegister
 from pgregent.core.events import PeerHeard, RegisterRead, Tick
 from pgregent.core.state import State
 from pgregent.core.step import step
-from pgregent.core.types import (
-    Durable,
-    Incarnation,
-    PgState,
-    Position,
-    Postgres,
-    Record,
-    Register,
-    Settings,
-    SyncSet,
-    Term,
-)
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
+from pgregent.core.types.settings import Settings
 
 ME, N2, N3 = (Incarnation(name, "a") for name in ("n1", "n2", "n3"))
 RULE = SyncSet(ME, 1, (N2, N3))

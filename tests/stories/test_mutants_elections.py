@@ -8,7 +8,9 @@ import pytest
 from pgregent.core.effects import WriteRegister
 from pgregent.core.failover.election import with_election, with_election_cancelled, with_winner
 from pgregent.core.state import State
-from pgregent.core.types import Incarnation, Position, Stage, SyncSet, Term, Vote
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.record import Vote
+from pgregent.core.types.register import Incarnation, Position, SyncSet, Term
 from tests.stories.story import Story
 
 pytestmark = pytest.mark.slow

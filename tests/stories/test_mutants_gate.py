@@ -3,7 +3,9 @@
 from dataclasses import replace
 
 from pgregent.core.routes import TimedRecord, route
-from pgregent.core.types import Incarnation, PgState, Record, Register, SyncSet, Term
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
 
 N1, N2 = Incarnation("n1", "a"), Incarnation("n2", "a")
 REGISTER = Register(9, 4, 3, N1, (SyncSet(N1, 1, (N2,)),), False, "42", (Term(3, N1, 2, 9),))

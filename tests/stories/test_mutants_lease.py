@@ -8,18 +8,11 @@ from pgregent.core.heartbeat import serving
 from pgregent.core.lease import lease_end
 from pgregent.core.state import State
 from pgregent.core.step import step
-from pgregent.core.types import (
-    Durable,
-    Incarnation,
-    PgState,
-    Position,
-    Postgres,
-    Record,
-    Register,
-    Settings,
-    SyncSet,
-    Term,
-)
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
+from pgregent.core.types.settings import Settings
 
 ME, N2, N3 = (Incarnation(name, "a") for name in ("n1", "n2", "n3"))
 LEASE = 5.0

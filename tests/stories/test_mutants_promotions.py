@@ -6,7 +6,8 @@ import pytest
 
 from pgregent.core.effects import WriteRegister
 from pgregent.core.failover.election import with_election
-from pgregent.core.types import NOBODY, PgState
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import NOBODY
 from tests.sim.fake_postgres import Server
 from tests.stories.story import Story
 

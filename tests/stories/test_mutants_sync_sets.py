@@ -8,19 +8,11 @@ from pgregent.core.events import Switchover
 from pgregent.core.heartbeat import record_of
 from pgregent.core.state import Peer, State
 from pgregent.core.synchronous_standbys import streaming_members
-from pgregent.core.types import (
-    Durable,
-    Incarnation,
-    PgState,
-    Position,
-    Postgres,
-    Record,
-    Register,
-    Settings,
-    SyncSet,
-    Term,
-    Walsender,
-)
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.observation import PgState, Postgres, Walsender
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
+from pgregent.core.types.settings import Settings
 from tests.stories.story import Story
 
 pytestmark = pytest.mark.slow

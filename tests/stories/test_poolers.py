@@ -8,7 +8,7 @@ from pgregent.core.events import Event, Leave, PoolerHeard, Restart, Switchover
 from pgregent.core.pause_timer import RENEW_WITHIN, PauseTimer
 from pgregent.core.poolers import FORGET_AFTER
 from pgregent.core.state import State
-from pgregent.core.types import PoolerReport
+from pgregent.core.types.record import PoolerReport
 from tests.sim.cluster import Gate
 from tests.stories.story import Story
 

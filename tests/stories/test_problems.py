@@ -10,7 +10,8 @@ from pgregent.core import standby as standby_role
 from pgregent.core.backoff import Backoff, next_attempt_at
 from pgregent.core.errors import Unavailable
 from pgregent.core.heartbeat import record_of
-from pgregent.core.types import ARCHIVE_FAILING, FAILOVER_LAG, STANDBY_STUCK, Postgres, Problem
+from pgregent.core.types.observation import Postgres, Problem
+from pgregent.core.types.problem_kinds import ARCHIVE_FAILING, FAILOVER_LAG, STANDBY_STUCK
 from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story

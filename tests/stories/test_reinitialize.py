@@ -11,7 +11,7 @@ from pgregent.core.operations.reinitialize import reinitialize_refusal
 from pgregent.core.operations.restart import restart_refusal
 from pgregent.core.standby import STUCK_RESTART
 from pgregent.core.step import step
-from pgregent.core.types import PgState, Postgres
+from pgregent.core.types.observation import PgState, Postgres
 from tests.sim.fake_link import Link
 from tests.sim.fake_postgres import Server
 from tests.sim.port import Port

@@ -7,7 +7,7 @@ import pytest
 
 from pgregent.core.events import CutOver
 from pgregent.core.operations.restore import cut_over_refusal, newest_term
-from pgregent.core.types import PgState
+from pgregent.core.types.observation import PgState
 from tests.sim.fake_wal import Disk, Wal
 from tests.stories.story import Story
 from tests.stories.test_upgrade import state

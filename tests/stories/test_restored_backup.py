@@ -1,6 +1,6 @@
 """A backup that was restored and promoted in the primary's data directory."""
 
-from pgregent.core.types import Stage
+from pgregent.core.types.durable import Stage
 from tests.sim.fake_wal import Wal
 from tests.stories.story import Story
 

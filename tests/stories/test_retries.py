@@ -9,7 +9,7 @@ from pgregent.core.events import Reinitialize
 from pgregent.core.heartbeat import record_of
 from pgregent.core.retries import QUICK
 from pgregent.core.state import State
-from pgregent.core.types import WORK_FAILING
+from pgregent.core.types.problem_kinds import WORK_FAILING
 from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from pgregent.core.events import FinishUpgrade, Reinitialize, RollBackUpgrade, StartUpgrade
-from pgregent.core.types import CANCELLED, FINISHED, UPGRADED
+from pgregent.core.types.register import CANCELLED, FINISHED, UPGRADED
 from tests.stories.story import Story
 from tests.stories.test_upgrade import NEW, OLD, ask, ends_with, reach, state, stored
 

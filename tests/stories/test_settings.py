@@ -7,7 +7,7 @@ import pytest
 
 from pgregent.agent.settings import build_settings
 from pgregent.config.load import check_config
-from pgregent.core.types import PgState
+from pgregent.core.types.observation import PgState
 from tests.stories.story import Story
 
 FILE = """\

@@ -7,7 +7,7 @@ import pytest
 
 from pgregent.core.short_lease import renew_short_lease
 from pgregent.core.state import ServerRun, State
-from pgregent.core.types import Postgres
+from pgregent.core.types.observation import Postgres
 from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story

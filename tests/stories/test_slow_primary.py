@@ -9,16 +9,12 @@ from pgregent.core.effects import Follow, Stop
 from pgregent.core.events import Done, Observed, PeerHeard, RegisterRead
 from pgregent.core.state import State
 from pgregent.core.step import step
-from pgregent.core.types import (
-    CPU_THROTTLED,
-    Durable,
-    PgState,
-    Position,
-    Postgres,
-    Problem,
-    Record,
-    Settings,
-)
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.observation import PgState, Postgres, Problem
+from pgregent.core.types.problem_kinds import CPU_THROTTLED
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Position
+from pgregent.core.types.settings import Settings
 from tests.stories.test_busy_and_refusing import N1, N2, OFFICE, PRIMARY, STANDBY
 
 THROTTLED = (Problem(CPU_THROTTLED, "the limit is used up"),)

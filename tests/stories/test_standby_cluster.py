@@ -22,21 +22,11 @@ from pgregent.core.problems import note_problems, problems
 from pgregent.core.standby_cluster import plan_demotion, plan_standby_cluster
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_sync_set
-from pgregent.core.types import (
-    NEEDS_CLONE,
-    Divergence,
-    Durable,
-    Incarnation,
-    PgState,
-    Position,
-    Postgres,
-    Record,
-    Register,
-    Settings,
-    Stage,
-    Term,
-    Vote,
-)
+from pgregent.core.types.durable import Durable, Stage
+from pgregent.core.types.observation import NEEDS_CLONE, Divergence, PgState, Postgres
+from pgregent.core.types.record import Record, Vote
+from pgregent.core.types.register import Incarnation, Position, Register, Term
+from pgregent.core.types.settings import Settings
 from pgregent.core.upstream import REMOTE
 
 A, B, C = (Incarnation(name, name) for name in "abc")

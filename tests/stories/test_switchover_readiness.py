@@ -8,7 +8,7 @@ import pytest
 from pgregent.core.operations import switchover_readiness
 from pgregent.core.operations.switchover_readiness import CATCH_UP_LIMIT
 from pgregent.core.state import State
-from pgregent.core.types import Postgres
+from pgregent.core.types.observation import Postgres
 from tests.stories.story import Story
 from tests.stories.test_switchover import ask, slow_checkpoints
 

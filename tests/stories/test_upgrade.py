@@ -17,7 +17,8 @@ from pgregent.core.effects import (
 )
 from pgregent.core.events import AbortUpgrade, Event, FinishUpgrade, PoolerHeard, StartUpgrade
 from pgregent.core.state import State
-from pgregent.core.types import CANCELLED, FINISHED, UPGRADED, PoolerReport, Upgrade
+from pgregent.core.types.record import PoolerReport
+from pgregent.core.types.register import CANCELLED, FINISHED, UPGRADED, Upgrade
 from tests.stories.story import Story
 
 pytestmark = pytest.mark.slow

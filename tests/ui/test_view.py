@@ -7,7 +7,7 @@ from pgregent.api.node import Node
 from pgregent.api.ui.last_hour import INTERVAL_S, LastHour
 from pgregent.api.ui.view import view
 from pgregent.core.state import State
-from pgregent.core.types import Position, SyncSet, Term
+from pgregent.core.types.register import Position, SyncSet, Term
 from tests.api.members import END, EPOCH, N1, N2, N3, NOW, node, primary, standby, with_register
 
 PARTS = {"detected": 60, "agreed": 10, "promoted": 120, "opened": 10}

@@ -15,7 +15,8 @@ from pgregent.config.restored import only_archiving, with_backup
 from pgregent.core.effects import Start
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state import State
-from pgregent.core.types import WORK_FAILING, PgState, Problem
+from pgregent.core.types.observation import PgState, Problem
+from pgregent.core.types.problem_kinds import WORK_FAILING
 from pgregent.ports.dcs import CasDone
 
 log = logging.getLogger("pgregent")

@@ -12,7 +12,7 @@ from pgregent.adapters.postgres.process.scripts import run_script
 from pgregent.config.sections.callbacks import Callbacks as Section
 from pgregent.core.heartbeat import serving
 from pgregent.core.state import State
-from pgregent.core.types import PgState
+from pgregent.core.types.observation import PgState
 
 log = logging.getLogger("pgregent")
 

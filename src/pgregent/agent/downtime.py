@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Register
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Register
 
 PHASES = ("detected", "agreed", "sealed", "appointed", "promoted", "committed", "opened")
 """The phases in order, each named after the step that ends it: a member suspects the primary; an

@@ -3,7 +3,7 @@
 import logging
 
 from pgregent.core.state import State
-from pgregent.core.types import Record
+from pgregent.core.types.record import Record
 
 log = logging.getLogger("pgregent")
 

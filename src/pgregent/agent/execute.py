@@ -59,7 +59,8 @@ from pgregent.core.events import (
     UpgradeEnded,
 )
 from pgregent.core.synchronous_standbys import placeholder_names, synchronous_standby_names
-from pgregent.core.types import Incarnation, Record, SyncSet
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, SyncSet
 from pgregent.core.upstream import REMOTE
 from pgregent.ports.clock import Clock
 from pgregent.ports.postgres import Answer, Donor, PostgresServer, Upstream

@@ -13,7 +13,9 @@ from pgregent.core.cluster_view import is_foreign_register
 from pgregent.core.codec import Keys, api_address, decode
 from pgregent.core.errors import Refused
 from pgregent.core.migration.adoption import PatroniState, why_superseded
-from pgregent.core.types import Durable, Record, Register
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Register
 
 TIMEOUT_S = 2.0
 

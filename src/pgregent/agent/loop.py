@@ -47,7 +47,10 @@ from pgregent.core.heartbeat import serving
 from pgregent.core.pace import next_tick
 from pgregent.core.state import State
 from pgregent.core.step import step
-from pgregent.core.types import SLOT_UNPROTECTED, Durable, PoolerReport, Record, Register
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.problem_kinds import SLOT_UNPROTECTED
+from pgregent.core.types.record import PoolerReport, Record
+from pgregent.core.types.register import Register
 from pgregent.ports import peers as channel
 from pgregent.ports.clock import Clock
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs

@@ -28,7 +28,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.events import CheckPoolers, Event
 from pgregent.core.scripts import BEFORE_STOP, PRE_PROMOTE
 from pgregent.core.state import State
-from pgregent.core.types import PgState
+from pgregent.core.types.observation import PgState
 
 FILES_S, STEP_S, POOLERS_S = 5.0, 20.0, 5.0
 """Time limits: for reading files, for each of the other steps, and for the poolers' watchers."""

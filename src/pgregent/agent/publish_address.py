@@ -12,7 +12,7 @@ from pgregent.agent.patroni_keys.reader import Entries
 from pgregent.core.codec import Keys, decode
 from pgregent.core.errors import Refused
 from pgregent.core.state import State
-from pgregent.core.types import Record
+from pgregent.core.types.record import Record
 
 
 def address_publisher(

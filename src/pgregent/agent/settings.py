@@ -22,7 +22,7 @@ from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.slots import ignored_names, physical_slots
 from pgregent.config.timers import member_timing
 from pgregent.core.errors import Refused
-from pgregent.core.types import Settings
+from pgregent.core.types.settings import Settings
 
 _UNLIMITED = {"max_slot_wal_keep_size": "-1"}
 

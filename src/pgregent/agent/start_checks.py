@@ -24,7 +24,8 @@ from pgregent.config.schema import AgentConfig
 from pgregent.core.codec import Keys, decode
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.operations.restore import is_cut_over_due
-from pgregent.core.types import Durable, Register, Stage
+from pgregent.core.types.durable import Durable, Stage
+from pgregent.core.types.register import Register
 from pgregent.core.upgrade.member import has_unsettled_files
 from pgregent.ports import dcs as port
 

@@ -16,7 +16,8 @@ from pathlib import Path
 
 from pgregent.core.codec import decode, encode
 from pgregent.core.errors import Refused
-from pgregent.core.types import Durable, Incarnation
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.register import Incarnation
 
 SLOTS = ("state.0.json", "state.1.json")
 BLOCK_BYTES = 16384

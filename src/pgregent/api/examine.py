@@ -15,7 +15,7 @@ from pgregent.core.doctor.probes import Probes
 from pgregent.core.doctor.report import run_checks
 from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Refused
-from pgregent.core.types import Register
+from pgregent.core.types.register import Register
 from pgregent.ports.keyring import Key
 
 T = TypeVar("T", Facts, Probes)

@@ -11,7 +11,7 @@ from pgregent.core.operations.accepted_loss import (
     why_no_loss,
 )
 from pgregent.core.state import State
-from pgregent.core.types import Position
+from pgregent.core.types.register import Position
 
 
 def estimate_loss(state: State) -> dict[str, Any] | None:

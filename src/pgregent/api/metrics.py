@@ -8,11 +8,11 @@ from collections.abc import Iterator
 from pgregent import __version__
 from pgregent.api.node import Node
 from pgregent.api.patroni_documents import COMPATIBLE_VERSION
-from pgregent.core import types
 from pgregent.core.failover.damping import is_damped
 from pgregent.core.heartbeat import record_of
 from pgregent.core.tolerance import silence_timeout
-from pgregent.core.types import PgState
+from pgregent.core.types import problem_kinds as kinds
+from pgregent.core.types.observation import PgState
 
 STATES = {
     "initializing new cluster": 0,
@@ -27,21 +27,21 @@ STATES = {
 """Patroni's numeric state codes; "unknown" has none."""
 
 PROBLEMS = {
-    types.ARCHIVE_FAILING: "1 if WAL is waiting to be archived and archiving fails.",
-    types.ARCHIVE_GAP: "1 if the archive may be missing WAL that no member has any longer.",
-    types.LOCALE_MISSING: "1 if this host lacks the locale of a database.",
-    types.SLOT_MISSING: "1 if this standby has no usable copy of a logical slot.",
-    types.SLOT_LOST: "1 if a logical consumer missed changes, or received discarded ones.",
-    types.SLOT_UNPROTECTED: "1 if a logical consumer can receive commits that no standby has.",
-    types.CATALOG_LOCKED: "1 if new sessions wait for a lock on a system catalog.",
-    types.CPU_THROTTLED: "1 if PostgreSQL has used up the CPU quota of its control group.",
-    types.FAILOVER_LAG: "1 if all standbys lag by more than maximum_lag_on_failover.",
-    types.STANDBY_STUCK: "1 if this standby has stopped receiving WAL.",
-    types.MEMBER_UNFIT: "1 if a disk, watchdog or file problem would prevent promotion.",
-    types.DURABILITY_REDUCED: "1 if a setting allows acknowledged commits to be lost.",
-    types.TABLESPACE_STALLED: "1 if the disk of a tablespace does not complete writes.",
-    types.WORK_FAILING: "1 if a clone, a start or other work of the agent keeps failing.",
-    types.WRAPAROUND: "1 if this primary has a transaction ID or multixact ID of age 1.5 billion.",
+    kinds.ARCHIVE_FAILING: "1 if WAL is waiting to be archived and archiving fails.",
+    kinds.ARCHIVE_GAP: "1 if the archive may be missing WAL that no member has any longer.",
+    kinds.LOCALE_MISSING: "1 if this host lacks the locale of a database.",
+    kinds.SLOT_MISSING: "1 if this standby has no usable copy of a logical slot.",
+    kinds.SLOT_LOST: "1 if a logical consumer missed changes, or received discarded ones.",
+    kinds.SLOT_UNPROTECTED: "1 if a logical consumer can receive commits that no standby has.",
+    kinds.CATALOG_LOCKED: "1 if new sessions wait for a lock on a system catalog.",
+    kinds.CPU_THROTTLED: "1 if PostgreSQL has used up the CPU quota of its control group.",
+    kinds.FAILOVER_LAG: "1 if all standbys lag by more than maximum_lag_on_failover.",
+    kinds.STANDBY_STUCK: "1 if this standby has stopped receiving WAL.",
+    kinds.MEMBER_UNFIT: "1 if a disk, watchdog or file problem would prevent promotion.",
+    kinds.DURABILITY_REDUCED: "1 if a setting allows acknowledged commits to be lost.",
+    kinds.TABLESPACE_STALLED: "1 if the disk of a tablespace does not complete writes.",
+    kinds.WORK_FAILING: "1 if a clone, a start or other work of the agent keeps failing.",
+    kinds.WRAPAROUND: "1 if this primary has a transaction ID or multixact ID of age 1.5 billion.",
 }
 """The help text of the gauge pgregent_KIND, for each kind of problem."""
 

@@ -8,7 +8,9 @@ from pgregent.core.effects import Clone, Initdb, Start, Stop
 from pgregent.core.heartbeat import serving
 from pgregent.core.lease import lease_end
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Record, SyncSet
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import SyncSet
 from pgregent.ports.postgres import KeptSlots
 
 LOOP_STALE_S = 3.0

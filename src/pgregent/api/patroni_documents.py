@@ -8,7 +8,8 @@ from pgregent import __version__
 from pgregent.api.node import Node, format_lsn, is_silent, patroni_state
 from pgregent.core import explain
 from pgregent.core.heartbeat import record_of
-from pgregent.core.types import PgState, Record
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
 
 COMPATIBLE_VERSION = "4.1.4"
 """The Patroni version that this API emulates. Tools read it to know what to expect."""

@@ -15,7 +15,9 @@ from pgregent.core.effects import Clone, RemoveOldVersion
 from pgregent.core.heartbeat import record_of, serving
 from pgregent.core.state import State
 from pgregent.core.tolerance import explain_tolerance
-from pgregent.core.types import CANCELLED, PgState, Record, Register
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import CANCELLED, Register
 
 VERSION = 1
 

@@ -17,7 +17,7 @@ from pgregent.core.events import Event, Switchover
 from pgregent.core.heartbeat import serving
 from pgregent.core.operations.switchover import switchover_refusal
 from pgregent.core.state import State
-from pgregent.core.types import Register
+from pgregent.core.types.register import Register
 
 WAIT_S = 20.0
 """Seconds that a request waits for the new primary, as in Patroni."""

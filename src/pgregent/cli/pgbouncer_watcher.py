@@ -22,7 +22,7 @@ from pgregent.core.codec import encode
 from pgregent.core.pause_timer import PauseTimer
 from pgregent.core.poolers import REPORT_EVERY
 from pgregent.core.routes import Address, Routes
-from pgregent.core.types import PoolerReport
+from pgregent.core.types.record import PoolerReport
 from pgregent.ports.keyring import Key
 from pgregent.ports.peers import PeerConnected, PeerEvent
 

@@ -9,7 +9,8 @@ from pgregent.api.client import Statuses
 from pgregent.cli.agent_requests import find_member, state_message
 from pgregent.core.codec import VERSION, decode
 from pgregent.core.synchronous_standbys import can_elect
-from pgregent.core.types import Incarnation, PgState, Register
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Incarnation, Register
 
 Status = Mapping[str, Any]
 

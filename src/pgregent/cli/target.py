@@ -204,7 +204,7 @@ async def _read_urls_from_dcs(config: "AgentConfig") -> dict[str, str]:
     """Return the REST URL of each member that has a key in the DCS. Raises Unavailable."""
     from pgregent.agent.open_dcs import keys, open_dcs
     from pgregent.core.codec import decode
-    from pgregent.core.types import Record
+    from pgregent.core.types.record import Record
 
     dcs = await open_dcs(config, f"cli-{os.getpid()}")
     try:

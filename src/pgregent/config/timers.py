@@ -5,7 +5,7 @@ from dataclasses import replace
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import AgentConfig, Pgregent
 from pgregent.core.timing import RECONNECT_TIME
-from pgregent.core.types import Settings
+from pgregent.core.types.settings import Settings
 
 PATRONI_MIN_TTL, PATRONI_MIN_LOOP_WAIT, PATRONI_MIN_RETRY_TIMEOUT = 20.0, 1.0, 3.0
 

@@ -10,7 +10,7 @@ from pgregent.core.effects import Detach
 from pgregent.core.lease import AGENT_RESTART_LIMIT, lease_end
 from pgregent.core.short_lease import ELECTION_LEAD, promised_seconds
 from pgregent.core.state import State
-from pgregent.core.types import Register
+from pgregent.core.types.register import Register
 
 ANNOUNCE_LIMIT = 3.0
 """Seconds that an agent waits for answers to its announcement before it ends without them."""

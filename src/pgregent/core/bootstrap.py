@@ -9,7 +9,9 @@ from pgregent.core.failover.standby_leader import as_standby_cluster
 from pgregent.core.health import why_unfit
 from pgregent.core.requests import request, write_register
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Register, Stage, SyncSet, Term
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Register, SyncSet, Term
 
 TAKEOVER_AFTER = 30.0
 """Seconds of silence after which another member creates the cluster instead: nothing was

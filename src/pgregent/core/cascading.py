@@ -13,7 +13,10 @@ from dataclasses import replace
 from pgregent.core.effects import Seal
 from pgregent.core.requests import request
 from pgregent.core.state import State
-from pgregent.core.types import NOBODY, Incarnation, PgState, Record, Register, Stage
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import NOBODY, Incarnation, Register
 from pgregent.core.upstream import root_upstream
 
 CASCADE_TIMEOUT = 5.0

@@ -5,7 +5,7 @@ from pgregent.core.effects import PrepareClone
 from pgregent.core.events import Done, Failed
 from pgregent.core.retries import may_attempt, note_failure
 from pgregent.core.state import State
-from pgregent.core.types import Incarnation, Register
+from pgregent.core.types.register import Incarnation, Register
 from pgregent.core.upstream import clone_upstream
 
 DONOR_WAIT = 2.0

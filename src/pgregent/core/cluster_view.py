@@ -11,7 +11,10 @@ from pgregent.core.operations.removal import forget_removed
 from pgregent.core.rejoin import MAX_TERMS
 from pgregent.core.short_lease import note_promise
 from pgregent.core.state import Peer, State
-from pgregent.core.types import PgState, Record, Register, Stage
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Register
 from pgregent.core.wal_high_water import note_high_water
 
 HEARD_WITHIN = 0.5

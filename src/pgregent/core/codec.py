@@ -24,7 +24,8 @@ from operator import attrgetter
 from typing import Any, TypeVar, cast
 
 from pgregent.core.errors import Refused
-from pgregent.core.types import Record, Register, Stored
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Register, Stored
 
 VERSION = 1
 

@@ -12,7 +12,10 @@ from pgregent.core.effects import RepairWal, Stop
 from pgregent.core.rejoin import fork_from
 from pgregent.core.requests import new_incarnation, request
 from pgregent.core.state import State, WalRepair
-from pgregent.core.types import MEMBER_UNFIT, PgState, Position, Postgres, Problem, Record, Register
+from pgregent.core.types.observation import PgState, Postgres, Problem
+from pgregent.core.types.problem_kinds import MEMBER_UNFIT
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Position, Register
 from pgregent.core.wal_high_water import raise_high_water
 
 REPAIR_EVERY = 1.0

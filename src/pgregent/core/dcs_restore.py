@@ -19,7 +19,8 @@ from pgregent.core.effects import WriteRegister
 from pgregent.core.in_place_restore import is_restored, others_have_no_data, serving_backup
 from pgregent.core.requests import CAS_RETRY
 from pgregent.core.state import State
-from pgregent.core.types import NOBODY, Incarnation, Postgres, Register, Term
+from pgregent.core.types.observation import Postgres
+from pgregent.core.types.register import NOBODY, Incarnation, Register, Term
 
 SEQ_JUMP = 10
 """A restored register's seq and round grow by at least this much, or to the time in milliseconds if

@@ -4,7 +4,7 @@ The adapter only reports what its comparisons find. Acting on a finding rewinds 
 directory, so one comparison, or one failure of restore_command, is not enough.
 """
 
-from pgregent.core.types import Postgres
+from pgregent.core.types.observation import Postgres
 
 CONFIRMATIONS = 2
 """Comparisons in succession that must agree: the upstream cluster may just have failed over."""

@@ -32,7 +32,10 @@ from pgregent.core.operations.restore import note_set_aside
 from pgregent.core.retries import START, action_name, note_failure, note_success
 from pgregent.core.state import ServerRun, ShortLease, State
 from pgregent.core.synchronous_standbys import synchronous_standby_names
-from pgregent.core.types import PgState, Position, Postgres, Stage, SyncSet, Vote
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.record import Vote
+from pgregent.core.types.register import Position, SyncSet
 
 DIED_SOON = 10.0
 """Seconds: a server that dies this soon after its start counts as one that did not start."""

@@ -2,7 +2,8 @@
 
 from dataclasses import dataclass, field
 
-from pgregent.core.types import Incarnation, Position, Record, Register, Restore, SyncSet, Upgrade
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Position, Register, Restore, SyncSet, Upgrade
 
 
 @dataclass(frozen=True, slots=True)

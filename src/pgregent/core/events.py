@@ -11,7 +11,9 @@ from pgregent.core.effects import (
     UpgradeEffect,
     WriteRegister,
 )
-from pgregent.core.types import PoolerReport, Position, Postgres, Record, Register
+from pgregent.core.types.observation import Postgres
+from pgregent.core.types.record import PoolerReport, Record
+from pgregent.core.types.register import Position, Register
 
 
 @dataclass(frozen=True, slots=True)

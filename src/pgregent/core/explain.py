@@ -4,14 +4,10 @@ from pgregent.core.failover.replay_lag import BACKLOG, backlog
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import can_elect
 from pgregent.core.tolerance import silence_timeout
-from pgregent.core.types import (
-    DURABILITY_REDUCED,
-    FAILOVER_LAG,
-    Incarnation,
-    PgState,
-    Record,
-    Register,
-)
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.problem_kinds import DURABILITY_REDUCED, FAILOVER_LAG
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Register
 
 
 def all_records(state: State, own: Record) -> dict[str, Record]:

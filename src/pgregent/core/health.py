@@ -8,7 +8,9 @@ storage, the primary stays.
 from pgregent.core.locale_preference import unfit_for_locale
 from pgregent.core.scripts import pre_promote_failure
 from pgregent.core.state import State
-from pgregent.core.types import CPU_THROTTLED, MEMBER_UNFIT, Fault, PgState, Problem, Register
+from pgregent.core.types.observation import Fault, PgState, Problem
+from pgregent.core.types.problem_kinds import CPU_THROTTLED, MEMBER_UNFIT
+from pgregent.core.types.register import Register
 
 STALL = 0.3
 """Seconds after which a fault is reported to the other members."""

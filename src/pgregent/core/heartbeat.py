@@ -13,7 +13,9 @@ from pgregent.core.retries import failing_work
 from pgregent.core.scripts import script_steps
 from pgregent.core.state import State
 from pgregent.core.suspension import has_short_lease_expired, unresponsive_for
-from pgregent.core.types import NOBODY, PgState, Position, Record, Register
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import NOBODY, Position, Register
 
 PUT_EVERY = 5.0
 """Seconds between writes of this member's key. It is changed only if it is outdated, or if another

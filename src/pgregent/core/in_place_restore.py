@@ -10,7 +10,9 @@ from dataclasses import replace
 
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_sync_set
-from pgregent.core.types import PgState, Register, Stage, Term
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Register, Term
 
 
 def is_restored(state: State, register: Register) -> bool:

@@ -6,7 +6,8 @@ as a renewal in time, since it too shows that nobody had been elected (tests/mod
 
 from pgregent.core.effects import Deadline, Promote, Start
 from pgregent.core.state import State
-from pgregent.core.types import Incarnation, PgState, Register
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Incarnation, Register
 
 DEADLINE_STEP = 0.25
 DEADLINE_EVERY = 1.0

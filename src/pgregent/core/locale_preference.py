@@ -8,7 +8,8 @@ from collections.abc import Iterable
 
 from pgregent.core.preference import can_wait_for_better
 from pgregent.core.state import State
-from pgregent.core.types import LOCALE_MISSING, MEMBER_UNFIT, PgState, Problem
+from pgregent.core.types.observation import PgState, Problem
+from pgregent.core.types.problem_kinds import LOCALE_MISSING, MEMBER_UNFIT
 
 
 def unfit_for_locale(state: State) -> tuple[Problem, ...]:

@@ -14,7 +14,8 @@ from pgregent.core.codec import BEAT_FIELDS, WAL_FIELDS
 from pgregent.core.events import DeadlineConfirmed, Event, PeerHeard, PoolerHeard, SuspendConfirmed
 from pgregent.core.heartbeat import SUSPECTED_AFTER, is_beat_due
 from pgregent.core.state import State
-from pgregent.core.types import Record, Register
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Register
 
 TICK = 0.05
 FAILOVER_TICK = 0.01

@@ -8,7 +8,7 @@ commit's safety depends on any of this.
 
 from pgregent.core.running_operations import Leaving, Pause, Shutdown
 from pgregent.core.state import State
-from pgregent.core.types import PauseRequest, PoolerReport
+from pgregent.core.types.record import PauseRequest, PoolerReport
 
 REPORT_EVERY = 1.0
 SILENT_AFTER = 2.5

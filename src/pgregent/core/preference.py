@@ -1,7 +1,7 @@
 """How long an election waits for a candidate that is better than one that could win."""
 
 from pgregent.core.state import State
-from pgregent.core.types import Register
+from pgregent.core.types.register import Register
 
 PREFERENCE_TIMEOUT = 3.0
 """Seconds, in addition to the lease, for which an election waits for a better candidate."""

@@ -57,7 +57,9 @@ from pgregent.core.synchronous_standbys import (
     with_old_sets_dropped,
     with_set_appended,
 )
-from pgregent.core.types import ANALYZING, Incarnation, PgState, Position, Register, Stage, SyncSet
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import ANALYZING, Incarnation, Position, Register, SyncSet
 from pgregent.core.wal_high_water import reset_if_wal_lost
 
 FAILOVER_WAIT = 3.0

@@ -3,7 +3,9 @@
 from pgregent.core.backoff import without_next_attempt
 from pgregent.core.health import lasting_fault
 from pgregent.core.state import State
-from pgregent.core.types import FAILOVER_LAG, MEMBER_UNFIT, STANDBY_STUCK, PgState, Problem, Stage
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState, Problem
+from pgregent.core.types.problem_kinds import FAILOVER_LAG, MEMBER_UNFIT, STANDBY_STUCK
 
 LAG_TOLERATED = 1.0
 """Seconds for which all standbys may lag before that counts as a problem."""

@@ -7,7 +7,8 @@ failover, and the restart of an agent or an entry point.
 """
 
 from pgregent.core.state import ReplayLag, State
-from pgregent.core.types import PgState, Record
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
 
 SAMPLE_EVERY = 1.0
 RETURNS_AFTER = 10.0

@@ -2,7 +2,7 @@
 
 from enum import Enum
 
-from pgregent.core.types import NOBODY, Position, Register, Term
+from pgregent.core.types.register import NOBODY, Position, Register, Term
 
 MAX_TERMS = 32
 """How many terms the register keeps. A member whose WAL ends in an older one is cloned."""

@@ -21,7 +21,9 @@ from pgregent.core.retries import may_attempt
 from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import synchronous_standby_names
-from pgregent.core.types import NOBODY, Durable, Incarnation, PgState, Register, Stage, SyncSet
+from pgregent.core.types.durable import Durable, Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import NOBODY, Incarnation, Register, SyncSet
 
 CAS_RETRY = 0.05
 """Seconds before another CAS after one that was refused or unknown, unless a newer register is

@@ -28,7 +28,8 @@ from pgregent.core.effects import (
     UpgradeStep,
 )
 from pgregent.core.state import State
-from pgregent.core.types import WORK_FAILING, Problem
+from pgregent.core.types.observation import Problem
+from pgregent.core.types.problem_kinds import WORK_FAILING
 
 Work = PostgresEffect | PrepareClone | Barrier | UpgradeEffect
 

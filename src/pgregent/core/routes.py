@@ -3,7 +3,9 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from pgregent.core.types import PgState, Record, Register
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Register
 
 Address = tuple[str, int]
 """Host (a name or an IP address) and port."""

@@ -4,7 +4,8 @@ from dataclasses import dataclass, field
 
 from pgregent.core.effects import UpgradeEffect
 from pgregent.core.events import AcceptLoss, CutOver, RollBackUpgrade, Switchover, Upgraded
-from pgregent.core.types import Incarnation, SyncSet, Upgrade, UpgradeReport
+from pgregent.core.types.record import UpgradeReport
+from pgregent.core.types.register import Incarnation, SyncSet, Upgrade
 
 
 @dataclass(slots=True)

@@ -9,7 +9,8 @@ from pgregent.core.effects import KillScript, RunScript, Stop
 from pgregent.core.events import ScriptEnded
 from pgregent.core.lease import has_lease
 from pgregent.core.state import Script, State
-from pgregent.core.types import PgState, Register
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Register
 
 PRE_PROMOTE, BEFORE_STOP = "pre_promote", "before_stop"
 RUNNING = "running the script "

@@ -22,7 +22,9 @@ from pgregent.core.requests import write_register
 from pgregent.core.state import Peer, Promise, ShortLease, State
 from pgregent.core.suspension import note_resumption
 from pgregent.core.timing import DRIFT, short_lease_seconds
-from pgregent.core.types import Incarnation, PgState, Record, Register
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Register
 
 VALID_BEYOND_LEASE = 2.0
 """A promise is valid for `lease` and this many seconds: the election that follows the loss of only

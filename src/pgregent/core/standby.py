@@ -31,7 +31,9 @@ from pgregent.core.rejoin import Rejoin, fork_from, fork_is_final, rejoin
 from pgregent.core.requests import address, new_incarnation, request, restart_if_sessions_fail
 from pgregent.core.slots import maintain_slots
 from pgregent.core.state import State
-from pgregent.core.types import NEEDS_CLONE, Incarnation, PgState, Register, Stage
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import NEEDS_CLONE, PgState
+from pgregent.core.types.register import Incarnation, Register
 from pgregent.core.upstream import (
     NO_UPSTREAM,
     REMOTE,

@@ -33,7 +33,10 @@ from pgregent.core.running_operations import Shutdown
 from pgregent.core.standby import reclone_if_promoted_manually, run_standby
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_sync_set
-from pgregent.core.types import NOBODY, PgState, Register, Stage, Term, Vote
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Vote
+from pgregent.core.types.register import NOBODY, Register, Term
 
 SKIPPED_TERMS = RESTORE_SKIPPED_TERMS + 8
 """Terms that a promoted site leaves to the other one, whose operator may restore its DCS."""

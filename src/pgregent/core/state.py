@@ -26,22 +26,11 @@ from pgregent.core.running_operations import (
     UpgradeWork,
     Upgrading,
 )
-from pgregent.core.types import (
-    Durable,
-    Incarnation,
-    PgState,
-    PoolerReport,
-    Position,
-    Postgres,
-    Problem,
-    Record,
-    Register,
-    Settings,
-    Stage,
-    Suspicion,
-    SyncSet,
-    Vote,
-)
+from pgregent.core.types.durable import Durable, Stage
+from pgregent.core.types.observation import PgState, Postgres, Problem
+from pgregent.core.types.record import PoolerReport, Record, Suspicion, Vote
+from pgregent.core.types.register import Incarnation, Position, Register, SyncSet
+from pgregent.core.types.settings import Settings
 
 BEATS_PER_RUN = 1 << 32
 DCS_RECORD_TTL = 1.5

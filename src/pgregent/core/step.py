@@ -99,7 +99,9 @@ from pgregent.core.standby_cluster import STAYS_STOPPED, plan_demotion, plan_sta
 from pgregent.core.state import State
 from pgregent.core.suspension import discount_freeze, is_suspended, note_resumption
 from pgregent.core.synchronous_standbys import check_standby_names, note_walsenders
-from pgregent.core.types import PgState, Postgres, Register, Stage
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.register import Register
 from pgregent.core.upgrade.member import handle_upgrade_result
 from pgregent.core.upgrade.plan import plan_upgrade
 from pgregent.core.upgrade.primary import handle_upgrade_request

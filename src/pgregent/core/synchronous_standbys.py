@@ -7,15 +7,9 @@ from pgregent.core.isolation import explains_silence
 from pgregent.core.lease import AGENT_RESTART_LIMIT
 from pgregent.core.state import State
 from pgregent.core.timing import asynchronous_lease
-from pgregent.core.types import (
-    ANALYZING,
-    PLACEHOLDER,
-    Incarnation,
-    PgState,
-    Record,
-    Register,
-    SyncSet,
-)
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import ANALYZING, PLACEHOLDER, Incarnation, Register, SyncSet
 
 STALL_LIMIT = 0.3
 """Seconds without a confirmation after which a member does not count as streaming, if its agent is

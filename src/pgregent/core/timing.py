@@ -1,7 +1,7 @@
 """How long a primary's leases last with given settings, and when a silent one is replaced."""
 
 from pgregent.core.state import MIN_SHORT_LEASE
-from pgregent.core.types import Settings
+from pgregent.core.types.settings import Settings
 
 DRIFT = 1.05
 """An upper bound for the ratio of two machines' clock speeds."""

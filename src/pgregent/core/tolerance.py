@@ -9,7 +9,7 @@ from pgregent.core.timing import (
     short_lease_seconds,
     surely_expired,
 )
-from pgregent.core.types import Settings
+from pgregent.core.types.settings import Settings
 
 
 def silence_timeout(state: State) -> float:

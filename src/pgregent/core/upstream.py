@@ -4,7 +4,8 @@ That is the primary. In a standby cluster it is the leader, and for the leader t
 """
 
 from pgregent.core.state import State
-from pgregent.core.types import Incarnation, PgState, Register
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Incarnation, Register
 
 REMOTE = Incarnation("the other cluster", "remote")
 """The upstream cluster's server, whose address is in the dynamic configuration."""

@@ -14,7 +14,9 @@ from dataclasses import replace
 from pgregent.core.rejoin import timeline_at
 from pgregent.core.requests import new_incarnation
 from pgregent.core.state import State
-from pgregent.core.types import Incarnation, PgState, Position, Record
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Position
 
 
 def note_high_water(state: State, record: Record) -> None:

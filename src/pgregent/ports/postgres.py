@@ -10,7 +10,8 @@ from enum import Enum
 from typing import Protocol
 
 from pgregent.core.events import Promoted, Sealed, Upgraded
-from pgregent.core.types import Position, Postgres, Restore, Upgrade
+from pgregent.core.types.observation import Postgres
+from pgregent.core.types.register import Position, Restore, Upgrade
 
 FOLLOWED = "the other cluster"
 """The name of the Upstream that a standby cluster follows."""
@@ -271,7 +272,7 @@ class PostgresServer(Protocol):
         ...
 
     def name_slots(self, plain: bool) -> None:
-        """Name the members' slots as core.types.Register.plain_slots says, from now on."""
+        """Name the members' slots as Register.plain_slots says, from now on."""
         ...
 
     async def keep_slots(

@@ -19,7 +19,7 @@ from typing import Any
 from pgregent.agent.loop import Agent
 from pgregent.core import effects
 from pgregent.core.events import CasAnswer, Done, Event
-from pgregent.core.types import Register
+from pgregent.core.types.register import Register
 
 WRITES = ("electing", "appoint", "append", "drop")
 OTHERS = ("seal", "vote", "promote", "barrier", "apply")

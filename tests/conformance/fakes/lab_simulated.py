@@ -5,7 +5,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import TypeVar
 
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import PgState
+from pgregent.core.types.observation import PgState
 from tests.conformance.fakes.lab import Commit, Lab, Part, Rewind, Session, Stop, nothing
 from tests.sim.cluster import Cluster
 from tests.sim.fake_postgres import Server

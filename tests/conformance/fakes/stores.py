@@ -14,7 +14,9 @@ from pgregent.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
 from pgregent.adapters.dcs.local import LocalDcs
 from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs, ZookeeperOptions
 from pgregent.core.effects import WriteRegister
-from pgregent.core.types import Incarnation, PgState, Record, Register
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Register
 from pgregent.ports.dcs import CasConflict, CasDone, Dcs
 from tests.conformance import etcd_servers, zookeeper_servers
 from tests.conformance.etcd_servers import EtcdServer

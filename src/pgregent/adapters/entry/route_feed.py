@@ -9,7 +9,8 @@ from collections.abc import Callable
 from pgregent.core.codec import decode
 from pgregent.core.errors import Refused
 from pgregent.core.routes import Routes, TimedRecord, replaces, route
-from pgregent.core.types import Record, Register
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Register
 from pgregent.ports.peers import PeerEvent, PeerMessage
 
 STALE_AFTER = 3.0

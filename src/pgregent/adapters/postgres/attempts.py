@@ -3,7 +3,8 @@
 import time
 
 from pgregent.core.backoff import Backoff, next_attempt_at, shortened
-from pgregent.core.types import WORK_FAILING, Problem
+from pgregent.core.types.observation import Problem
+from pgregent.core.types.problem_kinds import WORK_FAILING
 
 
 class Attempts:

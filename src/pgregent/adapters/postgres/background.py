@@ -15,7 +15,8 @@ from pgregent.adapters.postgres.standby import catch_up_from_archive, divergence
 from pgregent.adapters.postgres.standby.catch_up_from_archive import ArchiveRestorer
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import NEEDS_CLONE, Divergence, PgState, Position, Postgres, Problem
+from pgregent.core.types.observation import NEEDS_CLONE, Divergence, PgState, Postgres, Problem
+from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
 
 COMPARE_AFTER = 1.0

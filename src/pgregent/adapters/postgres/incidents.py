@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.core.errors import Refused
-from pgregent.core.types import Problem
+from pgregent.core.types.observation import Problem
 
 FILE = "incidents.json"
 """In the state directory. Removing the file clears the reports."""

@@ -20,7 +20,8 @@ from pgregent.adapters.postgres.queries import roles as role_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Credentials
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import WORK_FAILING, PgState, Postgres, Problem
+from pgregent.core.types.observation import PgState, Postgres, Problem
+from pgregent.core.types.problem_kinds import WORK_FAILING
 
 log = logging.getLogger("pgregent")
 

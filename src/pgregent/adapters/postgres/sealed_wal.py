@@ -13,7 +13,7 @@ from pgregent.adapters.postgres.wal import kept_segment, torn_record
 from pgregent.adapters.postgres.wal.first_segment import complete_first_segments
 from pgregent.adapters.postgres.wal.timelines import forks
 from pgregent.core.errors import Unavailable
-from pgregent.core.types import Position
+from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
 
 SEAL_TIMEOUT = 10.0

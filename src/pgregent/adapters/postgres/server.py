@@ -54,7 +54,9 @@ from pgregent.core.divergence import diverged_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
 from pgregent.core.synchronous_standbys import placeholder_names
-from pgregent.core.types import MEMBER_UNFIT, PgState, Position, Postgres, Problem, Restore
+from pgregent.core.types.observation import PgState, Postgres, Problem
+from pgregent.core.types.problem_kinds import MEMBER_UNFIT
+from pgregent.core.types.register import Position, Restore
 from pgregent.ports.postgres import FOLLOWED, Answer, Donor, OnExit, Upstream
 
 BARRIER_TIMEOUT = 10.0

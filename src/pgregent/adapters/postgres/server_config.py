@@ -126,7 +126,7 @@ class ServerConfig:
     post_bootstrap: tuple[str, ...] = ()
     use_slots: bool = True
     plain_slots: bool = True
-    """See core.types.Register."""
+    """See Register."""
     physical_slots: frozenset[str] = frozenset()
     """Physical slots that pgregent keeps although they belong to no member."""
     logical_slots: Mapping[str, LogicalSlotConfig] = field(

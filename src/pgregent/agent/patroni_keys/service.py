@@ -4,7 +4,7 @@ import logging
 
 from pgregent.api.node import Node
 from pgregent.core.errors import Unavailable
-from pgregent.core.types import PgState
+from pgregent.core.types.observation import PgState
 from pgregent.ports.service import Offer, Service
 
 log = logging.getLogger("pgregent")

@@ -21,7 +21,7 @@ from pgregent.api.node import Node
 from pgregent.core.codec import Keys, decode
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.migration.adoption import is_untouched
-from pgregent.core.types import Register
+from pgregent.core.types.register import Register
 from pgregent.ports.dcs import Dcs
 from pgregent.ports.patroni_keys import HasPatroniKeys, PatroniKeys, Precondition, StoredKey
 from pgregent.ports.service import HasService

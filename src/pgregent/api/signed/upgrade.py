@@ -20,7 +20,7 @@ from pgregent.api.server import json_errors, started_response
 from pgregent.api.status import run_id
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import AbortUpgrade, Event, FinishUpgrade, RollBackUpgrade, StartUpgrade
-from pgregent.core.types import ARCHIVE_FAILING
+from pgregent.core.types.problem_kinds import ARCHIVE_FAILING
 from pgregent.core.upgrade.primary import upgrade_refusal
 from pgregent.core.upgrade.rollback import rollback_refusal
 from pgregent.ports.keyring import Key

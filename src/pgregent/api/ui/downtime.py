@@ -5,7 +5,7 @@ from typing import Any
 
 from pgregent.api.client import Event
 from pgregent.api.node import format_lsn
-from pgregent.core.types import NOBODY, Register, Term
+from pgregent.core.types.register import NOBODY, Register, Term
 
 
 def downtimes(register: Register | None, events: Iterable[Event]) -> list[dict[str, Any]]:

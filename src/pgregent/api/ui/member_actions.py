@@ -10,7 +10,7 @@ from pgregent.api.server import json_errors, started_response
 from pgregent.api.signing import REINITIALIZE, RESTART
 from pgregent.api.status import run_id
 from pgregent.core.heartbeat import record_of
-from pgregent.core.types import Record
+from pgregent.core.types.record import Record
 
 
 class MemberActions:

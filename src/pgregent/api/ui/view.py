@@ -9,7 +9,7 @@ from pgregent.api.client import Event
 from pgregent.api.node import Node
 from pgregent.api.status import status
 from pgregent.api.ui.downtime import downtimes
-from pgregent.core.types import SyncSet
+from pgregent.core.types.register import SyncSet
 
 MAX_EVENTS = 60
 MAX_DOWNTIMES = 20

@@ -19,7 +19,9 @@ from pgregent.config.schema import AgentConfig
 from pgregent.core.codec import encode
 from pgregent.core.errors import Refused
 from pgregent.core.migration.adoption import NothingToDo, TakeOver
-from pgregent.core.types import Incarnation, PgState, Record
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation
 from pgregent.ports.patroni_keys import HasPatroniKeys
 
 _KEY_TTL_S = 10

@@ -26,7 +26,7 @@ from pgregent.core.migration.adoption import (
 )
 from pgregent.core.migration.standby_adoption import adopt_standby
 from pgregent.core.tolerance import describe_tolerance
-from pgregent.core.types import Durable
+from pgregent.core.types.durable import Durable
 
 UNLIMITED = {"max_slot_wal_keep_size": -1}
 

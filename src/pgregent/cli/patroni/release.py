@@ -17,7 +17,7 @@ from pgregent.cli.patroni.scope import Scope, open_scope
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused
 from pgregent.core.migration.release import Release, Stopped, release
-from pgregent.core.types import Stage
+from pgregent.core.types.durable import Stage
 
 
 async def release_host(config: AgentConfig) -> None:

@@ -21,7 +21,7 @@ from pgregent.config.lockfile import hold_lock, lock_holder
 from pgregent.config.schema import AgentConfig
 from pgregent.core.codec import Keys, decode, encode
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import Register
+from pgregent.core.types.register import Register
 from pgregent.ports.dcs import CasDone, Dcs
 
 

@@ -12,7 +12,7 @@ from pgregent.cli.agent_requests import Steps, call_agent, find_member
 from pgregent.cli.options import confirm
 from pgregent.cli.target import Target, poll_agents, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import ANALYZING, CANCELLED, FINISHED, PREPARING, UPGRADED
+from pgregent.core.types.register import ANALYZING, CANCELLED, FINISHED, PREPARING, UPGRADED
 
 _POLL_S = 0.2
 _STORED_WITHIN_S = 10.0

@@ -12,7 +12,7 @@ from pgregent.cli.options import confirm
 from pgregent.cli.target import Target, poll_agents_or_fail
 from pgregent.cli.upgrade import major
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import ANALYZING, UPGRADED
+from pgregent.core.types.register import ANALYZING, UPGRADED
 
 _TIMEOUT_S = 86400.0
 """The agent gives up earlier, after primary_start_timeout."""

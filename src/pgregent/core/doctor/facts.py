@@ -9,7 +9,7 @@ from typing import Any
 
 from pgregent.core.doctor.probes import Probes
 from pgregent.core.doctor.unchecked import Unchecked
-from pgregent.core.types import Register
+from pgregent.core.types.register import Register
 from pgregent.core.wraparound import OldestId
 
 Status = Mapping[str, Any]

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from pgregent.core import types
+from pgregent.core.types import problem_kinds as kinds
 
 OK, NOTE, UNKNOWN, WARNING, CRITICAL = "ok", "note", "unknown", "warning", "critical"
 SEVERITIES = (CRITICAL, WARNING, UNKNOWN, NOTE)
@@ -45,11 +45,11 @@ KINDS = {
     "replication_limit": Kind(
         WARNING, "raise it with `pgregent edit-config --pg`, then run `pgregent restart --pending`"
     ),
-    types.MEMBER_UNFIT: Kind(WARNING, _see("a-member-is-unfit")),
-    types.STANDBY_STUCK: Kind(WARNING, _see("a-standby-gets-no-wal")),
-    types.TABLESPACE_STALLED: Kind(WARNING, _see("a-tablespace-hangs")),
-    types.WORK_FAILING: Kind(WARNING, _see("work-keeps-failing")),
-    types.FAILOVER_LAG: Kind(WARNING, _see("lag-prevents-a-failover")),
+    kinds.MEMBER_UNFIT: Kind(WARNING, _see("a-member-is-unfit")),
+    kinds.STANDBY_STUCK: Kind(WARNING, _see("a-standby-gets-no-wal")),
+    kinds.TABLESPACE_STALLED: Kind(WARNING, _see("a-tablespace-hangs")),
+    kinds.WORK_FAILING: Kind(WARNING, _see("work-keeps-failing")),
+    kinds.FAILOVER_LAG: Kind(WARNING, _see("lag-prevents-a-failover")),
     "replay_lag": Kind(
         WARNING,
         f"end long queries on it, and check its disk and network; {_see('replication-lags')}",
@@ -60,19 +60,19 @@ KINDS = {
     "archive_backlog": Kind(
         WARNING, f"repair archive_command, or make it faster; {_see('archiving-fails')}"
     ),
-    types.ARCHIVE_FAILING: Kind(WARNING, _see("archiving-fails")),
-    types.ARCHIVE_GAP: Kind(CRITICAL, f"take a base backup; {_see('the-archive-has-a-gap')}"),
+    kinds.ARCHIVE_FAILING: Kind(WARNING, _see("archiving-fails")),
+    kinds.ARCHIVE_GAP: Kind(CRITICAL, f"take a base backup; {_see('the-archive-has-a-gap')}"),
     "slot_retains_wal": Kind(
         WARNING, f"start its consumer, or drop the slot; {_see('wal-fills-the-disk')}"
     ),
     "slot_invalidated": Kind(
         WARNING, "drop the slot, and set its consumer up again; a member recovers by itself"
     ),
-    types.SLOT_MISSING: Kind(WARNING, _see("a-standby-lacks-a-logical-slot")),
-    types.SLOT_LOST: Kind(CRITICAL, _see("a-logical-slot-was-lost")),
-    types.SLOT_UNPROTECTED: Kind(NOTE, _see("a-logical-consumer-can-get-ahead")),
+    kinds.SLOT_MISSING: Kind(WARNING, _see("a-standby-lacks-a-logical-slot")),
+    kinds.SLOT_LOST: Kind(CRITICAL, _see("a-logical-slot-was-lost")),
+    kinds.SLOT_UNPROTECTED: Kind(NOTE, _see("a-logical-consumer-can-get-ahead")),
     "disk_space": Kind(WARNING, f"free some space, or grow the disk; {_see('a-disk-is-full')}"),
-    types.WRAPAROUND: Kind(
+    kinds.WRAPAROUND: Kind(
         WARNING,
         "end old transactions, also prepared ones, drop unused slots, then VACUUM that database",
     ),
@@ -117,7 +117,7 @@ KINDS = {
     "file_not_loaded": Kind(WARNING, "run `pgregent reload`, then `pgregent doctor` again"),
     "program_missing": Kind(WARNING, "install it on this member, or correct the setting"),
     "library_missing": Kind(WARNING, "install the same packages on all members"),
-    types.LOCALE_MISSING: Kind(WARNING, "install the same locales on all members"),
+    kinds.LOCALE_MISSING: Kind(WARNING, "install the same locales on all members"),
     "tablespace_missing": Kind(CRITICAL, "mount its disk, or `pgregent reinit` the member"),
     "login_failed": Kind(
         CRITICAL, "correct the role, pg_hba or postgresql.authentication, while connections last"
@@ -141,13 +141,13 @@ KINDS = {
     "pooler_blocked": Kind(
         CRITICAL, "run RESUME or ENABLE in PgBouncer's admin console, or start PgBouncer"
     ),
-    types.CATALOG_LOCKED: Kind(WARNING, _see("a-system-catalog-is-locked")),
-    types.CPU_THROTTLED: Kind(WARNING, _see("a-cpu-limit-is-used-up")),
+    kinds.CATALOG_LOCKED: Kind(WARNING, _see("a-system-catalog-is-locked")),
+    kinds.CPU_THROTTLED: Kind(WARNING, _see("a-cpu-limit-is-used-up")),
     "hba_invalid": Kind(WARNING, "correct the line, then run `pgregent reload`"),
     "unsafe_setting": Kind(
         WARNING, "change it with `pgregent edit-config --pg`, or where else it is set"
     ),
-    types.DURABILITY_REDUCED: Kind(WARNING, _see("a-setting-lets-commits-be-lost")),
+    kinds.DURABILITY_REDUCED: Kind(WARNING, _see("a-setting-lets-commits-be-lost")),
     "rest_without_authentication": Kind(WARNING, "set restapi.authentication", private=True),
     "rest_without_tls": Kind(WARNING, "set restapi.certfile on all members", private=True),
     "no_key": Kind(WARNING, "set pgregent.key; see docs/security.md#the-agents-key", private=True),

@@ -19,7 +19,7 @@ from pgregent.core.doctor import (
 )
 from pgregent.core.doctor.facts import Cluster
 from pgregent.core.doctor.findings import NOTE, OK, SEVERITIES, Finding, finding
-from pgregent.core.types import WRAPAROUND
+from pgregent.core.types.problem_kinds import WRAPAROUND
 
 
 def _reported(cluster: Cluster) -> Iterator[Finding]:

@@ -16,7 +16,10 @@ from pgregent.core.requests import probe
 from pgregent.core.short_lease import promised_suspension
 from pgregent.core.state import State
 from pgregent.core.timing import DRIFT, GUARD_TIME
-from pgregent.core.types import Incarnation, PgState, Record, Register, Stage, SyncSet, Vote
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record, Vote
+from pgregent.core.types.register import Incarnation, Register, SyncSet
 
 PROBE_AGE = 0.5
 """Seconds before the end of a lease from which a failed probe shows that the server is down."""

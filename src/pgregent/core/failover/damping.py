@@ -6,7 +6,7 @@ period. Evidence of a crash is never damped.
 """
 
 from pgregent.core.state import Peer, State
-from pgregent.core.types import Register
+from pgregent.core.types.register import Register
 
 FAILOVERS = 2
 

@@ -4,7 +4,7 @@ from pgregent.core.failover.election import pre_vote, rank, suspicion, wants_pro
 from pgregent.core.failover.voting import TURN
 from pgregent.core.requests import probe, write_register
 from pgregent.core.state import State
-from pgregent.core.types import Register
+from pgregent.core.types.register import Register
 
 
 def watch_primary(state: State, register: Register) -> None:

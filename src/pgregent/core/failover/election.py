@@ -17,18 +17,10 @@ from pgregent.core.synchronous_standbys import (
     satisfies_all,
     with_sync_set,
 )
-from pgregent.core.types import (
-    NOBODY,
-    Incarnation,
-    PgState,
-    Position,
-    Record,
-    Register,
-    Stage,
-    Suspicion,
-    Term,
-    Vote,
-)
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record, Suspicion, Vote
+from pgregent.core.types.register import NOBODY, Incarnation, Position, Register, Term
 from pgregent.core.wal_high_water import has_lost_wal
 
 _NOT_RUNNING = (PgState.STOPPED, PgState.ABSENT, PgState.STARTING)

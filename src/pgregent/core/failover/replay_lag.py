@@ -6,7 +6,8 @@ from dataclasses import replace
 from pgregent.core.failover.slot_preference import awaited_voters
 from pgregent.core.preference import can_wait_for_better
 from pgregent.core.state import State
-from pgregent.core.types import Incarnation, Record, Register, Vote
+from pgregent.core.types.record import Record, Vote
+from pgregent.core.types.register import Incarnation, Register
 
 BACKLOG = 16 << 20
 """Bytes of WAL whose replay takes longer than fetching the last commits from another standby."""

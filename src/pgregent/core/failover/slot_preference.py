@@ -5,7 +5,9 @@ from dataclasses import replace
 
 from pgregent.core.preference import can_wait_for_better
 from pgregent.core.state import State
-from pgregent.core.types import Incarnation, PgState, Record, Register, Vote
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record, Vote
+from pgregent.core.types.register import Incarnation, Register
 
 
 def missing_slots(state: State, record: Record) -> tuple[str, ...]:

@@ -5,7 +5,8 @@ from dataclasses import replace
 from pgregent.core.divergence import diverged_at
 from pgregent.core.requests import write_register
 from pgregent.core.state import State
-from pgregent.core.types import Incarnation, PgState, Register
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Incarnation, Register
 
 DOWN_LIMIT = 10.0
 """Seconds for which the leader's PostgreSQL may be down before another member leads."""

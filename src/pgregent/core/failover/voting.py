@@ -25,7 +25,10 @@ from pgregent.core.failover.slot_preference import prefer_slots
 from pgregent.core.requests import request, write_register
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import reserves
-from pgregent.core.types import Incarnation, PgState, Register, Stage, Vote
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Vote
+from pgregent.core.types.register import Incarnation, Register
 from pgregent.core.wal_high_water import reset_if_wal_lost
 
 TURN = 0.1

@@ -12,7 +12,8 @@ from dataclasses import dataclass, replace
 
 from pgregent.core.errors import Refused
 from pgregent.core.rejoin import MAX_TERMS, fork_is_final
-from pgregent.core.types import Durable, Incarnation, Register, Stage, SyncSet, Term
+from pgregent.core.types.durable import Durable, Stage
+from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
 
 _SHOW_PRIMARY = (
     "start Patroni on all hosts, resume it, and turn on synchronous_mode (`patronictl "

@@ -12,7 +12,8 @@ from dataclasses import dataclass
 
 from pgregent.core.errors import Refused
 from pgregent.core.migration.adoption import PatroniState, is_untouched, why_superseded
-from pgregent.core.types import NOBODY, Durable, Register
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.register import NOBODY, Register
 
 
 @dataclass(frozen=True, slots=True)

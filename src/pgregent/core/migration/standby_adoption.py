@@ -13,7 +13,8 @@ from pgregent.core.migration.adoption import (
     check_scope,
     fresh_number,
 )
-from pgregent.core.types import Durable, Register
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.register import Register
 
 
 def adopt_standby(

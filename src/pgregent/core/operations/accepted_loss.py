@@ -44,7 +44,9 @@ from pgregent.core.requests import write_register
 from pgregent.core.running_operations import AcceptingLoss
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_sync_set
-from pgregent.core.types import Incarnation, PgState, Position, Record, Register, SyncSet, Vote
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record, Vote
+from pgregent.core.types.register import Incarnation, Position, Register, SyncSet
 
 OBJECTION_TIME = 3.0
 """Seconds between the start and the end of the election: a live primary reads the DCS every

@@ -9,7 +9,8 @@ from pgregent.core.retries import reset_pauses
 from pgregent.core.running_operations import Reinitializing
 from pgregent.core.standby import can_be_spared, primary_serves
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Register
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Register
 from pgregent.core.upstream import why_upstream_unavailable
 
 

@@ -15,7 +15,7 @@ from pgregent.core.operations.accepted_loss import ALIVE_WITHIN
 from pgregent.core.operations.switchover import why_dcs_unavailable
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import streaming_members
-from pgregent.core.types import Register
+from pgregent.core.types.register import Register
 
 AGAIN_AFTER = 1.0
 """Seconds after which the primary removes a member's key once more, if it is still there."""

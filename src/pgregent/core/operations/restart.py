@@ -12,7 +12,9 @@ from pgregent.core.requests import request
 from pgregent.core.retries import reset_pauses
 from pgregent.core.running_operations import Restarting
 from pgregent.core.state import State
-from pgregent.core.types import PgState, Register, Stage
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Register
 
 _RESTARTABLE = (PgState.PRIMARY, PgState.STANDBY, PgState.STOPPED)
 

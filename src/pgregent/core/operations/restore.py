@@ -30,18 +30,9 @@ from pgregent.core.standby import primary_serves
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_sync_set
 from pgregent.core.timing import surely_expired
-from pgregent.core.types import (
-    ANALYZING,
-    Durable,
-    Incarnation,
-    PgState,
-    Postgres,
-    Register,
-    Restore,
-    Stage,
-    SyncSet,
-    Term,
-)
+from pgregent.core.types.durable import Durable, Stage
+from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.register import ANALYZING, Incarnation, Register, Restore, SyncSet, Term
 
 REQUEST_TIMEOUT = 30.0
 """Seconds for which a member tries to store the cut-over."""

@@ -30,7 +30,9 @@ from pgregent.core.synchronous_standbys import (
     streaming_members,
     with_sync_set,
 )
-from pgregent.core.types import Incarnation, PgState, Record, Register, Term
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Register, Term
 
 LEAVE_LIMIT = 5.0
 """Seconds that a standby waits for the primary to take it out of the sync set."""

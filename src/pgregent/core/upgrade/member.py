@@ -23,16 +23,10 @@ from pgregent.core.requests import new_incarnation, request
 from pgregent.core.retries import may_attempt, note_failure, note_success
 from pgregent.core.running_operations import Restarting
 from pgregent.core.state import State
-from pgregent.core.types import (
-    NOBODY,
-    Durable,
-    PgState,
-    Postgres,
-    Register,
-    Stage,
-    Upgrade,
-    UpgradeReport,
-)
+from pgregent.core.types.durable import Durable, Stage
+from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.record import UpgradeReport
+from pgregent.core.types.register import NOBODY, Register, Upgrade
 
 
 def work(state: State, effect: UpgradeEffect) -> None:

@@ -4,7 +4,7 @@ from pgregent.core.effects import Stop
 from pgregent.core.operations.switchover import HANDOVER_LIMIT
 from pgregent.core.running_operations import Pause
 from pgregent.core.state import State
-from pgregent.core.types import ANALYZING, FINISHED, UPGRADING, Register, Upgrade
+from pgregent.core.types.register import ANALYZING, FINISHED, UPGRADING, Register, Upgrade
 from pgregent.core.upgrade.member import (
     end_upgrading,
     plan_copy,

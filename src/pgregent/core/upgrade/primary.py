@@ -26,7 +26,8 @@ from pgregent.core.running_operations import Pause, Upgrading
 from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_sync_set
-from pgregent.core.types import (
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import (
     ANALYZING,
     CANCELLED,
     FINISHED,
@@ -34,7 +35,6 @@ from pgregent.core.types import (
     UPGRADED,
     UPGRADING,
     Incarnation,
-    PgState,
     Register,
     Term,
     Upgrade,

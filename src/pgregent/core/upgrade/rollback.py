@@ -18,16 +18,10 @@ from pgregent.core.requests import request, write_register
 from pgregent.core.running_operations import RollingBack
 from pgregent.core.state import State
 from pgregent.core.timing import DRIFT, asynchronous_lease
-from pgregent.core.types import (
-    ANALYZING,
-    PgState,
-    Position,
-    Register,
-    Stage,
-    Upgrade,
-    UpgradeReport,
-    Vote,
-)
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import UpgradeReport, Vote
+from pgregent.core.types.register import ANALYZING, Position, Register, Upgrade
 
 
 def keep_refusal(state: State, register: Register, name: str) -> str:

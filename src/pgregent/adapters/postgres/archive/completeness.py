@@ -23,7 +23,8 @@ from pgregent.adapters.postgres.wal.segments import segment_name, segment_number
 from pgregent.core.backoff import Backoff
 from pgregent.core.divergence import diverged_at
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import ARCHIVE_FAILING, PgState, Postgres, Problem
+from pgregent.core.types.observation import PgState, Postgres, Problem
+from pgregent.core.types.problem_kinds import ARCHIVE_FAILING
 from pgregent.ports.postgres import FOLLOWED, Upstream
 
 PASS_EVERY = 1.0

@@ -24,7 +24,8 @@ from pgregent.adapters.postgres.wal.segments import segment_number
 from pgregent.adapters.postgres.wal.timelines import STUB, history_name, is_stub
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import ARCHIVE_FAILING, ARCHIVE_GAP, Problem
+from pgregent.core.types.observation import Problem
+from pgregent.core.types.problem_kinds import ARCHIVE_FAILING, ARCHIVE_GAP
 
 MAX_REJECTIONS = 2
 """A file counts as archived after this many failures, each followed by a success with another."""

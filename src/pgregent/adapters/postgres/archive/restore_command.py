@@ -161,7 +161,7 @@ async def fetch(
             timeout=timeout + extra_time_for(data_dir, name),
         )
     except Refused as error:
-        absent = isinstance(error, tools.CommandFailed) and error.code in NOT_FOUND_CODES
+        absent = isinstance(error, tools.CommandFailed) and error.exit_code in NOT_FOUND_CODES
         kind = NotArchived if absent else Refused
         raise kind(f"restore_command failed for {name}: {error}") from error
     return path

@@ -7,7 +7,8 @@ from pathlib import Path
 from pgregent.adapters.postgres import incidents
 from pgregent.adapters.postgres.atomic_files import has_group_access, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.core.types import ARCHIVE_GAP, Problem
+from pgregent.core.types.observation import Problem
+from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 
 COPY_FILE = "pgregent.dynamic.json"
 DUE_FILE = "pgregent.dynamic.due"

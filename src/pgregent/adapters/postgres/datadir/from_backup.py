@@ -185,9 +185,9 @@ class _Archive:
         try:
             await archive.read(timelines.history_name((1 << 32) - 1))
         except tools.CommandFailed as error:
-            if _KNOWN_TOOL.search(command) or not 0 < error.code <= 125:
+            if _KNOWN_TOOL.search(command) or not 0 < error.exit_code <= 125:
                 raise
-            return replace(archive, missing=(*archive.missing, error.code))
+            return replace(archive, missing=(*archive.missing, error.exit_code))
         return archive
 
     async def histories(self, first: int) -> dict[int, bytes]:
@@ -216,9 +216,9 @@ class _Archive:
                 return None
             return path.read_bytes() if name.endswith(".history") else b""
         except tools.CommandFailed as error:
-            if error.code in self.missing:
+            if error.exit_code in self.missing:
                 return None
             text = f"restore_command failed for {name}: {error}"
-            raise tools.CommandFailed(text, error.code) from error
+            raise tools.CommandFailed(text, error.exit_code) from error
         finally:
             path.unlink(missing_ok=True)

@@ -12,7 +12,7 @@ from pgregent.adapters.postgres.monitor.tablespace_disks import TablespaceDisks
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.core.errors import Refused
-from pgregent.core.types import Fault, Postgres, Problem
+from pgregent.core.types.observation import Fault, Postgres, Problem
 
 MIN_FREE_BYTES = 32 << 20
 """The minimum free space for a start or a promotion, each of which writes a new WAL segment."""

@@ -26,7 +26,7 @@ from pgregent.adapters.postgres.wal.segments import segment_name, segment_number
 from pgregent.adapters.postgres.wal.timelines import wal_timeline_at
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import Position
+from pgregent.core.types.register import Position
 
 log = logging.getLogger("pgregent")
 

@@ -16,7 +16,8 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
 from pgregent.adapters.postgres.monitor.observer import Observer, now
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import LOCALE_MISSING, PgState, Postgres, Problem
+from pgregent.core.types.observation import PgState, Postgres, Problem
+from pgregent.core.types.problem_kinds import LOCALE_MISSING
 
 LIST_EVERY = 5.0
 TEST_EVERY = 60.0

@@ -34,16 +34,9 @@ from pgregent.adapters.postgres.wal.records import (
 )
 from pgregent.adapters.postgres.wal.timelines import newest_history
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import (
-    CATALOG_LOCKED,
-    CPU_THROTTLED,
-    Fault,
-    PgState,
-    Position,
-    Postgres,
-    Problem,
-    Walsender,
-)
+from pgregent.core.types.observation import Fault, PgState, Postgres, Problem, Walsender
+from pgregent.core.types.problem_kinds import CATALOG_LOCKED, CPU_THROTTLED
+from pgregent.core.types.register import Position
 
 LOGIN_EVERY = 3.0
 """Seconds between routine login checks. With log_connections, each logs three lines. Standbys must

@@ -18,7 +18,8 @@ from pgregent.adapters.postgres.monitor.observer import Observer, now
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import DURABILITY_REDUCED, MEMBER_UNFIT, PgState, Postgres, Problem
+from pgregent.core.types.observation import PgState, Postgres, Problem
+from pgregent.core.types.problem_kinds import DURABILITY_REDUCED, MEMBER_UNFIT
 
 CHECK_EVERY = 5.0
 CHECK_AFTER = 1.0

@@ -13,7 +13,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import fetch
 from pgregent.adapters.tls_reload import Stamp, stamp
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import PgState, Postgres
+from pgregent.core.types.observation import PgState, Postgres
 
 log = logging.getLogger("pgregent")
 

@@ -22,7 +22,8 @@ from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.adapters.postgres.wal.timelines import wal_timeline_at
 from pgregent.core.damaged_wal import damage_problem
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import MEMBER_UNFIT, STANDBY_STUCK, PgState, Postgres, Problem
+from pgregent.core.types.observation import PgState, Postgres, Problem
+from pgregent.core.types.problem_kinds import MEMBER_UNFIT, STANDBY_STUCK
 
 CHECK_EVERY = 0.25
 DAMAGED_AFTER = 1.0

@@ -3,7 +3,7 @@
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import ControlFile
 from pgregent.adapters.postgres.wal.timelines import newest_history
-from pgregent.core.types import PgState, Postgres
+from pgregent.core.types.observation import PgState, Postgres
 
 RAN_AS_PRIMARY = ("in production", "shutting down", "shut down")
 """The pg_controldata states of a primary. A base backup has one too, but also a backup_label."""

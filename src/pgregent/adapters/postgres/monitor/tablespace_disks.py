@@ -12,7 +12,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from pgregent.core.types import TABLESPACE_STALLED, Problem
+from pgregent.core.types.observation import Problem
+from pgregent.core.types.problem_kinds import TABLESPACE_STALLED
 
 CHECK_EVERY = 10.0
 STALLED_AFTER = 30.0

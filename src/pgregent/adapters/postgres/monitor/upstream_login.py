@@ -12,7 +12,7 @@ from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
-from pgregent.core.types import PgState, Postgres
+from pgregent.core.types.observation import PgState, Postgres
 from pgregent.ports.postgres import Upstream
 
 TIMEOUT = 5.0

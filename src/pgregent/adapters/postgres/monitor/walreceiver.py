@@ -9,7 +9,7 @@ from pgregent.adapters.postgres.wal.records import (
     recent_record_end,
 )
 from pgregent.adapters.postgres.wal.timelines import wal_timeline_at
-from pgregent.core.types import Position
+from pgregent.core.types.register import Position
 
 
 class Walreceiver:

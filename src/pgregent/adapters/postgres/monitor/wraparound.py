@@ -8,7 +8,8 @@ from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
 from pgregent.adapters.postgres.monitor.observer import Observer, now
 from pgregent.adapters.postgres.queries.wraparound import oldest_ids
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import WRAPAROUND, PgState, Postgres, Problem
+from pgregent.core.types.observation import PgState, Postgres, Problem
+from pgregent.core.types.problem_kinds import WRAPAROUND
 from pgregent.core.wraparound import OLD_ID, describe_age
 
 CHECK_EVERY = 30.0

@@ -45,11 +45,11 @@ _PIPE_BYTES = 1 << 20
 
 
 class CommandFailed(Refused):
-    """The operator's command failed with exit code `code`."""
+    """The operator's command failed with `exit_code`."""
 
-    def __init__(self, text: str, code: int) -> None:
+    def __init__(self, text: str, exit_code: int) -> None:
         super().__init__(text)
-        self.code = code
+        self.exit_code = exit_code
 
 
 @dataclass(frozen=True, slots=True)

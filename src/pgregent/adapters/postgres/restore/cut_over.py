@@ -14,7 +14,7 @@ from pgregent.adapters.postgres.datadir import dynamic_copy
 from pgregent.adapters.postgres.restore.prepare import record_cut_over
 from pgregent.adapters.postgres.restore.workspace import Prepared, prepared
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.core.types import Restore
+from pgregent.core.types.register import Restore
 
 
 def old_data_dir(config: ServerConfig, restore: Restore) -> Path:

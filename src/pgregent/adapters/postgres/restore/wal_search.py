@@ -138,7 +138,7 @@ class WalSearch:
         try:
             await run(self._config, argv, failure, output=output, env=env, timeout=READ_TIMEOUT_S)
         except CommandFailed as error:
-            if error.code != 1:  # It also fails at the end of WAL.
+            if error.exit_code != 1:  # It also fails at the end of WAL.
                 raise
         return await asyncio.to_thread(_records, output, end)
 

@@ -19,7 +19,8 @@ from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.adapters.postgres.wal import timelines
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import SLOT_LOST, SLOT_UNPROTECTED, Problem
+from pgregent.core.types.observation import Problem
+from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_UNPROTECTED
 
 _TABLE_SYNC_SLOT = re.compile(r"pg_\d+_sync_\d+_\d+")
 """The short-lived slots that a subscription uses for the initial copy of its tables."""

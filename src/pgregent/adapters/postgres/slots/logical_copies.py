@@ -33,7 +33,8 @@ from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.adapters.postgres.wal.timelines import newest_history, newest_segments
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Bug, Refused, Unavailable
-from pgregent.core.types import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED, Problem
+from pgregent.core.types.observation import Problem
+from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED
 from pgregent.ports.postgres import Upstream
 
 MAX_FETCHED_BYTES = 1 << 30

@@ -12,7 +12,8 @@ from pgregent.adapters.postgres.slots.idle import IdleSlots
 from pgregent.adapters.postgres.slots.logical import LogicalSlots, are_in_use
 from pgregent.adapters.postgres.slots.logical_copies import LogicalCopies
 from pgregent.core.errors import Unavailable
-from pgregent.core.types import SLOT_MISSING, PgState, Postgres, Problem
+from pgregent.core.types.observation import PgState, Postgres, Problem
+from pgregent.core.types.problem_kinds import SLOT_MISSING
 from pgregent.ports.postgres import KeptSlots, Upstream
 
 REPORTED_AFTER = 30.0

@@ -25,7 +25,9 @@ from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.segments import format_lsn, segment_number
 from pgregent.adapters.postgres.wal.timelines import fork_point, read_history, wal_timeline_at
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import ARCHIVE_GAP, Position, Problem
+from pgregent.core.types.observation import Problem
+from pgregent.core.types.problem_kinds import ARCHIVE_GAP
+from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
 
 RETRY_S = 1.0

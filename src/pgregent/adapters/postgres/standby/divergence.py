@@ -21,7 +21,8 @@ from pgregent.adapters.postgres.wal.layout import CHECKPOINT_REDO, PAGE, written
 from pgregent.adapters.postgres.wal.segments import format_lsn, segment_size
 from pgregent.adapters.postgres.wal.timelines import parse_history, read_history, segment_in_history
 from pgregent.core.errors import Refused
-from pgregent.core.types import NEEDS_CLONE, Position
+from pgregent.core.types.observation import NEEDS_CLONE
+from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
 
 CHECKS = 5
@@ -37,7 +38,7 @@ class Comparison:
     """The result of one comparison."""
 
     diverged_at: int | None = 0
-    """See core.types.Divergence.lsn; 0 if the member can follow; None if unknown."""
+    """See Divergence.lsn; 0 if the member can follow; None if unknown."""
     wal_removed: bool = False
     """True if the upstream has removed the next WAL. An archive may still have it."""
     no_primary: bool = False

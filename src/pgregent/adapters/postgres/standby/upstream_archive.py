@@ -11,7 +11,9 @@ from pgregent.adapters.postgres.standby.divergence import divergence_point
 from pgregent.adapters.postgres.wal import timelines
 from pgregent.adapters.postgres.wal.segments import format_lsn, segment_size
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types import STANDBY_STUCK, Position, Problem
+from pgregent.core.types.observation import Problem
+from pgregent.core.types.problem_kinds import STANDBY_STUCK
+from pgregent.core.types.register import Position
 
 COMMAND_FILE = "standby_cluster.restore_command"
 """The file in the state directory that saves the command for the promotion, which starts when the

@@ -21,7 +21,7 @@ from pgregent.adapters.postgres.wal.records import WalFiles
 from pgregent.adapters.postgres.wal.segments import format_lsn, segment_size
 from pgregent.adapters.postgres.wal.timelines import newest_segments, segment_in_history
 from pgregent.core.errors import Refused
-from pgregent.core.types import Position
+from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
 
 MAX_BYTES = 32 << 20

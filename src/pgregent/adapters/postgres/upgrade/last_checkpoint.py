@@ -11,7 +11,7 @@ from pgregent.adapters.postgres.upgrade import facts
 from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Refused
-from pgregent.core.types import Upgrade
+from pgregent.core.types.register import Upgrade
 
 REPLAY_TIMEOUT_S = 2.0
 """Seconds without replay after which a standby gives up, unless replay is merely slow."""

@@ -34,7 +34,7 @@ from pgregent.adapters.postgres.wal.segments import format_lsn, segment_name, se
 from pgregent.adapters.postgres.wal.timelines import history_name
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Upgraded
-from pgregent.core.types import Upgrade
+from pgregent.core.types.register import Upgrade
 from pgregent.ports.postgres import Upstream
 
 WORK_DIR, BUNDLE = "upgrade-work", "upgrade.bundle"

@@ -1,0 +1,66 @@
+"""The configuration, as far as the core needs it."""
+
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """Durations are in seconds."""
+
+    name: str
+    suspect_after: float = 1.0
+    lease: float = 5.0
+    short_lease: bool = True
+    silence_timeout: float = 0.0
+    """The least silence after which an asynchronous primary is replaced."""
+    isolation_timeout: float = float("inf")
+    """The longest that an asynchronous primary serves without the DCS or a majority of members."""
+    kill_after: float = 30.0
+    """The time without contact after which a suspended primary is killed."""
+    damped_timeout: float = 20.7
+    damping_period: float = 600.0
+    """See core/failover/damping.py."""
+    standby_grace: float = 5.0
+    synchronous_node_count: int = 1
+    minimum_k: int = 0
+    synchronous: bool = True
+    maximum_lag: int = 1 << 20
+    """Bytes of WAL that a new primary may lack in asynchronous mode."""
+    heartbeat: float = 0.1
+    startup_grace: float = 5.0
+    reclaim_after: float = 1.0
+    primary_start_timeout: float = 300.0
+    slot_ttl: float = 1800.0
+    paused: bool = False
+    nofailover: bool = False
+    priority: int = 1
+    nosync: bool = False
+    sync_priority: int = 1
+    """Commits wait for this standby only while too few standbys with a higher priority stream."""
+    noloadbalance: bool = False
+    read_only_max_lag: float = 30.0
+    """See core/read_only_lag.py; 0: no limit."""
+    replicate_from: str = ""
+    """The cascading upstream (tag replicatefrom); empty: the primary."""
+    clone_source: bool = False
+    """Whether other members clone this one instead of the primary (tag clonefrom)."""
+    can_restore_without_primary: bool = False
+    """Whether it has a command that restores a backup while there is no primary."""
+    nostream: bool = False
+    """Whether this standby gets its WAL from the archive alone."""
+    follows: bool = False
+    """Whether this is to be a standby cluster: one of its members streams from another cluster."""
+    follows_host: bool = False
+    """Whether a host of that cluster is configured, and not only its archive."""
+    promotes: bool = False
+    """Whether the operator promotes this standby cluster, so that it gets a primary."""
+    pre_promote: tuple[str, ...] = field(default=(), repr=False)
+    before_stop: tuple[str, ...] = field(default=(), repr=False)
+    script_timeout: float = 60.0
+    """See core/scripts.py."""
+    use_pg_rewind: bool = True
+    use_slots: bool = True
+    host: str = ""
+    port: int = 0
+    api_url: str = ""
+    agent_pid: int = 0
