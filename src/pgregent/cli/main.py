@@ -94,7 +94,8 @@ class Commands(click.Group):
         try:
             return super().invoke(ctx)
         except Refused as refused:
-            self.fail(str(refused), _EXIT_BAD_INPUT)
+            code = f" [{refused.code}]" if refused.code else ""
+            self.fail(f"{refused}{code}", _EXIT_BAD_INPUT)
         except Unavailable as unavailable:
             self.fail(str(unavailable), _EXIT_UNAVAILABLE)
         except BrokenPipeError:

@@ -6,7 +6,15 @@ class Bug(Exception):
 
 
 class Refused(Exception):
-    """What was asked cannot be done; the message says what was found, expected, and what to do."""
+    """What was asked cannot be done; the message says what was found, expected, and what to do.
+
+    `code` names the cause for programs and tests, as in `not_primary`. It is an interface, and the
+    message is not. It is empty for input that the message names, and for another program's error.
+    """
+
+    def __init__(self, message: str, code: str = "") -> None:
+        super().__init__(message)
+        self.code = code
 
 
 class Unavailable(Exception):
