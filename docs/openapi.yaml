@@ -1030,6 +1030,8 @@ components:
           schema: {$ref: "#/components/schemas/Configuration"}
     Text:
       description: a message
+      headers:
+        Pgregent-Code: {schema: {$ref: "#/components/schemas/Code"}}
       content:
         text/plain: {schema: {type: string}}
     Error:
@@ -1041,6 +1043,7 @@ components:
             required: [error]
             properties:
               error: {type: string}
+              code: {$ref: "#/components/schemas/Code"}
     Unauthorized:
       description: user and password are missing or wrong
       headers:
@@ -1049,9 +1052,17 @@ components:
         text/plain: {schema: {type: string}}
     Forbidden:
       description: the address is not allowed, the request is cross-origin, or a client certificate is missing
+      headers:
+        Pgregent-Code: {schema: {$ref: "#/components/schemas/Code"}}
       content:
         text/plain: {schema: {type: string}}
   schemas:
+    Code:
+      type: string
+      description: >-
+        The cause of a refusal. Unlike the message, it is the same in all releases. It is absent if the status or the
+        input that the message names is the cause.
+      example: stale_request
     Configuration:
       type: object
       description: "Patroni's dynamic configuration; docs/configuration.md has its keys under bootstrap.dcs"

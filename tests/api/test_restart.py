@@ -29,6 +29,8 @@ class Agent:
         self.state, self.react = state, react
         self.events: list[Event] = []
         self.port = 0
+        self.code = ""
+        """The code of the last response."""
 
     def post(self, event: Event) -> None:
         self.events.append(event)
@@ -41,6 +43,7 @@ class Agent:
             aiohttp.ClientSession(timeout=limit) as session,
             session.request(verb, f"http://{LOOPBACK}:{self.port}{path}", data=data) as answer,
         ):
+            self.code = answer.headers.get("Pgregent-Code", "")
             return answer.status, await answer.text()
 
 

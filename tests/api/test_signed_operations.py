@@ -44,6 +44,8 @@ class Agent:
     """The real server, and the events that the requests posted."""
 
     port: int = 0
+    code: str = ""
+    """The code of the last response."""
     events: list[Event] = field(default_factory=list[Event])
 
     async def post(self, path: str, body: bytes, mac: str | None) -> tuple[int, str]:
@@ -55,7 +57,9 @@ class Agent:
             aiohttp.ClientSession(timeout=limit) as session,
             session.post(url, data=body, headers=headers) as answer,
         ):
-            return answer.status, (await answer.json()).get("error", "")
+            document = await answer.json()
+            self.code = document.get("code", "")
+            return answer.status, document.get("error", "")
 
     async def ask(self, path: str, asked: object) -> tuple[int, str]:
         """A request of somebody who holds the key."""
@@ -98,7 +102,7 @@ async def test_a_restart_request_cannot_be_replayed() -> None:
     )
     async with agent(state) as asked:
         code, error = await asked.ask(RESTART, {"started_at": ""})
-        assert (code, error) == (409, "the agent or PostgreSQL has restarted in the meantime")
+        assert (code, asked.code) == (409, "stale_request")
         assert asked.events == []
         assert await asked.ask(RESTART, {"started_at": run_id(state)}) == (202, "")
         state.dcs_ok = False
@@ -112,8 +116,8 @@ async def test_a_reinitialize_request_cannot_be_replayed() -> None:
     state = standby()
     state.peer("n1").heard_at, state.dcs_ok = state.now, True
     async with agent(state) as asked:
-        code, error = await asked.ask(REINITIALIZE, {"incarnation": "an older one"})
-        assert (code, error) == (409, "the member has been recloned in the meantime")
+        code, _ = await asked.ask(REINITIALIZE, {"incarnation": "an older one"})
+        assert (code, asked.code) == (409, "stale_request")
         assert asked.events == []
         assert await asked.ask(REINITIALIZE, {"incarnation": state.me.id}) == (202, "")
         assert asked.events == [Reinitialize()]

@@ -19,6 +19,7 @@ from pgregent.api.node import Node
 from pgregent.api.restart import RestartService
 from pgregent.api.schedule import ScheduledSwitchover
 from pgregent.api.signed.operations import SignedOperations
+from pgregent.api.signing import RESET_DAMPING
 from pgregent.api.switchover import SwitchoverService
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
@@ -86,6 +87,8 @@ class Agent:
         self.reloads = 0
         self.later = FakeSchedule()
         self.port = 0
+        self.code = ""
+        """The code of the last response."""
 
     def reload(self) -> None:
         self.reloads += 1
@@ -100,6 +103,7 @@ class Agent:
             aiohttp.ClientSession(timeout=limit) as session,
             session.request(verb, url, data=json.dumps(body)) as answer,
         ):
+            self.code = answer.headers.get("Pgregent-Code", "")
             return answer.status, await answer.text()
 
 
@@ -231,8 +235,9 @@ async def test_a_switchover_is_scheduled_and_cancelled() -> None:
         message = "failed to write failover key into DCS: dcs: silent"
         assert await asked.ask("/switchover", body) == (503, message)
         assert (await asked.ask("/switchover", {}, "DELETE"))[0] == 503
-        asked.later.fails = Refused("changed")
+        asked.later.fails = Refused("changed", "stale_request")
         assert await asked.ask("/switchover", {}, "DELETE") == (409, "changed")
+        assert asked.code == "stale_request"
         assert asked.events == []
 
 
@@ -326,6 +331,19 @@ async def test_the_primarys_error_is_passed_on(error: Exception, code: int, word
 
     async with agent(standby(), ask=refuse) as asked:
         assert await asked.ask("/switchover", {"leader": "n1"}) == (code, words)
+
+
+async def test_a_forwarded_refusal_keeps_its_code() -> None:
+    leader = node(ready_for_switchover())
+    async with served(leader, operations(leader, lambda _: None).routes()) as port:
+
+        async def forward(api_url: str, asked: Switchover) -> None:
+            url = f"http://{LOOPBACK}:{port}/patroni"
+            await SignedClient(KEY, None).start(url, RESET_DAMPING, {"term": 2})
+
+        async with agent(standby(), ask=forward) as asked:
+            status, _ = await asked.ask("/switchover", {"leader": "n1"})
+            assert (status, asked.code) == (412, "stale_request")
 
 
 async def test_forwarding_fails_if_the_agent_is_down_or_has_another_key() -> None:

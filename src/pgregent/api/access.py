@@ -11,6 +11,7 @@ from aiohttp import web
 
 from pgregent.adapters import dns
 from pgregent.api import cross_origin
+from pgregent.api.responses import text_response
 from pgregent.config.sections.rest import BasicAuth, RestSecurity
 
 SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS"})
@@ -39,17 +40,17 @@ class Access:
         # Browsers let any page open a WebSocket, and send messages through it.
         changes = request.method not in SAFE_METHODS or "Upgrade" in request.headers
         if changes and cross_origin.is_cross_origin(request, self.rest.extra_headers):
-            return web.Response(status=403, text=cross_origin.REFUSAL)
+            return text_response(403, cross_origin.REFUSAL, "cross_origin")
         if request.path in self.unprotected() and not await self._is_known_host(request):
-            return web.Response(status=403, text=_UNKNOWN_HOST)
+            return text_response(403, _UNKNOWN_HOST, "unknown_host")
         if request.method in SAFE_METHODS:
             return None
         rest = self.rest
         restricted = rest.allowlist or rest.allowlist_include_members
         if restricted and not await self._is_allowlisted(request):
-            return web.Response(status=403, text="Access is denied")
+            return text_response(403, "Access is denied", "not_allowlisted")
         if rest.verify_client != "none" and not _has_certificate(request):
-            return web.Response(status=403, text="client certificate required")
+            return text_response(403, "client certificate required", "no_client_certificate")
         if request.path in self.signed:
             return None
         if rest.authentication is not None:
@@ -59,10 +60,11 @@ class Access:
             return None
         if await _is_among(request.remote, [*_LOOPBACK, *self.members()]):
             return None
-        return web.Response(
-            status=403,
-            text="Access is denied: changes are accepted only from the members' hosts unless "
+        return text_response(
+            403,
+            "Access is denied: changes are accepted only from the members' hosts unless "
             "restapi.authentication, restapi.allowlist or restapi.verify_client is set",
+            "unknown_host",
         )
 
     async def _is_known_host(self, request: web.Request) -> bool:

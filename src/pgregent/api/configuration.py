@@ -6,7 +6,8 @@ from typing import Any, Protocol
 from aiohttp import web
 
 from pgregent.api.body import read_object
-from pgregent.api.server import error_response, json_errors, read_routes, text_response, with_slash
+from pgregent.api.responses import error_response, json_errors, text_response
+from pgregent.api.server import read_routes, with_slash
 from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasConflict, CasResult, CasUnknown
 
@@ -54,7 +55,7 @@ def routes(stored: ConfigStore) -> list[web.RouteDef]:
         try:
             await stored.replace(document)
         except Unavailable as unavailable:
-            return error_response(502, _OUTCOME_UNKNOWN.format(unavailable))
+            return error_response(502, _OUTCOME_UNKNOWN.format(unavailable), "outcome_unknown")
         return web.json_response(document)
 
     return [
@@ -78,7 +79,7 @@ def write_error(result: CasResult) -> web.Response | None:
     """Return the response for a failed write, or None if the configuration was stored."""
     if isinstance(result, CasConflict):
         why = "the configuration was changed concurrently; check it and try again"
-        return error_response(409, why)
+        return error_response(409, why, "config_changed")
     if isinstance(result, CasUnknown):
-        return error_response(503, _OUTCOME_UNKNOWN.format(result.reason))
+        return error_response(503, _OUTCOME_UNKNOWN.format(result.reason), "outcome_unknown")
     return None

@@ -11,7 +11,7 @@ from aiohttp import web
 
 from pgregent.api.body import read_signed
 from pgregent.api.node import Node
-from pgregent.api.server import json_errors
+from pgregent.api.responses import json_errors
 from pgregent.api.signing import FACTS, PROBES
 from pgregent.core import codec, explain
 from pgregent.core.heartbeat import record_of

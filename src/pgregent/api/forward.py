@@ -49,7 +49,8 @@ class SignedClient:
         reply = await self.post(api_url, path, fields)
         if reply.status == 409:
             with suppress(ValueError):
-                raise Refused(str(json.loads(reply.body).get("error")))
+                error = json.loads(reply.body)
+                raise Refused(str(error.get("error")), str(error.get("code", "")))
         if reply.status != 202:
             raise Unavailable("peer", f"{URL(api_url).with_path(path)} returned {reply}")
 

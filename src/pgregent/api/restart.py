@@ -13,6 +13,8 @@ from aiohttp import web
 
 from pgregent.api.body import is_set, read_object
 from pgregent.api.node import Node
+from pgregent.api.polling import wait_until
+from pgregent.api.responses import Rejected, text_errors, text_response
 from pgregent.api.restart_conditions import parse_conditions
 from pgregent.api.schedule import (
     MAX_OVERDUE_S,
@@ -20,7 +22,7 @@ from pgregent.api.schedule import (
     parse_scheduled_time,
     seconds_since,
 )
-from pgregent.api.server import text_response, with_slash
+from pgregent.api.server import with_slash
 from pgregent.core.effects import Clone
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Reinitialize, Restart
@@ -33,7 +35,6 @@ TRIAL_S = 15.0
 """Seconds for which a restart waits for its trial start."""
 _SCHEDULE_POLL_S = 0.1
 _NO_SCHEDULE_POLL_S = 1.0
-_POLL_S = 0.05
 _BEGIN_S = 10.0
 """Seconds to wait for a reinitialization to start its base backup, or to be cancelled."""
 
@@ -62,7 +63,8 @@ class RestartService:
         if obstacle:
             raise Refused(
                 f"PostgreSQL would not start again, so it keeps running: {obstacle}; correct "
-                "that, or use --no-trial"
+                "that, or use --no-trial",
+                "would_not_start",
             )
 
     def restart(self, *, ends_sessions: bool = False) -> None:
@@ -77,20 +79,17 @@ class RestartService:
             raise Refused(refusal)
         self.post(Reinitialize(is_set(body, "from_leader")))
 
-    def schedule(self, body: Mapping[str, Any], *, replace: bool = False) -> web.Response:
+    def schedule(self, body: Mapping[str, Any], *, replace: bool = False) -> None:
         """Schedule the restart in a request's body; with `replace`, instead of an existing one.
-        Raises HTTPBadRequest for invalid conditions."""
+        Raises Rejected, and HTTPBadRequest for invalid conditions."""
         parse_conditions(body)
         node = self.node
         if node.state.settings.paused:
-            return text_response(500, "Can't schedule restart in the paused state")
+            raise Rejected(500, "Can't schedule restart in the paused state", "paused")
         at = parse_scheduled_time(body.get("schedule"), "restart")
-        if isinstance(at, web.Response):
-            return at
         if node.scheduled_restart is not None and not replace:
-            return text_response(409, "Another restart is already scheduled")
+            raise Rejected(409, "Another restart is already scheduled", "already_scheduled")
         node.scheduled_restart = ScheduledRestart(at, body, node.state.postgres.started_at)
-        return text_response(202, "Restart scheduled")
 
     async def run(self) -> None:
         """Start each scheduled restart when it is due, until cancelled."""
@@ -103,51 +102,51 @@ class RestartService:
     def routes(self) -> list[web.RouteDef]:
         """Return Patroni's routes, which use its status codes and texts."""
         return with_slash(
-            web.post("/restart", self._restart),
+            web.post("/restart", text_errors(self._restart)),
             web.delete("/restart", self._cancel),
-            web.post("/reinitialize", self._reinitialize),
+            web.post("/reinitialize", text_errors(self._reinitialize, 503)),
         )
 
     async def _cancel(self, request: web.Request) -> web.Response:
         if self.node.scheduled_restart is None:
-            return text_response(404, "no restarts are scheduled")
+            return text_response(404, "no restarts are scheduled", "not_scheduled")
         self.node.scheduled_restart = None
         return text_response(200, "scheduled restart deleted")
 
     async def _restart(self, request: web.Request) -> web.Response:
         body, state = await read_object(request, optional=True), self.node.state
         if "schedule" in body:
-            return self.schedule(body)
+            self.schedule(body)
+            return text_response(202, "Restart scheduled")
         wanted = parse_conditions(body)
         if not wanted.are_met(self.node):
-            return text_response(503, "restart conditions are not satisfied")
+            return text_response(503, "restart conditions are not satisfied", "conditions_not_met")
         started_at = state.server_started_at
         timeout = wanted.timeout or state.settings.primary_start_timeout
         try:
             self.restart()
         except Refused as refused:
-            return text_response(503, f"restart failed: {refused}")
-        if not await _wait_until(lambda: state.restarting is None, timeout):
-            return text_response(503, f"postgres is still starting: {state.why}")
+            return text_response(503, f"restart failed: {refused}", refused.code)
+        if not await wait_until(lambda: state.restarting is None, timeout):
+            return text_response(503, f"postgres is still starting: {state.why}", "still_running")
         if state.server_started_at == started_at:
-            return text_response(503, f"restart failed: {state.restart_failure or state.why}")
-        if not await _wait_until(lambda: state.server.opened or not state.is_primary, timeout):
-            return text_response(503, f"postgres is still starting: {state.why}")
+            return text_response(
+                503, f"restart failed: {state.restart_failure or state.why}", "operation_failed"
+            )
+        if not await wait_until(lambda: state.server.opened or not state.is_primary, timeout):
+            return text_response(503, f"postgres is still starting: {state.why}", "still_running")
         return text_response(200, "restarted successfully")
 
     async def _reinitialize(self, request: web.Request) -> web.Response:
         body = await read_object(request, optional=True)
         state = self.node.state
-        try:
-            self.reinitialize(body)
-        except Refused as refused:
-            return text_response(503, str(refused))
-        await _wait_until(
+        self.reinitialize(body)
+        await wait_until(
             lambda: not state.reinitializing or state.clone_in_progress is not None, _BEGIN_S
         )
         if state.reinitializing or isinstance(state.pg, Clone):
             return text_response(200, "reinitialize started")
-        return text_response(503, f"reinitialize failed: {state.why}")
+        return text_response(503, f"reinitialize failed: {state.why}", "operation_failed")
 
 
 def pop_due_restart(node: Node) -> bool:
@@ -171,16 +170,4 @@ def pop_due_restart(node: Node) -> bool:
     else:
         log.info("starting the restart scheduled for %s", at)
         return True
-    return False
-
-
-async def _wait_until(done: Callable[[], bool], seconds: float) -> bool:
-    """Poll until `done()` is true; False after `seconds`. The first poll is delayed, so that the
-    core has handled an event that was just posted."""
-    loop = asyncio.get_running_loop()
-    until = loop.time() + seconds
-    while loop.time() < until:
-        await asyncio.sleep(_POLL_S)
-        if done():
-            return True
     return False

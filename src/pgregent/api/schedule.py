@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Protocol
 
-from aiohttp import web
+from pgregent.api.responses import Rejected
 
 MAX_OVERDUE_S = 15.0
 """Seconds that a scheduled operation may be overdue and still start. Patroni uses 1.5 times
@@ -54,17 +54,17 @@ class SwitchoverSchedule(Protocol):
         ...
 
 
-def parse_scheduled_time(value: object, action: str) -> datetime | web.Response:
-    """Parse the time for a scheduled `action`, or return the response that rejects it."""
+def parse_scheduled_time(value: object, action: str) -> datetime:
+    """Parse the time for a scheduled `action`. Raises Rejected."""
     at = parse_time(value)
     if at is None:
         why = "Unable to parse scheduled timestamp. It should be in an unambiguous format"
-        return web.Response(status=422, text=f"{why}, e.g. ISO 8601")
+        raise Rejected(422, f"{why}, e.g. ISO 8601", "invalid_time")
     if at.tzinfo is None:
         why = f"Timezone information is mandatory for the scheduled {action}"
-        return web.Response(status=400, text=why)
+        raise Rejected(400, why, "no_time_zone")
     if at < datetime.now(UTC):
-        return web.Response(status=422, text=f"Cannot schedule {action} in the past")
+        raise Rejected(422, f"Cannot schedule {action} in the past", "time_in_past")
     return at
 
 

@@ -1,4 +1,4 @@
-"""The agent's web server: Patroni's read-only routes, response helpers, and client timeouts."""
+"""The agent's web server: Patroni's read-only routes, and client timeouts."""
 
 import asyncio
 import contextlib
@@ -10,8 +10,9 @@ from aiohttp import web
 from pgregent.api import health, metrics, patroni_documents
 from pgregent.api.access import Access
 from pgregent.api.node import Node
+from pgregent.api.responses import Handler, error_response
 from pgregent.config.bounded_json import BYTES_MAX
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.errors import Refused
 
 IDLE_S = 10.0
 """Seconds after which a connection without complete request headers is closed. Not for
@@ -23,7 +24,6 @@ BODY_S = 1.0
 BACKLOG = 1024
 
 ReadHandler = Callable[[web.Request], web.Response | Awaitable[web.Response]]
-Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
@@ -129,14 +129,14 @@ def routes(node: Node) -> list[web.RouteDef]:
 
 def read_routes(path: str, answer: ReadHandler) -> list[web.RouteDef]:
     """Return GET, HEAD and OPTIONS routes for `path`. The last two respond like GET, but without a
-    body. Refused becomes a JSON error with code 400."""
+    body. Refused becomes a JSON error with status 400."""
 
     async def handle(request: web.Request) -> web.Response:
         try:
             found = answer(request)
             response = found if isinstance(found, web.Response) else await found
         except Refused as refused:
-            response = error_response(400, str(refused))
+            response = error_response(400, str(refused), refused.code)
         return web.Response(status=response.status) if request.method == "OPTIONS" else response
 
     return with_slash(web.get(path, handle), web.options(path, handle))
@@ -149,33 +149,6 @@ def with_slash(*routes: web.RouteDef) -> list[web.RouteDef]:
         for route in routes
         for path in sorted({route.path, route.path.rstrip("/") + "/"})
     ]
-
-
-def json_errors(handler: Handler, refused: int = 409) -> Handler:
-    """Wrap `handler`: Refused becomes a JSON error with the code `refused`, Unavailable a 503."""
-
-    async def handle(request: web.Request) -> web.StreamResponse:
-        try:
-            return await handler(request)
-        except (Refused, Unavailable) as error:
-            return error_response(refused if isinstance(error, Refused) else 503, str(error))
-
-    return handle
-
-
-def error_response(status: int, text: str) -> web.Response:
-    """Return a JSON error. `text` has one line for each error."""
-    return web.json_response({"error": "; ".join(text.splitlines())}, status=status)
-
-
-def text_response(status: int, text: str) -> web.Response:
-    """Return a plain text response, as Patroni's actions do."""
-    return web.Response(status=status, text=text)
-
-
-def started_response(**more: int) -> web.Response:
-    """Return the response for an operation that has started."""
-    return web.json_response({"begun": True, **more}, status=202)
 
 
 @web.middleware

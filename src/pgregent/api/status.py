@@ -12,6 +12,7 @@ from pgregent.api.server import read_routes
 from pgregent.core import explain
 from pgregent.core.codec import plain
 from pgregent.core.effects import Clone, RemoveOldVersion
+from pgregent.core.errors import Refused
 from pgregent.core.heartbeat import record_of, serving
 from pgregent.core.state import State
 from pgregent.core.tolerance import explain_tolerance
@@ -135,6 +136,13 @@ def _upgrade(node: Node) -> dict[str, Any] | None:
 def run_id(state: State) -> str:
     """Return an identifier that changes with each start of PostgreSQL or of this agent."""
     return f"{state.started_at:.6f} {state.server_started_at:.6f}"
+
+
+def require_same_run(state: State, started_at: str) -> None:
+    """Raise Refused unless `started_at` is the current `run_id`."""
+    if started_at != run_id(state):
+        why = "the agent or PostgreSQL has restarted in the meantime; try again"
+        raise Refused(why, "stale_request")
 
 
 def _member(state: State, record: Record, register: Register | None, end: int) -> dict[str, Any]:

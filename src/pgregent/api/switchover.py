@@ -1,6 +1,5 @@
 """Switchover and manual failover: the service, and Patroni's routes for it."""
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
@@ -10,8 +9,10 @@ from aiohttp import web
 
 from pgregent.api.body import read_object
 from pgregent.api.node import primary_record
+from pgregent.api.polling import polls
+from pgregent.api.responses import Rejected, text_errors, text_response
 from pgregent.api.schedule import ScheduledSwitchover, SwitchoverSchedule, parse_scheduled_time
-from pgregent.api.server import text_response, with_slash
+from pgregent.api.server import with_slash
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
 from pgregent.core.heartbeat import serving
@@ -21,7 +22,6 @@ from pgregent.core.types.register import Register
 
 WAIT_S = 20.0
 """Seconds that a request waits for the new primary, as in Patroni."""
-_POLL_S = 0.05
 
 ForwardToPrimary = Callable[[str, Switchover], Awaitable[None]]
 """Starts a switchover on the agent at an API URL. Raises Refused with that agent's reason, and
@@ -70,12 +70,12 @@ class SwitchoverService:
     def routes(self) -> list[web.RouteDef]:
         """Return Patroni's routes, which use its status codes and texts."""
         return with_slash(
-            web.post("/switchover", partial(self._change_primary, action="switchover")),
-            web.delete("/switchover", self._cancel),
-            web.post("/failover", partial(self._change_primary, action="failover")),
+            web.post("/switchover", text_errors(partial(self._switch, action="switchover"))),
+            web.delete("/switchover", text_errors(self._cancel)),
+            web.post("/failover", text_errors(partial(self._switch, action="failover"))),
         )
 
-    async def _change_primary(self, request: web.Request, action: str) -> web.Response:
+    async def _switch(self, request: web.Request, action: str) -> web.Response:
         body = await read_object(request)
         scheduled = body.get("scheduled_at")
         wanted = parse_request(body, action)
@@ -88,64 +88,53 @@ class SwitchoverService:
         if wanted.leader == wanted.candidate:
             return text_response(400, "Switchover target and source are the same")
         if scheduled:
-            return await self.schedule(wanted, scheduled)
-        if impossible := self._precondition_error(wanted):
-            return text_response(412, impossible)
-        return await self._switch_over(wanted)
-
-    async def schedule(self, wanted: SwitchoverRequest, scheduled_at: object) -> web.Response:
-        """Schedule the switchover. Whether it is possible is checked only when it is due."""
-        if self.state.settings.paused:
-            return text_response(400, "Can't schedule switchover in the paused state")
-        at = parse_scheduled_time(scheduled_at, "switchover")
-        if isinstance(at, web.Response):
-            return at
-        register = self.state.register
-        primary = register.primary.name if register and _has_leader(register) else "nobody"
-        if wanted.leader != primary:
-            return text_response(412, f"leader name does not match: {primary} is the leader")
+            await self.schedule(wanted, scheduled)
+            return text_response(202, "Switchover scheduled")
+        register, ended = self._check(wanted), self.state.switchovers_ended
         try:
-            await self.store.schedule(ScheduledSwitchover(at, wanted.leader, wanted.candidate))
-        except Unavailable as unavailable:
-            return text_response(503, f"failed to write failover key into DCS: {unavailable}")
-        return text_response(202, "Switchover scheduled")
-
-    async def _cancel(self, request: web.Request) -> web.Response:
-        try:
-            cancelled = await self.store.cancel()
+            await self._start_on_primary(register, Switchover(register.term, wanted.candidate))
         except Refused as refused:
-            return text_response(409, str(refused))
-        except Unavailable as unavailable:
-            return text_response(503, str(unavailable))
-        if cancelled:
-            return text_response(200, "scheduled switchover deleted")
-        return text_response(404, "no switchover is scheduled")
-
-    def _precondition_error(self, wanted: SwitchoverRequest) -> str:
-        """Return why this agent rejects the request; empty if the primary has to decide."""
-        state, register = self.state, self.state.register
-        if register is None or not _has_leader(register) or register.electing:
-            return f"{wanted.action} is not possible: there is no primary: {state.why}"
-        if wanted.leader and wanted.leader != register.primary.name:
-            return f"leader name does not match: {register.primary.name} is the leader"
-        known = {state.me.name, *(n for n, p in state.peers.items() if p.record is not None)}
-        if wanted.candidate and wanted.candidate not in known:
-            return f"candidate does not exists: the members are {', '.join(sorted(known))}"
-        if wanted.candidate == register.primary.name:
-            return f"{wanted.action} is not possible: {wanted.candidate} is already the leader"
-        return ""
-
-    async def _switch_over(self, wanted: SwitchoverRequest) -> web.Response:
-        register = self.state.register
-        assert register is not None
-        event, ended = Switchover(register.term, wanted.candidate), self.state.switchovers_ended
-        try:
-            await self._start_on_primary(register, event)
-        except Refused as refused:
-            return text_response(412, f"{wanted.action} is not possible: {refused}")
+            return text_response(412, f"{wanted.action} is not possible: {refused}", refused.code)
         except Unavailable as unavailable:
             return text_response(503, f"{wanted.action} is not possible: {unavailable}")
         return await self._wait_for_outcome(register, wanted, ended)
+
+    async def schedule(self, wanted: SwitchoverRequest, scheduled_at: object) -> None:
+        """Schedule the switchover. Whether it is possible is checked only when it is due. Raises
+        Rejected, Unavailable."""
+        if self.state.settings.paused:
+            raise Rejected(400, "Can't schedule switchover in the paused state", "paused")
+        at = parse_scheduled_time(scheduled_at, "switchover")
+        register = self.state.register
+        primary = register.primary.name if register and _has_leader(register) else "nobody"
+        if wanted.leader != primary:
+            raise _leader_mismatch(primary)
+        try:
+            await self.store.schedule(ScheduledSwitchover(at, wanted.leader, wanted.candidate))
+        except Unavailable as unavailable:
+            raise Unavailable("failed to write failover key into DCS", str(unavailable)) from None
+
+    async def _cancel(self, request: web.Request) -> web.Response:
+        if await self.store.cancel():
+            return text_response(200, "scheduled switchover deleted")
+        return text_response(404, "no switchover is scheduled", "not_scheduled")
+
+    def _check(self, wanted: SwitchoverRequest) -> Register:
+        """Return the register whose primary has to decide about the request. Raises Rejected."""
+        state, register = self.state, self.state.register
+        impossible = f"{wanted.action} is not possible"
+        if register is None or not _has_leader(register) or register.electing:
+            raise Rejected(412, f"{impossible}: there is no primary: {state.why}", "no_primary")
+        if wanted.leader and wanted.leader != register.primary.name:
+            raise _leader_mismatch(register.primary.name)
+        known = {state.me.name, *(n for n, p in state.peers.items() if p.record is not None)}
+        if wanted.candidate and wanted.candidate not in known:
+            why = f"candidate does not exists: the members are {', '.join(sorted(known))}"
+            raise Rejected(412, why, "unknown_member")
+        if wanted.candidate == register.primary.name:
+            why = f"{impossible}: {wanted.candidate} is already the leader"
+            raise Rejected(412, why, "already_primary")
+        return register
 
     async def _start_on_primary(self, register: Register, event: Switchover) -> None:
         if register.primary.name == self.state.me.name:
@@ -162,24 +151,18 @@ class SwitchoverService:
     ) -> web.Response:
         """Wait for the new primary and return the response. `ended` is the number of switchovers
         that had ended on this member before the request."""
-        loop = asyncio.get_running_loop()
-        began = loop.time()
-        stopped = False
-        while loop.time() - began < WAIT_S:
-            await asyncio.sleep(_POLL_S)
+        state, action, stopped = self.state, wanted.action.title(), False
+        async for _ in polls(WAIT_S):
             serves = self._register_if_serving()
             if serves is None:
                 stopped = True
-                continue
-            if serves.term > before.term or (serves.follows and serves.primary != before.primary):
+            elif serves.term > before.term or (serves.follows and serves.primary != before.primary):
                 return _success_response(wanted, serves.primary.name)
-            if self.state.switchovers_ended > ended:
-                failure = self.state.switchover_failure
-                return text_response(503, f"{wanted.action.title()} failed: {failure}")
-            if stopped:
-                return text_response(503, f"{wanted.action.title()} failed: {self.state.why}")
-        why = f"{wanted.action.title()} status unknown after {WAIT_S:g} seconds"
-        return text_response(503, f"{why}: {self.state.why}")
+            elif stopped or state.switchovers_ended > ended:
+                why = state.switchover_failure if state.switchovers_ended > ended else state.why
+                return text_response(503, f"{action} failed: {why}", "operation_failed")
+        why = f"{action} status unknown after {WAIT_S:g} seconds: {state.why}"
+        return text_response(503, why, "still_running")
 
     def _register_if_serving(self) -> Register | None:
         """Return the register if its primary accepts writes, or if this is a standby cluster."""
@@ -192,6 +175,10 @@ class SwitchoverService:
             return register if serving(state) else None
         record = primary_record(state)
         return register if record is not None and record.serving else None
+
+
+def _leader_mismatch(primary: str) -> Rejected:
+    return Rejected(412, f"leader name does not match: {primary} is the leader", "leader_mismatch")
 
 
 def _has_leader(register: Register) -> bool:

@@ -8,7 +8,7 @@ from aiohttp import web
 
 from pgregent.api.body import read_object, read_signed
 from pgregent.api.configuration import ConfigStore, write_error
-from pgregent.api.server import json_errors
+from pgregent.api.responses import json_errors
 from pgregent.api.signing import EDIT_CONFIG, RELOAD, SHOW_CONFIG
 from pgregent.ports.keyring import Key
 

@@ -10,9 +10,9 @@ from pgregent.adapters.faults import freeze, kill_at_once, victims
 from pgregent.adapters.network_partition import addresses, cut_off
 from pgregent.api.body import read_signed
 from pgregent.api.node import Node
-from pgregent.api.server import json_errors, started_response
+from pgregent.api.responses import json_errors, started_response
 from pgregent.api.signing import DRILL
-from pgregent.api.status import Processes, run_id
+from pgregent.api.status import Processes, require_same_run
 from pgregent.core.errors import Refused
 from pgregent.ports.keyring import Key
 
@@ -37,10 +37,10 @@ class Drill:
             raise web.HTTPBadRequest(reason=f"expected one of {', '.join(FAULTS)} as the fault")
         if not self._node.drill:
             raise Refused(
-                "drills are disabled; set `pgregent.drill: true` to allow killing this member"
+                "drills are disabled; set `pgregent.drill: true` to allow killing this member",
+                "drills_disabled",
             )
-        if body["started_at"] != run_id(self._node.state):
-            raise Refused("the agent or PostgreSQL has restarted in the meantime")
+        require_same_run(self._node.state, body["started_at"])
         if fault == "partition":
             await asyncio.to_thread(lambda: cut_off(self._peer_addresses(), dry_run=True))
         asyncio.get_running_loop().call_later(_DELAY_S, self._inject, fault)

@@ -8,9 +8,9 @@ from aiohttp import web
 from pgregent.api import signing
 from pgregent.api.body import is_set, read_object, read_signed
 from pgregent.api.node import Node
+from pgregent.api.responses import json_errors, started_response
 from pgregent.api.restart import RestartService
-from pgregent.api.server import error_response, json_errors, started_response
-from pgregent.api.status import run_id
+from pgregent.api.status import require_same_run, run_id
 from pgregent.api.switchover import SwitchoverService, parse_request
 from pgregent.core.errors import Refused
 from pgregent.core.events import AcceptLoss, Event, Remove, ResetDamping, RestoreDcs, Switchover
@@ -57,7 +57,7 @@ class SignedOperations:
         term = (await read_signed(request, self.key, term=int))["term"]
         register = self.node.state.register
         if register is None or term != register.term:
-            raise Refused("the primary has changed in the meantime")
+            raise Refused("the primary has changed in the meantime", "stale_request")
         self.post(ResetDamping(term))
         return started_response()
 
@@ -67,8 +67,7 @@ class SignedOperations:
         terminate = is_set(options, "terminate")
         if is_set(options, "trial"):
             await self.restarts.try_start()
-        if body["started_at"] != run_id(self.node.state):
-            raise Refused("the agent or PostgreSQL has restarted in the meantime")
+        require_same_run(self.node.state, body["started_at"])
         self.restarts.restart(ends_sessions=terminate)
         return started_response()
 
@@ -76,7 +75,7 @@ class SignedOperations:
         body = await read_signed(request, self.key, incarnation=str)
         options = await read_object(request)
         if body["incarnation"] != self.node.state.me.id:
-            raise Refused("the member has been recloned in the meantime")
+            raise Refused("the member has been recloned in the meantime", "stale_request")
         self.restarts.reinitialize(options)
         return started_response()
 
@@ -86,17 +85,17 @@ class SignedOperations:
         )
         node, action, options = self.node, body["action"], body["asked"]
         if (body["started_at"], body["schedules"]) != (run_id(node.state), node.schedules):
-            raise Refused("the member has restarted or its schedule has changed; try again")
+            raise Refused(
+                "the member has restarted or its schedule has changed; try again", "stale_request"
+            )
         if action == "restart":
-            response = self.restarts.schedule(options, replace=True)
+            self.restarts.schedule(options, replace=True)
         elif action == "switchover":
             at = options.get("scheduled_at")
-            response = await self.switchovers.schedule(parse_request(options, action), at)
+            await self.switchovers.schedule(parse_request(options, action), at)
         else:
             reason = f"action: found {action!r}, expected restart or switchover"
             raise web.HTTPBadRequest(reason=reason)
-        if response.status != 202:
-            return error_response(503 if response.status == 503 else 409, str(response.text))
         node.schedules += 1
         return web.json_response({"scheduled": True}, status=202)
 
@@ -114,10 +113,13 @@ class SignedOperations:
         seq, state = (await read_signed(request, self.key, seq=int))["seq"], self.node.state
         if not state.register_lost:
             raise Refused(
-                "nothing to restore: the DCS has not lost any data that this member knows of"
+                "nothing to restore: the DCS has not lost any data that this member knows of",
+                "nothing_to_restore",
             )
         if state.register is None or state.register.seq != seq:
-            raise Refused("the member's copy of the register has changed; try again")
+            raise Refused(
+                "the member's copy of the register has changed; try again", "stale_request"
+            )
         return self._start(RestoreDcs(seq))
 
     def _start(self, event: Event, refusal: str = "") -> web.Response:

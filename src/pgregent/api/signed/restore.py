@@ -28,7 +28,7 @@ from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.api import signing
 from pgregent.api.body import is_set, read_object, read_signed
 from pgregent.api.node import Node
-from pgregent.api.server import json_errors, started_response
+from pgregent.api.responses import json_errors, started_response
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import CutOver, Event
 from pgregent.core.operations.restore import cut_over_refusal, newest_term, restore_refusal
@@ -72,7 +72,9 @@ class SignedRestore:
         stopped = tuple(str(name) for name in body["stopped"])
         undo, register = is_set(options, "undo"), self._node.state.register
         if body["after"] != (register.restore.id if register and register.restore else 0):
-            raise Refused("another restore has replaced the cluster in the meantime")
+            raise Refused(
+                "another restore has replaced the cluster in the meantime", "stale_request"
+            )
         match body["action"]:
             case "status":
                 return web.json_response(self._status(run))
@@ -121,7 +123,7 @@ class SignedRestore:
         """Start the work, or continue to wait for it. Respond with its step, or with its result."""
         job, now = self._jobs.get(kind), self._node.state.now
         if job is not None and job.run != run and self._is_watched(job):
-            raise Refused("another restore is in progress")
+            raise Refused("another restore is in progress", "restore_in_progress")
         goes_on = job is not None and not job.task.done() and not job.task.cancelling()
         if job is None or job.asked != asked or not (job.run == run or goes_on):
             task = asyncio.create_task(self._replace(job, work))
@@ -133,7 +135,7 @@ class SignedRestore:
         if self._jobs.get(kind) is job:
             del self._jobs[kind]
         if job.task.cancelled():
-            raise Refused("the restore was cancelled")
+            raise Refused("the restore was cancelled", "cancelled")
         return web.json_response({"result": job.task.result()})
 
     async def _replace(self, earlier: _Job | None, work: Callable[[], Work]) -> Answer:
@@ -184,9 +186,11 @@ class SignedRestore:
     def _old_data(self) -> Path:
         register = self._node.state.register
         if register is None or register.restore is None:
-            raise Refused("there is no restore to undo")
+            raise Refused("there is no restore to undo", "nothing_to_undo")
         if not (old := old_data_dir(self._server.config, register.restore)).is_dir():
-            raise Refused(f"{old} does not exist: choose a member that has it with --member")
+            raise Refused(
+                f"{old} does not exist: choose a member that has it with --member", "no_old_data"
+            )
         return old
 
     def _cut_over(
@@ -194,7 +198,7 @@ class SignedRestore:
     ) -> web.Response:
         new = prepared(self._server.config)
         if new is None or new.timeline != timeline:
-            raise Refused("the prepared data directory is gone: restore again")
+            raise Refused("the prepared data directory is gone: restore again", "not_prepared")
         event = CutOver(after, new.system_id, timeline, stopped, undo)
         if why := cut_over_refusal(self._node.state, event):
             raise Refused(why)

@@ -16,8 +16,8 @@ from pgregent.api import signing
 from pgregent.api.body import is_set, read_object, read_signed
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
-from pgregent.api.server import json_errors, started_response
-from pgregent.api.status import run_id
+from pgregent.api.responses import json_errors, started_response
+from pgregent.api.status import require_same_run
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import AbortUpgrade, Event, FinishUpgrade, RollBackUpgrade, StartUpgrade
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING
@@ -61,11 +61,14 @@ class SignedUpgrade:
         body = await read_signed(request, self._key, run=str, bin_dir=str, started_at=str)
         state, running = self._node.state, self._check
         if running is None or running.run != body["run"]:
-            self._require_same_run(body["started_at"])
+            require_same_run(state, body["started_at"])
             if state.register is not None and state.register.pending_upgrade is not None:
-                raise Refused("an upgrade is already in progress")
+                raise Refused("an upgrade is already in progress", "upgrade_in_progress")
             if running is not None and not running.task.done():
-                raise Refused("an earlier check is still running; try again when it has ended")
+                raise Refused(
+                    "an earlier check is still running; try again when it has ended",
+                    "check_in_progress",
+                )
             task = asyncio.create_task(self._run_check(Path(body["bin_dir"])))
             running = self._check = _Check(body["run"], task)
         await asyncio.wait({running.task}, timeout=_CHECK_POLL_S)
@@ -90,10 +93,6 @@ class SignedUpgrade:
                 )
         return report
 
-    def _require_same_run(self, started_at: str) -> None:
-        if started_at != run_id(self._node.state):
-            raise Refused("the agent or PostgreSQL has restarted in the meantime; try again")
-
     async def _change_phase(self, request: web.Request) -> web.Response:
         body = await read_signed(request, self._key, action=str, id=int)
         state, upgrade_id = self._node.state, body["id"]
@@ -106,7 +105,9 @@ class SignedUpgrade:
             case "start":
                 to = await read_signed(request, self._key, bin_dir=str, major=int)
                 if state.register is None or state.register.seq + 1 != upgrade_id:
-                    raise Refused("the cluster has changed in the meantime; try again")
+                    raise Refused(
+                        "the cluster has changed in the meantime; try again", "stale_request"
+                    )
                 if why := upgrade_refusal(state, kept):
                     raise Refused(why)
                 self._post(
@@ -131,7 +132,8 @@ class SignedUpgrade:
         if version.major != config.major:
             raise Refused(
                 f"{config.bin_dir} contains PostgreSQL {version}: set postgresql.bin_dir to "
-                f"version {config.major} again, and restart this member's agent"
+                f"version {config.major} again, and restart this member's agent",
+                "wrong_version",
             )
         self._post(RollBackUpgrade(upgrade_id, str(config.bin_dir), version.major))
 
@@ -139,12 +141,14 @@ class SignedUpgrade:
         """Use another minor version from the next start of PostgreSQL on."""
         body = await read_signed(request, self._key, bin_dir=str, started_at=str)
         config, bin_dir, state = self._server.config, Path(body["bin_dir"]), self._node.state
-        self._require_same_run(body["started_at"])
+        require_same_run(state, body["started_at"])
         if not state.running or (state.register and state.register.pending_upgrade):
             raise Refused(f"not possible in this state: {state.why}")
         version = await asyncio.to_thread(check_new_bin_dir, bin_dir, config.owner)
         if version.major != config.major:
-            raise Refused(f"{bin_dir} contains PostgreSQL {version}, expected {config.major}")
+            raise Refused(
+                f"{bin_dir} contains PostgreSQL {version}, expected {config.major}", "wrong_version"
+            )
         if bin_dir.resolve() != config.bin_dir:
             await self._server.use_bin_dir(bin_dir)
         return started_response()

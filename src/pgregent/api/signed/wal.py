@@ -9,7 +9,7 @@ from yarl import URL
 
 from pgregent.api.body import read_signed
 from pgregent.api.forward import SignedClient
-from pgregent.api.server import json_errors
+from pgregent.api.responses import json_errors
 from pgregent.api.signing import HEADER, WAL, is_signed, sign
 from pgregent.core.errors import Unavailable
 from pgregent.ports.keyring import Key

@@ -6,7 +6,7 @@ from pgregent.api.body import read_object
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
 from pgregent.api.query_peers import query_peers
-from pgregent.api.server import json_errors, started_response
+from pgregent.api.responses import json_errors, started_response
 from pgregent.api.signing import REINITIALIZE, RESTART
 from pgregent.api.status import run_id
 from pgregent.core.heartbeat import record_of
