@@ -20,7 +20,7 @@ ROOT = HERE.parents[1]
 PYTHON = Path("/usr/bin/python3").resolve()
 HOME = "usr/lib/pgregent"
 """functions.sh explains what is in it."""
-SYSTEM = ROOT / "src/pgregent/cli/hosts/system"
+SYSTEM = ROOT / "src/pgregent/hosts/system"
 UNITS = sorted(SYSTEM.glob("*.service"))
 PATRONI_NAMES = ("patroni", "patronictl")
 COMPLETIONS = {

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from pgregent.cli.docs_table import tables
-from pgregent.config.docs_table import fill_page
+from tests.docs.command_tables import tables
+from tests.docs.config_tables import fill_page
 
 PAGE = Path(__file__).parents[2] / "docs" / "commands.md"
 
@@ -11,5 +11,5 @@ PAGE = Path(__file__).parents[2] / "docs" / "commands.md"
 def test_the_page_has_the_parsers_tables() -> None:
     page = PAGE.read_text(encoding="utf-8")
     assert fill_page(page, tables()) == page, (
-        "run: python -m pgregent.cli.docs_table docs/commands.md"
+        "run: python -m tests.docs.command_tables docs/commands.md"
     )

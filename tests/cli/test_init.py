@@ -9,11 +9,11 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from pgregent.cli.hosts.merge import plan_update
 from pgregent.cli.main import main
 from pgregent.cli.member_files import load_members
 from pgregent.config.load import load, load_config
 from pgregent.core.errors import Refused
+from pgregent.hosts.merge import plan_update
 
 pytestmark = pytest.mark.needs("openssl")
 

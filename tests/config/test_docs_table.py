@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.config.docs_table import fill_page, rows, tables
+from tests.docs.config_tables import fill_page, rows, tables
 
 PAGE = Path(__file__).parents[2] / "docs" / "configuration.md"
 
@@ -12,7 +12,7 @@ PAGE = Path(__file__).parents[2] / "docs" / "configuration.md"
 def test_the_page_has_the_schemas_tables() -> None:
     page = PAGE.read_text(encoding="utf-8")
     assert fill_page(page, tables()) == page, (
-        "run: python -m pgregent.config.docs_table docs/configuration.md"
+        "run: python -m tests.docs.config_tables docs/configuration.md"
     )
 
 

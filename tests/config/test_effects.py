@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.config.docs_table import rows
 from tests.config.test_consul_and_kubernetes import IGNORED
+from tests.docs.config_tables import rows
 
 TESTS = Path(__file__).parents[1]
 

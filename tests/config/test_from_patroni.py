@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 import yaml
 
-from pgregent.config.docs_table import rows
 from pgregent.config.ignored_keys import IGNORED_KEYS
 from pgregent.config.load import check_config
 from pgregent.config.sections.base import NO_EFFECT
 from pgregent.config.unsupported_keys import UNSUPPORTED_KEYS
 from tests.config.test_load import MINIMAL
+from tests.docs.config_tables import rows
 
 PAGE = Path(__file__).parents[2] / "docs" / "from-patroni.md"
 ROLES = ("superuser", "replication", "rewind")

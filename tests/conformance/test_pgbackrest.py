@@ -11,9 +11,9 @@ import pytest
 import yaml
 
 from pgregent.adapters.postgres.process import tools
-from pgregent.cli.hosts import cluster_file
-from pgregent.cli.hosts.services import PGBACKREST
-from pgregent.cli.hosts.templates import host_files
+from pgregent.hosts import cluster_file
+from pgregent.hosts.services import PGBACKREST
+from pgregent.hosts.templates import host_files
 from tests.conformance import pg
 from tests.conformance.test_from_backup import documented_bootstraps
 from tests.conformance.test_restore_command import NO_SLOTS, recycle_wal, rows, run

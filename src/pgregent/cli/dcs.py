@@ -14,7 +14,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.synchronous_standbys import satisfies_all
 
 if TYPE_CHECKING:
-    from pgregent.cli.hosts.step import Step
+    from pgregent.hosts.step import Step
 
 
 @click.group("dcs")
@@ -35,7 +35,7 @@ def rebuild(force: bool) -> None:
     The lost servers must stay off, or they would form a second DCS. Bring each back with `pgregent
     dcs rejoin`, or install a new host in its place.
     """
-    from pgregent.cli.hosts.dcs_rebuild import Ensemble
+    from pgregent.hosts.dcs_rebuild import Ensemble
 
     ensemble = Ensemble.installed()
     lost = " and ".join(server.address for server in ensemble.others)
@@ -60,7 +60,7 @@ def rejoin(force: bool) -> None:
     With ZooKeeper, also run it on the host of `dcs rebuild`, after the first of the other hosts.
     There it keeps the data.
     """
-    from pgregent.cli.hosts.dcs_rebuild import Ensemble
+    from pgregent.hosts.dcs_rebuild import Ensemble
 
     _run(Ensemble.installed().plan_rejoin(), "Make these changes?", force)
     click.echo("Done. `pgregent doctor` shows which DCS servers are still missing")

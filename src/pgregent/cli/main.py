@@ -17,8 +17,8 @@ from pgregent.core.errors import Refused, Unavailable
 
 COMMANDS = {
     "up": "up",
-    "init": "hosts.init",
-    "install": "hosts.install",
+    "init": "init",
+    "install": "install",
     "list": "list:list_members",
     "topology": "list:topology",
     "top": "top",

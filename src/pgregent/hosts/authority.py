@@ -18,11 +18,11 @@ from typing import Self
 from pydantic import TypeAdapter, ValidationError
 
 from pgregent.adapters.postgres.atomic_files import remove_file, write_file
-from pgregent.cli.hosts import certificates
-from pgregent.cli.hosts.certificates import Ca
-from pgregent.cli.hosts.merge import read_text
-from pgregent.cli.hosts.services import CA
 from pgregent.core.errors import Refused
+from pgregent.hosts import certificates
+from pgregent.hosts.certificates import Ca
+from pgregent.hosts.merge import read_text
+from pgregent.hosts.services import CA
 
 CA_KEY = "ca.key"
 _CHANGE = ".ca-change.json"

@@ -8,9 +8,9 @@ from typing import Self
 
 from pydantic import TypeAdapter, ValidationError
 
-from pgregent.cli.hosts.cluster_file import HostName
-from pgregent.cli.hosts.layouts import LayoutName
 from pgregent.core.errors import Refused
+from pgregent.hosts.cluster_file import HostName
+from pgregent.hosts.layouts import LayoutName
 
 ETC = Path("/etc/pgregent")
 MANIFEST = "host.json"

@@ -4,10 +4,15 @@ import json
 import shlex
 
 from pgregent.adapters.entry import haproxy, pgbouncer
-from pgregent.cli.hosts import cluster_file, keepalived, pgbackrest
-from pgregent.cli.hosts.cluster_file import Cluster
-from pgregent.cli.hosts.layouts import LAYOUTS
-from pgregent.cli.hosts.services import (
+from pgregent.config.load import check_config, format_errors
+from pgregent.config.schema import AgentConfig
+from pgregent.config.types import HostPort
+from pgregent.config.yaml_document import Finding
+from pgregent.core.errors import Refused
+from pgregent.hosts import cluster_file, keepalived, pgbackrest
+from pgregent.hosts.cluster_file import Cluster
+from pgregent.hosts.layouts import LAYOUTS
+from pgregent.hosts.services import (
     CA,
     ETC,
     HOST_PEM,
@@ -23,12 +28,7 @@ from pgregent.cli.hosts.services import (
     SHELL,
     Manifest,
 )
-from pgregent.cli.hosts.yaml_overlay import overlay
-from pgregent.config.load import check_config, format_errors
-from pgregent.config.schema import AgentConfig
-from pgregent.config.types import HostPort
-from pgregent.config.yaml_document import Finding
-from pgregent.core.errors import Refused
+from pgregent.hosts.yaml_overlay import overlay
 
 _SOCKETS = "/var/run/postgresql"
 _CA, _PEM = ETC / CA, ETC / HOST_PEM

@@ -13,9 +13,9 @@ from typing import Any
 
 import yaml
 
-from pgregent.cli.hosts.merge import read_text
-from pgregent.cli.hosts.services import CA, HOST_PEM, MEMBERS, Manifest
 from pgregent.core.errors import Refused
+from pgregent.hosts.merge import read_text
+from pgregent.hosts.services import CA, HOST_PEM, MEMBERS, Manifest
 
 AGENT, ETCD, ZOOKEEPER = "agent", "etcd", "zookeeper"
 TIMEOUT_S = 3.0

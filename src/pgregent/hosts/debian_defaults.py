@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.cli.hosts import systemd
-from pgregent.cli.hosts.services import POOLER_PORT, POSTGRESQL_PORT
 from pgregent.core.errors import Refused
+from pgregent.hosts import systemd
+from pgregent.hosts.services import POOLER_PORT, POSTGRESQL_PORT
 
 _FIRST_USER_OID = 16384
 _POOLER_INI = Path("/etc/pgbouncer/pgbouncer.ini")

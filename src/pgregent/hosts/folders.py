@@ -4,13 +4,13 @@ from collections.abc import Collection
 from pathlib import Path
 
 from pgregent.adapters.postgres.atomic_files import file_errors, write_file
-from pgregent.cli.hosts import authority, certificates, cluster_file
-from pgregent.cli.hosts.authority import CA_KEY, Authority
-from pgregent.cli.hosts.cluster_file import Cluster
-from pgregent.cli.hosts.merge import Update, plan_update, read_text
-from pgregent.cli.hosts.services import CA, HOST_PEM
-from pgregent.cli.hosts.templates import host_files
 from pgregent.core.errors import Refused
+from pgregent.hosts import authority, certificates, cluster_file
+from pgregent.hosts.authority import CA_KEY, Authority
+from pgregent.hosts.cluster_file import Cluster
+from pgregent.hosts.merge import Update, plan_update, read_text
+from pgregent.hosts.services import CA, HOST_PEM
+from pgregent.hosts.templates import host_files
 
 _BASES = ".generated"
 

@@ -1,4 +1,4 @@
-"""Generates the tables of docs/commands.md: `python -m pgregent.cli.docs_table`."""
+"""Generates the tables of docs/commands.md: `python -m tests.docs.command_tables`."""
 
 import inspect
 import sys
@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from pgregent.cli.main import main
-from pgregent.config.docs_table import fill_page
+from tests.docs.config_tables import fill_page
 
 _SHARED = {"-c", "-d"}
 """Options that the page describes once for all commands."""

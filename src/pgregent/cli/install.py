@@ -26,7 +26,7 @@ def command(folder: str, check: bool, keep: tuple[str, ...], force: bool) -> Non
     files, and reloads the services whose files have changed. It never restarts a member's
     PostgreSQL or HAProxy.
     """
-    from pgregent.cli.hosts.steps import plan
+    from pgregent.hosts.steps import plan
 
     host, steps = plan(Path(folder), [Path(file) for file in keep])
     shown = [f"  {step.text}" for step in steps if step.text]

@@ -17,12 +17,12 @@ from pathlib import Path
 from typing import Self, TypeVar
 
 from pgregent.adapters.postgres.atomic_files import file_errors, write_file
-from pgregent.cli.hosts import etcd_join, other_hosts, systemd
-from pgregent.cli.hosts.merge import Update, read_text
-from pgregent.cli.hosts.other_hosts import AGENT, ETCD, ZOOKEEPER, Server
-from pgregent.cli.hosts.services import ETC, MANIFEST, SERVICES, Manifest
-from pgregent.cli.hosts.step import Step
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.hosts import etcd_join, other_hosts, systemd
+from pgregent.hosts.merge import Update, read_text
+from pgregent.hosts.other_hosts import AGENT, ETCD, ZOOKEEPER, Server
+from pgregent.hosts.services import ETC, MANIFEST, SERVICES, Manifest
+from pgregent.hosts.step import Step
 
 _ZOO_CFG, _ETCD_ENV = ETC / "zoo.cfg", ETC / "etcd.env"
 _LOST = "# Until `pgregent dcs rejoin`: "

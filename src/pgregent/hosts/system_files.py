@@ -5,9 +5,9 @@ import sysconfig
 from collections.abc import Collection
 from pathlib import Path
 
-from pgregent.cli.hosts import ownership
-from pgregent.cli.hosts.services import Service
 from pgregent.core.errors import Refused
+from pgregent.hosts import ownership
+from pgregent.hosts.services import Service
 
 SOURCE = Path(__file__).with_name("system")
 _PACKAGE_BIN = "/usr/lib/pgregent/current/bin"

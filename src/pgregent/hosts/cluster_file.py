@@ -11,13 +11,13 @@ import yaml
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PlainValidator, ValidationError
 
 from pgregent.adapters.postgres.process.installation import MAJOR_MAX, MAJOR_MIN
-from pgregent.cli.hosts.layouts import LayoutName
 from pgregent.config.files import read_document
 from pgregent.config.load import format_errors
 from pgregent.config.sections.base import Name
 from pgregent.config.types import SECRET
 from pgregent.config.yaml_document import Document
 from pgregent.core.errors import Refused
+from pgregent.hosts.layouts import LayoutName
 
 NAME = "cluster.yml"
 _DCS_SERVERS = 3

@@ -16,8 +16,8 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from pgregent.adapters.postgres.atomic_files import remove_file, write_file
-from pgregent.cli.hosts.services import CA, ETC, ETCD_PORT
 from pgregent.core.errors import Unavailable
+from pgregent.hosts.services import CA, ETC, ETCD_PORT
 
 JOIN_FILE = ETC / "etcd-join.env"
 """Overrides etcd.env until the server has joined."""

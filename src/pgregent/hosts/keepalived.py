@@ -7,8 +7,8 @@ import zlib
 
 from pgregent.adapters.entry.haproxy import Entry
 from pgregent.adapters.postgres.atomic_files import file_errors
-from pgregent.cli.hosts.cluster_file import Cluster
 from pgregent.core.errors import Refused
+from pgregent.hosts.cluster_file import Cluster
 
 _INTERFACE = "@INTERFACE@"
 

@@ -14,7 +14,9 @@ from pathlib import Path
 from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.process.installation import postgres_version
-from pgregent.cli.hosts import (
+from pgregent.config.load import load_config
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.hosts import (
     etcd_join,
     keepalived,
     other_hosts,
@@ -24,10 +26,10 @@ from pgregent.cli.hosts import (
     systemd,
     trust,
 )
-from pgregent.cli.hosts.debian_defaults import unused_services
-from pgregent.cli.hosts.layouts import LAYOUTS
-from pgregent.cli.hosts.merge import Update, plan_update, read_text
-from pgregent.cli.hosts.services import (
+from pgregent.hosts.debian_defaults import unused_services
+from pgregent.hosts.layouts import LAYOUTS
+from pgregent.hosts.merge import Update, plan_update, read_text
+from pgregent.hosts.services import (
     CA,
     ETC,
     HOST_PEM,
@@ -41,9 +43,7 @@ from pgregent.cli.hosts.services import (
     Manifest,
     Service,
 )
-from pgregent.cli.hosts.step import Step
-from pgregent.config.load import load_config
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.hosts.step import Step
 
 _BASES = Path("/var/lib/pgregent/installed")
 _SETTLE_S = 2.0

@@ -4,10 +4,10 @@ import ssl
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from pgregent.cli.hosts import certificates, other_hosts
-from pgregent.cli.hosts.other_hosts import AGENT, Server
-from pgregent.cli.hosts.services import CA, ETC, HOST_PEM, Manifest
 from pgregent.core.errors import Refused
+from pgregent.hosts import certificates, other_hosts
+from pgregent.hosts.other_hosts import AGENT, Server
+from pgregent.hosts.services import CA, ETC, HOST_PEM, Manifest
 
 _EXPIRED = 10
 """OpenSSL's X509_V_ERR_CERT_HAS_EXPIRED."""

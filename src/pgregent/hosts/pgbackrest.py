@@ -5,10 +5,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from pgregent.cli.hosts.cluster_file import Option
-from pgregent.cli.hosts.merge import read_text
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused
+from pgregent.hosts.cluster_file import Option
+from pgregent.hosts.merge import read_text
 
 PATH = Path("/etc/pgbackrest/pgbackrest.conf")
 _OLD_PATH = Path("/etc/pgbackrest.conf")

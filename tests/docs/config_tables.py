@@ -1,4 +1,4 @@
-"""Generates the tables of docs/configuration.md: `python -m pgregent.config.docs_table`."""
+"""Generates the tables of docs/configuration.md: `python -m tests.docs.config_tables`."""
 
 import re
 import sys

@@ -90,7 +90,7 @@ def command(
     Run it again to add a host, or after you have edited DIR/cluster.yml. It keeps the passwords,
     the CA, and your changes in the folders.
     """
-    from pgregent.cli.hosts import cluster_file, folders
+    from pgregent.hosts import cluster_file, folders
 
     directory = Path(output)
     request = cluster_file.Request(
