@@ -12,8 +12,8 @@ import pytest
 from pgregent.agent import callbacks
 from pgregent.agent.callbacks import Callbacks
 from pgregent.config.sections.callbacks import Callbacks as Section
-from pgregent.core.running_operations import Shutdown
 from pgregent.core.state import State
+from pgregent.core.state.operations import Shutdown
 from pgregent.core.types.observation import PgState, Postgres
 from tests.api.members import N1, N2, PRIMARY, STANDBY, primary, standby, with_register
 from tests.conformance import pg
@@ -108,9 +108,11 @@ async def test_a_primary_that_becomes_a_standby(tmp_path: Path, watch: Watch) ->
     one = watch(state, scripts)
     await observe(one, state, PRIMARY)
     await scripts.wait_for_calls(1)
-    state.demoting = Shutdown(0.0, holding=True)  # A brief hold does not make it a standby.
+    state.operations.demotion = Shutdown(
+        0.0, holding=True
+    )  # A brief hold does not make it a standby.
     await observe(one, state, PRIMARY)
-    state.demoting = None
+    state.operations.demotion = None
     await observe(one, state, STOPPED)
     await scripts.wait_for_calls(2)
     await observe(one, state, STARTING, STANDBY)
@@ -126,16 +128,16 @@ async def test_a_primary_that_cannot_start_again(tmp_path: Path, watch: Watch) -
     one = watch(state, scripts)
     await observe(one, state, PRIMARY)
     await scripts.wait_for_calls(1)
-    state.start_failures = 1  # As after any server that ends soon after its start.
+    state.process.start_failures = 1  # As after any server that ends soon after its start.
     await observe(one, state, STOPPED)
     expected = ["on_start primary demo", "on_stop primary demo"]
     assert await scripts.wait_for_calls(2) == expected
     await observe(one, state, STARTING, STOPPED)
-    state.start_error = 'unrecognized configuration parameter "foo"'
+    state.process.start_error = 'unrecognized configuration parameter "foo"'
     await observe(one, state, STOPPED, STARTING, STOPPED)
     expected += ["on_role_change demoted demo"]
     assert await scripts.wait_for_calls(3) == expected
-    state.start_error = ""
+    state.process.start_error = ""
     await observe(one, state, STANDBY)
     assert await scripts.wait_for_calls(4) == [*expected, "on_role_change replica demo"]
 

@@ -82,6 +82,6 @@ def test_a_copy_from_an_older_release_is_not_a_lost_register() -> None:
     step(state, PeerHeard(Record(N1, 1, PgState.PRIMARY, register=REGISTER)), 10.0)
     assert state.register is REGISTER
     step(state, RegisterRead(complete, 10.1), 10.2)
-    assert not state.register_lost
-    assert state.read_at == 10.1
+    assert not state.dcs.lost
+    assert state.dcs.read_at == 10.1
     assert state.register is complete, "the DCS shows more of the same"

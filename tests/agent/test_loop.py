@@ -143,7 +143,7 @@ async def test_a_read_counts_from_the_time_of_the_request(tmp_path: Path) -> Non
         await listener.knows.wait()
         assert agent.state.register == REGISTER
         assert dcs.asked == [100.0]
-        assert agent.state.read_at == 100.0
+        assert agent.state.dcs.read_at == 100.0
 
 
 async def test_a_write_counts_from_the_time_of_the_request(tmp_path: Path) -> None:
@@ -154,7 +154,7 @@ async def test_a_write_counts_from_the_time_of_the_request(tmp_path: Path) -> No
         await listener.knows.wait()
         assert agent.state.register is not None and agent.state.register.primary.name == "n1"
         assert dcs.asked == [100.0, 103.0]
-        assert agent.state.read_at == 103.0
+        assert agent.state.dcs.read_at == 103.0
 
 
 async def test_state_is_on_disk_before_it_is_published(tmp_path: Path) -> None:

@@ -29,7 +29,7 @@ def settled() -> State:
     server.upstream, server.upstream_term = N1, REGISTER.term
     server.upstream_address, server.application_name = ("127.0.0.1", 5432), state.me.label
     hear_primary(state, 0.0)
-    assert state.settled
+    assert state.agent.settled
     return state
 
 

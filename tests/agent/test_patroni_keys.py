@@ -23,8 +23,8 @@ from pgregent.agent.patroni_keys.writer import (
 from pgregent.api.schedule import ScheduledRestart
 from pgregent.core.codec import Keys, encode
 from pgregent.core.errors import Refused
-from pgregent.core.running_operations import Shutdown
 from pgregent.core.state import State
+from pgregent.core.state.operations import Shutdown
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Position, Register, SyncSet
 from pgregent.ports.dcs import CasDone
@@ -215,18 +215,18 @@ async def test_the_leader_key_is_removed_when_the_primary_stops_serving(world: W
     state = primary()
     async with world.member(state):
         await world.until("all keys", complete)
-        state.demoting = Shutdown(0.0, holding=True)
+        state.operations.demotion = Shutdown(0.0, holding=True)
         stopped = time.monotonic()
         seen = await world.until("it is gone", absent("leader"))
         assert time.monotonic() - stopped < writer.ROUND_S
         assert {"initialize", "sync", "status", "history", "members/n1"} <= set(seen)
-        state.demoting = None
+        state.operations.demotion = None
         await world.until("it is back", leader("n1"))
 
 
 async def test_a_stale_leader_key_is_removed_if_it_names_this_member(world: World) -> None:
     state = primary()
-    state.demoting = Shutdown(0.0, holding=True)
+    state.operations.demotion = Shutdown(0.0, holding=True)
     await world.put("leader", "n1")
     async with world.member(state):
         await world.until("it is gone", absent("leader"))
@@ -251,7 +251,7 @@ async def test_a_new_primary_takes_the_key_and_keeps_it(world: World) -> None:
             before = (await world.versions())[f"{BASE}/leader"]
             old.postgres = replace(old.postgres, position=Position(4, END))
             await world.until("n1 had a round", lambda s: '"timeline":4' in s.get("members/n1", ""))
-            old.demoting = Shutdown(0.0, holding=True)
+            old.operations.demotion = Shutdown(0.0, holding=True)
             old.postgres = replace(old.postgres, state=PgState.STOPPED)
             await world.until(
                 "n1 has updated its key", lambda s: '"state":"running"' not in s["members/n1"]

@@ -11,7 +11,10 @@ from aiohttp import web
 from pgregent.api import cluster, server
 from pgregent.api.access import Access
 from pgregent.api.node import Node
-from pgregent.core.state import Peer, State
+from pgregent.core.state import State
+from pgregent.core.state.agent import Heartbeats
+from pgregent.core.state.dcs import DcsView
+from pgregent.core.state.peer import Peer
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.observation import PgState, Postgres, Walsender
 from pgregent.core.types.record import Record
@@ -86,10 +89,9 @@ def state(me: Incarnation, postgres: Postgres, **settings: Any) -> State:
         now=NOW,
         epoch=EPOCH,
         postgres=postgres,
-        read_at=NOW - 0.5,
-        dcs_ok=True,
+        dcs=DcsView(reads=True, read_at=NOW - 0.5),
         why="all is well",
-        sent_at={7: NOW - 0.2},
+        heartbeats=Heartbeats(sent_at={7: NOW - 0.2}),
     )
     for other in {N1, N2, N3} - {me}:
         reported = record(other, PRIMARY if other == N1 else STANDBY, serving=other == N1)

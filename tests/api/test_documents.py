@@ -92,7 +92,7 @@ def test_a_standby() -> None:
 
 def test_a_member_that_knows_nothing() -> None:
     made = primary()
-    made.postgres, made.read_at = Postgres(PgState.UNKNOWN), float("-inf")
+    made.postgres, made.dcs.read_at = Postgres(PgState.UNKNOWN), float("-inf")
     document = patroni_documents.member(node(with_register(made, electing=True)))
     assert (document["state"], document["cluster_unlocked"]) == ("unknown", True)
     assert document["dcs_last_seen"] == 0
@@ -101,7 +101,7 @@ def test_a_member_that_knows_nothing() -> None:
 
 def test_a_primary_without_the_dcs() -> None:
     made = primary()
-    made.dcs_ok = False
+    made.dcs.reads = False
     assert patroni_documents.member(node(made))["failsafe_mode_is_active"] is True
 
 
@@ -238,7 +238,7 @@ def test_a_dead_member_is_forgotten_as_patroni_does() -> None:
     assert forgotten == {"n2": "no heartbeat for 31 s; commits or a failover may need this member"}
     silent.beat_changed_at = NOW - 5.0
     assert names() == ["n1", "n2", "n3"], "it still writes to the DCS"
-    silent.beat_changed_at, made.dcs_ok = NOW - 31.0, False
+    silent.beat_changed_at, made.dcs.reads = NOW - 31.0, False
     assert names() == ["n1", "n2", "n3"], "nobody can tell"
 
 
@@ -335,9 +335,9 @@ def test_pending_restart() -> None:
     assert other | of_n2 == other
     assert "pending_restart" not in third
     assert parse_metrics(metrics.render(subject))["patroni_pending_restart"] == 1
-    subject.pending_since = subject.state.server_started_at
+    subject.pending_since = subject.state.process.started_at
     assert patroni_documents.member(subject)["pending_restart"]
-    subject.state.server_started_at = 7.0
+    subject.state.process.started_at = 7.0
     assert "pending_restart" not in patroni_documents.member(subject), "it was started since"
     assert parse_metrics(metrics.render(node(primary())))["patroni_pending_restart"] == 0
     assert "pending_restart" not in patroni_documents.member(node(primary()))

@@ -11,8 +11,9 @@ from pgregent.api import health
 from pgregent.api.node import Node
 from pgregent.core.effects import Clone, Stop
 from pgregent.core.events import Switchover
-from pgregent.core.running_operations import SwitchingOver
-from pgregent.core.state import ServerRun, State
+from pgregent.core.state import State
+from pgregent.core.state.operations import SwitchingOver
+from pgregent.core.state.server import ServerRun
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import Position
 from tests.api.members import (

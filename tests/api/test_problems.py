@@ -11,7 +11,8 @@ from pgregent.api.ui.view import view
 from pgregent.cli import list as list_command
 from pgregent.cli import why
 from pgregent.cli.problems import warnings
-from pgregent.core.state import Peer, State
+from pgregent.core.state import State
+from pgregent.core.state.peer import Peer
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP, SLOT_MISSING
 from tests.api.members import N2, N3, NOW, PRIMARY, STANDBY, node, primary, record, standby

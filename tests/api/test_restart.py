@@ -13,8 +13,8 @@ from pgregent.api import restart
 from pgregent.api.restart import RestartService
 from pgregent.core.effects import Clone
 from pgregent.core.events import Event, Reinitialize, Restart
-from pgregent.core.running_operations import Reinitializing, Restarting
 from pgregent.core.state import State
+from pgregent.core.state.operations import Reinitializing, Restarting
 from pgregent.core.types.observation import Postgres
 from tests.api.members import LOOPBACK, N1, node, primary, served, standby
 
@@ -62,7 +62,7 @@ async def agent(
 
 def serving() -> State:
     state = primary()
-    state.server.opened, state.dcs_ok, state.read_at = True, True, state.now
+    state.server.opened, state.dcs.reads, state.dcs.read_at = True, True, state.now
     return state
 
 
@@ -77,11 +77,11 @@ def in_steps(*steps: Reaction, every: float = 0.1) -> Reaction:
 
 
 def begins(state: State) -> None:
-    state.restarting = Restarting(0.0)
+    state.operations.restart = Restarting(0.0)
 
 
 def starts(state: State) -> None:
-    state.restarting, state.server_started_at, state.server.opened = None, 7.0, False
+    state.operations.restart, state.process.started_at, state.server.opened = None, 7.0, False
 
 
 def opens(state: State) -> None:
@@ -89,7 +89,7 @@ def opens(state: State) -> None:
 
 
 def aborts(state: State) -> None:
-    state.restarting, state.why = None, "an election has begun"
+    state.operations.restart, state.why = None, "an election has begun"
 
 
 # --- a restart -----------------------------------------------------------------------------------
@@ -122,7 +122,7 @@ async def test_a_restart_that_takes_long() -> None:
 
 async def test_a_rejected_restart_reports_the_reason() -> None:
     async with agent(serving()) as asked:
-        asked.state.dcs_ok, asked.state.dcs_error = False, "no answer"
+        asked.state.dcs.reads, asked.state.dcs.error = False, "no answer"
         code, text = await asked.ask("/restart/", {})
         assert code == 503
         assert text.startswith("restart failed: the DCS is unavailable (no answer)")
@@ -217,16 +217,16 @@ def healthy_standby() -> State:
     state = standby()
     peer = state.peers["n1"]
     assert peer.record is not None
-    peer.heard_at, state.dcs_ok = state.now, True
+    peer.heard_at, state.dcs.reads = state.now, True
     return state
 
 
 def waits(state: State) -> None:
-    state.reinitializing = Reinitializing(0.0)
+    state.operations.reinit = Reinitializing(0.0)
 
 
 def copies(state: State) -> None:
-    state.reinitializing, state.pg = None, Clone(N1, 3)
+    state.operations.reinit, state.pg = None, Clone(N1, 3)
     state.postgres = Postgres()
 
 
@@ -240,7 +240,7 @@ async def test_reinitialize_responds_once_the_clone_has_started() -> None:
 
 async def test_an_aborted_reinitialize_reports_the_reason() -> None:
     def no_more(state: State) -> None:
-        state.reinitializing, state.why = None, "an election has begun"
+        state.operations.reinit, state.why = None, "an election has begun"
 
     async with agent(healthy_standby(), in_steps(waits, no_more)) as asked:
         message = "reinitialize failed: an election has begun"

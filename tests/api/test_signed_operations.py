@@ -32,6 +32,7 @@ from pgregent.core.events import (
     Switchover,
 )
 from pgregent.core.state import State
+from pgregent.core.state.dcs import RegisterLoss
 from tests.api.members import LOOPBACK, N2, node, primary, served, standby
 from tests.api.test_switchover import operations
 
@@ -77,7 +78,7 @@ async def agent(state: State) -> AsyncIterator[Agent]:
 
 def with_lost_register(state: State) -> State:
     """Mark the DCS as having lost the register."""
-    state.register_lost = True
+    state.dcs.loss = RegisterLoss(0, 0)
     return state
 
 
@@ -94,7 +95,7 @@ async def test_accepted_requests_are_posted_to_the_core() -> None:
 
 async def test_a_restart_request_cannot_be_replayed() -> None:
     state = primary()
-    state.server.opened, state.dcs_ok, state.read_at, state.server_started_at = (
+    state.server.opened, state.dcs.reads, state.dcs.read_at, state.process.started_at = (
         True,
         True,
         state.now,
@@ -105,7 +106,7 @@ async def test_a_restart_request_cannot_be_replayed() -> None:
         assert (code, asked.code) == (409, "stale_request")
         assert asked.events == []
         assert await asked.ask(RESTART, {"started_at": run_id(state)}) == (202, "")
-        state.dcs_ok = False
+        state.dcs.reads = False
         code, error = await asked.ask(RESTART, {"started_at": run_id(state)})
         assert code == 409
         assert "the DCS is unavailable" in error
@@ -114,7 +115,7 @@ async def test_a_restart_request_cannot_be_replayed() -> None:
 
 async def test_a_reinitialize_request_cannot_be_replayed() -> None:
     state = standby()
-    state.peer("n1").heard_at, state.dcs_ok = state.now, True
+    state.peer("n1").heard_at, state.dcs.reads = state.now, True
     async with agent(state) as asked:
         code, _ = await asked.ask(REINITIALIZE, {"incarnation": "an older one"})
         assert (code, asked.code) == (409, "stale_request")

@@ -23,8 +23,8 @@ from pgregent.api.signing import RESET_DAMPING
 from pgregent.api.switchover import SwitchoverService
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
-from pgregent.core.running_operations import SwitchingOver
 from pgregent.core.state import State
+from pgregent.core.state.operations import SwitchingOver
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import SyncSet
 from tests.api.members import (
@@ -112,21 +112,24 @@ def takes_over(state: State, event: Event) -> None:
     register = replace(REGISTER, term=4, primary=N2, rules=(SyncSet(N2, 1, (N1,)),))
     with_register(state, **{f: getattr(register, f) for f in ("term", "primary", "rules")})
     state.peers["n2"].record = record(N2, STANDBY, serving=True)
-    state.switchover = None
+    state.operations.switchover = None
 
 
 def stalls(state: State, event: Event) -> None:
     """The core starts the switchover, and makes no progress."""
     assert isinstance(event, Switchover)
-    state.switchover = SwitchingOver(0.0, request=event)
+    state.operations.switchover = SwitchingOver(0.0, request=event)
 
 
 def aborts(state: State, event: Event) -> None:
     stalls(state, event)
 
     def ends() -> None:
-        state.switchover, state.switchovers_ended = None, state.switchovers_ended + 1
-        state.switchover_failure = "the candidate can no longer take over"
+        state.operations.switchover, state.operations.last.switchovers = (
+            None,
+            state.operations.last.switchovers + 1,
+        )
+        state.operations.last.switchover_failure = "the candidate can no longer take over"
 
     asyncio.get_running_loop().call_later(0.2, ends)
 
@@ -145,7 +148,7 @@ async def agent(
 def ready_for_switchover() -> State:
     """n1 serves, and n2 could take over."""
     state = primary()
-    state.read_at = state.now
+    state.dcs.read_at = state.now
     return state
 
 

@@ -158,10 +158,10 @@ def test_external_failures_do_not_count_as_start_failures() -> None:
     for _ in range(7):
         state.pg = Start(1, None, None)
         handle_server_exit(state, "no such library", data_at_fault=False)
-    assert (state.start_failures, state.start_error) == (0, "no such library")
+    assert (state.process.start_failures, state.process.start_error) == (0, "no such library")
     state.pg = Start(1, None, None)
     handle_server_exit(state, "the postmaster exited")
-    assert (state.start_failures, state.start_error) == (1, "the postmaster exited")
+    assert (state.process.start_failures, state.process.start_error) == (1, "the postmaster exited")
 
 
 @pytest.mark.needs("root")

@@ -31,7 +31,9 @@ def observing(**fields: Any) -> State:
 
 def failing_to_clone() -> State:
     state = observing(state=PgState.ABSENT)
-    state.retries["clone"] = Retry(members.N1, 0.0, 60.0, "Permission denied", wanted_at=state.now)
+    state.retries.failed["clone"] = Retry(
+        members.N1, 0.0, 60.0, "Permission denied", wanted_at=state.now
+    )
     return state
 
 

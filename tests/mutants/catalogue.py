@@ -67,10 +67,10 @@ MUTANTS: tuple[Mutant, ...] = (
         name="sync set applied before the CAS",
         file="core/primary.py",
         old="""\
-    if state.cas is None:
+    if state.dcs.cas is None:
         write_register(state, with_set_appended(""",
         new="""\
-    if state.cas is None:
+    if state.dcs.cas is None:
         request(state, ApplySyncSet(wanted, checkpoint=False))
         write_register(state, with_set_appended(""",
         why="A cut-off primary shrinks its sync set by itself while another primary is elected.",
@@ -130,7 +130,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="barrier without a checkpoint after empty names",
         file="core/primary.py",
-        old="checkpoint = state.names_were_empty and not empty",
+        old="checkpoint = state.process.names_were_empty and not empty",
         new="checkpoint = False",
         why="The checkpointer has not loaded the names, so the barrier waits for no standby.",
         caught_by=SYNC_SETS + "test_the_first_standby_confirms_from_the_barrier_on",
@@ -333,8 +333,8 @@ names = {h.name for h in holders}
     Mutant(
         name="paused member suspects the primary",
         file="core/failover/detection.py",
-        old="if state.leaving is not None or state.settings.paused:",
-        new="if state.leaving is not None:",
+        old="if state.operations.leaving is not None or state.settings.paused:",
+        new="if state.operations.leaving is not None:",
         why="A manually stopped primary is replaced although the cluster is paused.",
         caught_by=PAUSE + "test_a_dead_primary_is_not_replaced_until_the_pause_ends",
         says="serves('n2')",
@@ -377,7 +377,7 @@ names = {h.name for h in holders}
         new="""\
         seal_and_vote(state, register)
         try_elect_winner(state, register)
-        if state.server.vote is not None and state.now - state.voted_at > 5.0:
+        if state.server.vote is not None and state.now - state.server.voted_at > 5.0:
             _follow(state, register)
         return
     state.server.vote = None""",
@@ -432,7 +432,7 @@ this promotion; stopping PostgreSQL"
     Mutant(
         name="elections canceled without limit",
         file="core/primary.py",
-        old="return state.reclaim_armed or state.reclaim_round == register.round",
+        old="return role.reclaim_armed or role.reclaim_round == register.round",
         new="return True",
         why="A primary that gets no acknowledgments is never replaced.",
         caught_by=ELECTIONS + "test_a_primary_cancels_one_election_per_acknowledged_barrier",
@@ -441,7 +441,7 @@ this promotion; stopping PostgreSQL"
     Mutant(
         name="election canceled without a fresh reply",
         file="core/primary.py",
-        old="elif postgres.answered_at > state.register_seen_at or is_suspended(state):",
+        old="elif postgres.answered_at > state.dcs.register_seen_at or is_suspended(state):",
         new="else:",
         why="The primary's server may have frozen since its last reply.",
         caught_by=ELECTIONS + "test_a_primary_cancels_no_election_without_a_reply_from_its_server",
@@ -465,7 +465,7 @@ this promotion; stopping PostgreSQL"
         state.why = "confirming in the DCS that this member is still the primary before it starts"
         write_register(state, replace(register, seq=register.seq + 1))
 """,
-        new="    if state.read_at < state.started_at:\n",
+        new="    if state.dcs.read_at < state.started_at:\n",
         why="The write can still succeed after the old primary has resumed acknowledging.",
         caught_by=REGISTER
         + "test_a_pending_switchover_write_is_overtaken_before_the_old_primary_restarts",
@@ -512,7 +512,7 @@ this promotion; stopping PostgreSQL"
     Mutant(
         name="lost register restored on old heartbeats",
         file="core/dcs_restore.py",
-        old=">= state.lost_beat:",
+        old=">= loss.beat:",
         new=">= 0:",
         why="The members may have elected a primary since those heartbeats.",
         caught_by=DCS_RESTORE
@@ -587,10 +587,10 @@ this promotion; stopping PostgreSQL"
         name="read counted from when it is handled",
         file="core/cluster_view.py",
         old="""\
-state.read_at = max(state.read_at, asked_at)
+state.dcs.read_at = max(state.dcs.read_at, asked_at)
             if not register.electing:""",
         new="""\
-state.read_at = state.now
+state.dcs.read_at = state.now
             if not register.electing:""",
         why="The reply may be old when it arrives.",
         caught_by=LEASE + "test_a_read_counts_from_the_time_of_the_request",
@@ -741,7 +741,7 @@ state.read_at = state.now
         name="member without the DCS elected",
         file="core/failover/election.py",
         old="""\
-    if not state.dcs_ok:
+    if not state.dcs.ok:
         return False, "the member""",
         new="""\
     if False:
@@ -753,8 +753,8 @@ state.read_at = state.now
     Mutant(
         name="member elected again after a failed promotion",
         file="core/failover/election.py",
-        old="return lately and state.promotions_failed >= PROMOTIONS_TRIED",
-        new="return lately and state.promotions_failed < 0",
+        old="return lately and state.process.promotions_failed >= PROMOTIONS_TRIED",
+        new="return lately and state.process.promotions_failed < 0",
         why="Another member has all commits, but is never elected.",
         caught_by=LASTING + "test_a_member_that_cannot_be_promoted_is_replaced",
         says="one of n3 serves",
@@ -956,7 +956,7 @@ state.read_at = state.now
         name="deadline sent to the guard counted as confirmed",
         file="core/primary.py",
         old="return sync_set.k == 0 or kept is not None",
-        new="return sync_set.k == 0 or state.deadline is not None",
+        new="return sync_set.k == 0 or state.process.deadline is not None",
         why="Another member can be elected, and nothing stops this server.",
         caught_by=READER + "test_no_failover_while_the_guard_has_not_confirmed_its_deadline",
         says="S6: ",
@@ -1091,7 +1091,7 @@ state.read_at = state.now
     Mutant(
         name="expired promise used",
         file="core/short_lease.py",
-        old=" or state.register_seen_at > promise.until",
+        old=" or state.dcs.register_seen_at > promise.until",
         new="",
         why="Two nodes acknowledge commits.",
         caught_by=SHORT_LEASE + "test_a_standby_cannot_use_an_expired_promise",
@@ -1108,7 +1108,7 @@ state.read_at = state.now
     ),
     Mutant(
         name="promises forgotten by the next agent",
-        file="core/state.py",
+        file="core/state/server.py",
         old="register.seq, dict.fromkeys(members, now)",
         new="register.seq, {}",
         why="Two nodes acknowledge commits.",
@@ -1309,7 +1309,7 @@ state.read_at = state.now
     Mutant(
         name="flapping link does not prolong the damping",
         file="core/failover/damping.py",
-        old="            state.damped_until = state.now + state.settings.damping_period",
+        old="            state.network.damped_until = state.now + state.settings.damping_period",
         new="            pass",
         why="A link that goes on flapping causes two failovers in every period.",
         caught_by=NETWORK + "test_a_flapping_link_causes_two_failovers[on-3]",

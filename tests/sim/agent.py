@@ -162,7 +162,7 @@ class SimAgent:
         self.node.checker.stepped(self.node, self.state)
         for effect in effects:
             self._perform(effect)
-        self._published = self.state.published
+        self._published = self.state.heartbeats.published
         if self._published is not before and isinstance(event, PeerHeard):
             self._look_soon()
 
@@ -418,7 +418,7 @@ class SimAgent:
     def _tick(self) -> None:
         self.post(Tick())
         # Never more often than a real agent, whose ticks are finer during a failover.
-        every = self.state.settings.heartbeat if self.state.settled else TICK
+        every = self.state.settings.heartbeat if self.state.agent.settled else TICK
         self.world.call(every / self.node.clock_rate, self.proc, self._tick)
 
     def _watched(self) -> None:
@@ -466,7 +466,7 @@ class SimAgent:
             self._look_timer += 1
             self._spawn(self.port.connect_guard(), lambda r, e: self._look_soon())
         elif timer == self._look_timer:
-            count = self.state.effects_done
+            count = self.state.process.effects_done
             delay = self.world.between(0.001, 0.01)
             self.world.call(delay, self.proc, self._looked, count, self.port.look())
             self._look_timer += 1

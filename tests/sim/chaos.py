@@ -198,7 +198,7 @@ class Chaos:
             self.world.call(1.0, None, self._operator)
             return
         newest = max(known, key=lambda a: a.state.register.seq if a.state.register else 0)
-        if newest.state.register_lost and newest.state.register is not None:
+        if newest.state.dcs.lost and newest.state.register is not None:
             newest.node.say("the operator restores the register")
             newest.post(RestoreDcs(newest.state.register.seq))
             self.world.call(5.0, None, self._operator)

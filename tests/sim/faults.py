@@ -285,7 +285,7 @@ def _restore(chaos: Chaos, node: Node, snapshot: Snapshot) -> None:
         return
     others = [n for n in chaos.nodes() if n is not node]
     agents = [n.agent.state for n in others if n.agent is not None]
-    if any(s.switchover is not None or s.leaving is not None for s in agents):
+    if any(s.operations.switchover is not None or s.operations.leaving is not None for s in agents):
         return
     known = len(agents) == len(others) and all(
         has_lost_wal(state, durable.incarnation, disk.position)

@@ -408,7 +408,7 @@ class Checker:
         for node in expected:
             if node.files.plan or node.store.upgrade or (phase == FINISHED and node.files.has_old):
                 return f"{node.name} has files of the upgrade"
-            if node.agent is not None and node.agent.state.upgrading is not None:
+            if node.agent is not None and node.agent.state.operations.upgrade is not None:
                 return f"{node.name} still leads an upgrade"
         return ""
 

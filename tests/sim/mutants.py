@@ -14,6 +14,7 @@ from pgregent.core.failover import election, voting
 from pgregent.core.operations import switchover
 from pgregent.core.requests import request
 from pgregent.core.state import State
+from pgregent.core.state.roles import Primary, Standby
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record, Vote
@@ -262,13 +263,12 @@ def open_before_the_barrier(patch: Patch) -> None:
     """Clients are let in as soon as the server is a primary."""
     whole = primary.plan_primary
 
-    def plan(state: State) -> None:
-        whole(state)
-        register = state.register
-        if register is None or register.electing or state.server.opened:
+    def plan(state: State, role: Primary, register: Register) -> None:
+        whole(state, role, register)
+        if register.electing or state.server.opened:
             return
         if state.postgres.state is PgState.PRIMARY and state.pg is None:
-            primary._open(state, register)  # pyright: ignore[reportPrivateUsage]
+            primary._open(state, role, register)  # pyright: ignore[reportPrivateUsage]
 
     patch.setattr(step, "plan_primary", plan)
 
@@ -289,10 +289,10 @@ def lost_cas_settled_by_a_read(patch: Patch) -> None:
     """A primary that starts again believes a read, though its own switchover may still land."""
     whole = primary._restart  # pyright: ignore[reportPrivateUsage]
 
-    def restart(state: State, register: Register) -> None:
-        if state.now - state.read_at < 1.0:
+    def restart(state: State, role: Primary, register: Register) -> None:
+        if state.now - state.dcs.read_at < 1.0:
             state.server.written_seq = register.seq
-        whole(state, register)
+        whole(state, role, register)
 
     patch.setattr(primary, "_restart", restart)
 
@@ -301,12 +301,11 @@ def seal_lifted_on_a_timeout(patch: Patch) -> None:
     """A member whose election takes too long follows the primary again."""
     whole = standby.plan_standby
 
-    def plan(state: State) -> None:
-        whole(state)
-        register = state.register
-        if register is None or not register.electing or state.server.vote is None:
+    def plan(state: State, role: Standby, register: Register) -> None:
+        whole(state, role, register)
+        if not register.electing or state.server.vote is None:
             return
-        if state.now - state.voted_at > 0.2:
+        if state.now - state.server.voted_at > 0.2:
             request(state, Follow(register.primary, register.term))
 
     patch.setattr(step, "plan_standby", plan)

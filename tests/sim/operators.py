@@ -180,7 +180,7 @@ def restore_dcs(chaos: Chaos) -> bool:
     if newest is None:
         return False
     agents = [n.agent for n in chaos.nodes() if n.agent is not None]
-    holders = [a for a in agents if a.state.register == newest and a.state.register_lost]
+    holders = [a for a in agents if a.state.register == newest and a.state.dcs.lost]
     if not holders:
         return False
     agent = chaos.random.choice(holders)
@@ -200,7 +200,7 @@ def promote_by_hand(chaos: Chaos) -> bool:
     server, others = node.server, [n for n in chaos.nodes() if n is not node]
     if server is None or not chaos.holds_all(others) or not all(map(chaos.whole, others)):
         return False
-    if any(n.agent and n.agent.state.leaving is not None for n in others):
+    if any(n.agent and n.agent.state.operations.leaving is not None for n in others):
         # It may be handing over to just this one.
         return False
     if _election_is_near(chaos):
@@ -220,7 +220,9 @@ def promote_by_hand(chaos: Chaos) -> bool:
 def _election_is_near(chaos: Chaos) -> bool:
     primary, register = chaos.cluster.primary, chaos.register
     agents = [n.agent for n in chaos.nodes() if n.agent is not None]
-    suspected = any(a.state.suspicion or a.state.server.vote or a.state.switchover for a in agents)
+    suspected = any(
+        a.state.suspicion or a.state.server.vote or a.state.operations.switchover for a in agents
+    )
     alive = primary.agent is not None and primary.server is not None and not primary.frozen
     return suspected or not alive or register is None or register.electing
 
@@ -273,7 +275,7 @@ def ask_to_accept_loss(chaos: Chaos, node: Node, tries: int) -> None:
         stopped = all(chaos.cluster[name].guard is None for name in names)
         if (
             stopped
-            and state.accepted_loss is None
+            and state.operations.accepted_loss is None
             and not loss_refusal(state, asked := AcceptLoss(register.seq, names))
         ):
             node.say(f"is to be the primary without {', '.join(names)}")

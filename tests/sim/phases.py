@@ -79,19 +79,21 @@ def _of_member(state: State, register: Register, found: set[str]) -> None:
     ):
         found.add("vote")
     if state.is_primary:
-        if state.switchover is not None or (state.leaving and not state.leaving.cluster):
+        if state.operations.switchover is not None or (
+            state.operations.leaving and not state.operations.leaving.cluster
+        ):
             found.add("handover")
         elif not state.server.opened and state.postgres.state is PgState.PRIMARY:
             found.add("opening")
-    if step := _UPGRADE_STEPS.get(type(state.upgrade_work.effect)):
+    if step := _UPGRADE_STEPS.get(type(state.operations.upgrade_work.effect)):
         found.add(step)
-    if (upgrading := state.upgrading) is not None:
+    if (upgrading := state.operations.upgrade) is not None:
         if upgrading.holding and not upgrading.stopped:
             found.add("upgrade: shutdown")
         elif upgrading.result is not None and register.pending_upgrade is not None:
             found.add("upgrade: commit")
-    elif state.cas is not None:
-        found.add(_of_write(register, state.cas.register))
+    elif state.dcs.cas is not None:
+        found.add(_of_write(register, state.dcs.cas.register))
 
 
 def _of_write(old: Register, new: Register) -> str:

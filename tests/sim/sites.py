@@ -63,7 +63,7 @@ class SiteChecker(Checker):
             )
             if not streams or state is None or state.register != register:
                 return f"{node.name} does not stream: {state and state.why}"
-            if node.store.stage is not Stage.NONE or state.reinitializing:
+            if node.store.stage is not Stage.NONE or state.operations.reinit:
                 return f"{node.name} is being made anew: {state.why}"
             if (
                 not extends(node.disk.log, remote.disk.log)

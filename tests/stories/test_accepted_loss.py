@@ -195,7 +195,7 @@ def test_the_reason_for_canceling_is_kept_for_the_operator() -> None:
     story["n1"].start_agent()
     agent = story["n2"].agent
     assert agent is not None
-    story.until("n2 gives up", lambda: agent.state.accepted_loss is None, 5.0)
+    story.until("n2 gives up", lambda: agent.state.operations.accepted_loss is None, 5.0)
     shown = estimate_loss(agent.state)
     assert shown is not None and "n1" in shown["given_up"]
 
@@ -214,7 +214,7 @@ def test_either_of_two_members_with_the_same_wal_can_be_chosen() -> None:
 def restore_dcs(story: Story, of: str) -> None:
     """`pgregent dcs restore --accept-loss`."""
     agent = story[of].agent
-    assert agent is not None and agent.state.register is not None and agent.state.register_lost
+    assert agent is not None and agent.state.register is not None and agent.state.dcs.lost
     agent.post(RestoreDcs(agent.state.register.seq))
 
 

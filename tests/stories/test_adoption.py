@@ -23,6 +23,7 @@ from pgregent.core.migration.adoption import (
 from pgregent.core.migration.release import Release, Stopped, release
 from pgregent.core.migration.standby_adoption import adopt_standby
 from pgregent.core.rejoin import Rejoin, rejoin
+from pgregent.core.state.dcs import RegisterLoss
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.record import Vote
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet
@@ -329,10 +330,10 @@ def test_a_restored_register_is_not_mistaken_for_an_adoption() -> None:
     agent = story["n1"].agent
     assert agent is not None and agent.state.register is not None
     state = agent.state
-    state.cas, state.register_lost = None, True
+    state.dcs.cas, state.dcs.loss = None, RegisterLoss(0, 0)
     restore_by_operator(state, story.register.seq)
-    assert isinstance(state.cas, WriteRegister)
-    restored = state.cas.register
+    assert isinstance(state.dcs.cas, WriteRegister)
+    restored = state.dcs.cas.register
     own, unclean = Durable(restored.primary, restored), Stopped(1, clean=False, was_primary=True)
     with pytest.raises(Refused, match="was not shut down cleanly"):
         release(own, unclean, restored, live=(), patroni=NO_WORD)

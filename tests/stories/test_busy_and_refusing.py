@@ -26,12 +26,12 @@ def _run(
     effects: list[Effect] = []
     for tick in range(10 * seconds):
         now = 100.0 + tick / 10
-        heard = PeerHeard(replace(other, beat=tick, heard={state.me.name: state.beat}))
+        heard = PeerHeard(replace(other, beat=tick, heard={state.me.name: state.heartbeats.beat}))
         for event in (
             Tick(),
             heard,
             RegisterRead(OFFICE, now),
-            Observed(look(now), state.effects_done),
+            Observed(look(now), state.process.effects_done),
         ):
             effects += step(state, event, now, 1e9)
     return effects

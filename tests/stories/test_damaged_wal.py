@@ -205,7 +205,9 @@ def test_a_standby_is_cloned_only_if_the_damage_returns_after_a_restart() -> Non
     damage_backlog(story)
     story["n1"].disk.damaged = story["n2"].disk.damaged
     reach_damage(story)
-    story.until("the clone", lambda: state_of(story, "n2").clone_in_progress is not None, 50.0)
+    story.until(
+        "the clone", lambda: state_of(story, "n2").rejoining.clone_in_progress is not None, 50.0
+    )
     story["n1"].disk.damaged = -1
     state_of(story, "n2").server.repair.next_at = float("inf")
     story.well()

@@ -107,8 +107,10 @@ def test_a_heartbeat_of_an_earlier_agent_run_does_not_count_for_this_one() -> No
     story["n1"].start_agent()
     story.run(0.5)
     agent, before = story["n1"].agent, story["n2"].agent
-    assert agent is not None and before is not None and before.state.published is not None
-    assert min(agent.state.sent_at) > before.state.published.heard["n1"]
+    assert (
+        agent is not None and before is not None and before.state.heartbeats.published is not None
+    )
+    assert min(agent.state.heartbeats.sent_at) > before.state.heartbeats.published.heard["n1"]
     assert agent.state.peers["n2"].granted_term == 0
     story["n2"].thaw()
     story.well()
@@ -288,7 +290,7 @@ def test_register_of_another_cluster_is_not_overwritten() -> None:
     assert story.dcs.register == theirs, story.transcript()
     agent = story["n1"].agent
     assert agent is not None
-    assert "another cluster" in agent.state.dcs_error
+    assert "another cluster" in agent.state.dcs.error
 
 
 def test_dcs_data_loss_ends_when_a_newer_register_arrives() -> None:
@@ -297,13 +299,13 @@ def test_dcs_data_loss_ends_when_a_newer_register_arrives() -> None:
     assert agent is not None
     story.isolate("n1", "dcs")
     story.dcs.forget()
-    story.until("n2 sees it", lambda: agent.state.register_lost, 3.0)
+    story.until("n2 sees it", lambda: agent.state.dcs.lost, 3.0)
     story.heal()
     story.isolate("n2", "dcs")
     story.until("it is back", lambda: story.dcs.register is not None, 5.0)
     story.run(3.0)
     assert agent.state.register == story.register
-    assert not agent.state.register_lost
+    assert not agent.state.dcs.lost
 
 
 def test_operator_never_skips_the_same_terms_twice() -> None:
@@ -316,7 +318,7 @@ def test_operator_never_skips_the_same_terms_twice() -> None:
         agent = story["n3"].agent
         assert agent is not None
         state = agent.state
-        story.until("n3 sees it", lambda s=state: s.register_lost, 5.0)
+        story.until("n3 sees it", lambda s=state: s.dcs.lost, 5.0)
         assert state.register is not None
         agent.post(RestoreDcs(state.register.seq))
         story.until("it is back", lambda: story.dcs.register is not None, 3.0)

@@ -81,11 +81,11 @@ def test_a_dcs_that_refuses_writes_counts_as_down(noticed: bool) -> None:
     story.run(6.0 if noticed else 0.0)
     agent.post(Switchover(1))
     story.run(8.0)
-    assert "database space exceeded" in agent.state.switchover_failure
+    assert "database space exceeded" in agent.state.operations.last.switchover_failure
     assert story["n1"].starts == starts and story.serves("n1")
     assert not failover_candidates(agent.state, record_of(agent.state), frozenset())
     story.dcs.full = False
-    story.until("the DCS counts again", lambda: agent.state.dcs_ok, 1.5)
+    story.until("the DCS counts again", lambda: agent.state.dcs.ok, 1.5)
 
 
 @pytest.mark.parametrize("synchronous", [True, False])
@@ -109,7 +109,7 @@ def test_wal_high_water_marks_stay_recent_when_the_primary_loses_the_dcs(
         if step == 10 * cut_off_after:
             story.block("dcs", "n1", "dcs")
         story.run(0.1)
-        reached.append(agent.state.wal_high_water[identity])
+        reached.append(agent.state.wal.high_water[identity])
         stored = max(r.proved.get(identity, Position(0, 0)) for r in story.dcs.members.values())
         assert len(reached) < 53 or stored >= reached[0]
 

@@ -41,10 +41,10 @@ def test_a_member_that_is_shown_another_clusters_dcs_writes_no_key_there() -> No
     story.dcs.misled["n2"] = replace(n2.store.register, system_id="another")
     story.run(3.0)
     agent = n2.agent
-    assert agent is not None and agent.state.dcs_foreign
-    before = agent.state.put_at
+    assert agent is not None and agent.state.dcs.foreign
+    before = agent.state.heartbeats.put_at
     story.run(3 * PUT_EVERY)
-    assert agent.state.put_at == before
+    assert agent.state.heartbeats.put_at == before
 
 
 def test_a_copied_host_is_ignored_while_the_original_runs() -> None:

@@ -68,7 +68,7 @@ def test_a_promotion_receives_the_old_primarys_sent_lsn() -> None:
     story.block("sql", "n1", "n2")
     story.run(2.0)
     reported: Any = story["n1"].agent
-    end = reported.state.published.position.lsn
+    end = reported.state.heartbeats.published.position.lsn
     story["n1"].kill()
     heir: Any = story["n2"].agent
     story.until("a promotion", lambda: isinstance(heir.state.pg, Promote), 10.0)

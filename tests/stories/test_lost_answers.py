@@ -202,6 +202,7 @@ def test_a_clone_that_is_no_longer_needed_is_canceled(monkeypatch: pytest.Monkey
     story.heal()
     story.run(60.0)
     state = state_of(story, "n2")
-    assert state.reinitializing or (state.clone_in_progress, state.clone_ready) == (None, None), (
-        story.transcript()
-    )
+    assert state.operations.reinit or (
+        state.rejoining.clone_in_progress,
+        state.rejoining.clone_ready,
+    ) == (None, None), story.transcript()

@@ -26,7 +26,7 @@ def _lost(register: Register = REGISTER, *, handing: int = 0) -> State:
     state.postgres = Postgres(PgState.PRIMARY, Position(1, 20), answered_at=9.9)
     step(state, Tick(), 9.95)
     step(state, RegisterRead(None, 9.99), 10.0)
-    assert state.register_lost
+    assert state.dcs.lost
     return state
 
 
@@ -39,7 +39,7 @@ def _agrees(state: State, who: Incarnation, register: Register, beat: int) -> li
 
 def test_the_restored_register_is_newer_than_every_earlier_one() -> None:
     state = _lost()
-    (written,) = _agrees(state, N2, REGISTER, state.beat)
+    (written,) = _agrees(state, N2, REGISTER, state.heartbeats.beat)
     assert (written.expected, written.register.term) == (0, 1)
     assert written.register.seq > REGISTER.seq + 1, "a lost append may have that number"
     assert written.register.round > REGISTER.round + 1, "a lost election may have that round"
@@ -49,20 +49,20 @@ def test_no_restore_while_another_primary_may_have_been_elected() -> None:
     electing = replace(REGISTER, electing=True)
     state = _lost(electing)
     for member in (N2, N3):
-        assert not _agrees(state, member, electing, state.beat)
+        assert not _agrees(state, member, electing, state.heartbeats.beat)
     handing = _lost(handing=REGISTER.seq)
     for member in (N2, N3):
-        assert not _agrees(handing, member, REGISTER, handing.beat)
+        assert not _agrees(handing, member, REGISTER, handing.heartbeats.beat)
 
 
 def test_a_member_with_a_different_copy_does_not_agree_to_the_restore() -> None:
     state = _lost()
-    assert not _agrees(state, N2, replace(REGISTER, seq=8), state.beat)
+    assert not _agrees(state, N2, replace(REGISTER, seq=8), state.heartbeats.beat)
 
 
 def test_a_heartbeat_from_before_the_loss_does_not_agree_to_the_restore() -> None:
     state = _lost()
-    assert not _agrees(state, N2, REGISTER, state.lost_beat - 1)
+    assert not _agrees(state, N2, REGISTER, state.dcs.loss.beat - 1)
 
 
 @pytest.mark.parametrize(("who", "enough"), [(N2, False), (N3, True)])
@@ -70,4 +70,4 @@ def test_the_last_sync_set_decides_the_restore(who: Incarnation, enough: bool) -
     """The older set may have been dropped without a reply: then n3 alone could elect."""
     register = replace(REGISTER, rules=(SyncSet(ME, 1, (N2,)), SyncSet(ME, 1, (N3,))))
     state = _lost(register)
-    assert bool(_agrees(state, who, register, state.beat)) == enough
+    assert bool(_agrees(state, who, register, state.heartbeats.beat)) == enough

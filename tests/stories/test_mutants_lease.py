@@ -31,7 +31,7 @@ def _primary(k: int = 1) -> State:
 
 def _answer(state: State, who: Incarnation, grant: int = 2) -> Event:
     """Reply to the last request."""
-    heard = {"n1": state.beat}
+    heard = {"n1": state.heartbeats.beat}
     return PeerHeard(Record(who, 1, PgState.STANDBY, grant=grant, heard=heard))
 
 
@@ -91,9 +91,9 @@ def test_older_sync_sets_are_dropped_when_the_guard_has_its_deadline() -> None:
     state.postgres = Postgres(PgState.PRIMARY, Position(2, 20))
     state.server.applied = state.server.confirmed = rules[-1]
     step(state, _answer(state, N2), 10.1)
-    assert state.cas is None
+    assert state.dcs.cas is None
     step(state, DeadlineConfirmed(15.0, 10.1), 10.2)
-    assert state.cas is not None and state.cas.register.rules == rules[-1:]
+    assert state.dcs.cas is not None and state.dcs.cas.register.rules == rules[-1:]
 
 
 def test_a_sealed_member_grants_no_lease() -> None:

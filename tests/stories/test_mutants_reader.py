@@ -55,7 +55,7 @@ def test_a_second_switchover_write_may_also_succeed_without_a_reply() -> None:
     story.isolate("n1", "dcs")
     story.until("n1 tries it", lambda: state.durable.handing > 0, 2.0)
     story["n2"].kill()
-    story.until("it is given up", lambda: state.switchover is None, 3.0)
+    story.until("it is given up", lambda: state.operations.switchover is None, 3.0)
     # Not before: what is under way would still land.
     story.run(1.5)
     story.heal()

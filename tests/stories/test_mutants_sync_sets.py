@@ -6,7 +6,8 @@ import pytest
 
 from pgregent.core.events import Switchover
 from pgregent.core.heartbeat import record_of
-from pgregent.core.state import Peer, State
+from pgregent.core.state import State
+from pgregent.core.state.peer import Peer
 from pgregent.core.synchronous_standbys import streaming_members
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.observation import PgState, Postgres, Walsender

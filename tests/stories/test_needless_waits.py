@@ -27,14 +27,14 @@ def test_a_lost_write_is_followed_at_once_only_by_one_on_a_newer_register() -> N
     assert state.register is not None
     newer = replace(state.register, seq=state.register.seq + 1)
     write_register(state, newer)
-    assert state.cas is not None
-    step(state, CasAnswer(state.cas, False, "the register has changed"), state.now)
+    assert state.dcs.cas is not None
+    step(state, CasAnswer(state.dcs.cas, False, "the register has changed"), state.now)
     write_register(state, newer)
-    assert state.cas is None
+    assert state.dcs.cas is None
     state.durable = replace(state.durable, register=newer)
     newest = replace(newer, seq=newer.seq + 1)
     write_register(state, newest)
-    assert state.cas == WriteRegister(newer.seq, newest)
+    assert state.dcs.cas == WriteRegister(newer.seq, newest)
 
 
 def test_a_dying_primary_that_has_answered_is_probed_again_soon() -> None:
@@ -47,11 +47,11 @@ def test_a_dying_primary_that_has_answered_is_probed_again_soon() -> None:
 def test_replay_after_the_end_of_the_stream_is_published_at_once() -> None:
     state = copy_of_state("n2")
     for streaming in (True, False):
-        state.published_at = state.now
+        state.heartbeats.published_at = state.now
         seen = replace(
             state.postgres, streaming=streaming, replay_lsn=state.postgres.replay_lsn + 8
         )
-        effects = step(state, Observed(seen, state.effects_done), state.now)
+        effects = step(state, Observed(seen, state.process.effects_done), state.now)
         assert any(isinstance(effect, Publish) for effect in effects) != streaming
 
 
@@ -59,7 +59,7 @@ def test_the_exit_of_a_primary_is_published_without_a_sync() -> None:
     state = copy_of_state("n1")
     saved = state.durable
     step(state, PostgresExited("killed"), state.now)
-    assert state.down
+    assert state.is_down
     assert state.durable is saved
 
 
@@ -71,7 +71,7 @@ def test_further_slots_and_the_old_primary_wait_while_clients_reconnect() -> Non
     story.primary_is("n2", within=5.0)
     new = story["n2"].agent
     assert new is not None
-    assert new.state.slots_at < new.state.register_seen_at
+    assert new.state.role.slots.at < new.state.dcs.register_seen_at
     story.run(0.15)
     assert old.state.pg is None
     assert story["n1"].server is None

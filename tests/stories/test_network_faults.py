@@ -225,7 +225,7 @@ def test_only_silence_is_damped(fault: str, seconds: float) -> None:
 def test_a_damped_asynchronous_failover_needs_no_second_lease(timeout: float | None) -> None:
     story = cluster(3, primary_silence_timeout=timeout)
     for name in story.cluster.nodes:
-        state_of(story, name).damped_until = float("inf")
+        state_of(story, name).network.damped_until = float("inf")
     story["n1"].kill(silently=True)
     assert 20.5 < failover_time(story) < 21.5
 

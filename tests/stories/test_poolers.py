@@ -89,7 +89,10 @@ def test_a_long_transaction_cancels_the_change(event: Event) -> None:
     ask(story, event)
     story.run(12.0)
     state = state_of(story)
-    assert f"p2 could not be paused: {SESSION}" in state.switchover_failure + state.restart_failure
+    assert (
+        f"p2 could not be paused: {SESSION}"
+        in state.operations.last.switchover_failure + state.operations.last.restart_failure
+    )
     assert (first.pauses, first.paused, story["n1"].starts) == (3, 0, starts)
     story.acknowledges("n1")
 
@@ -117,7 +120,9 @@ def test_a_dead_watcher_is_missed_even_by_a_new_agent_and_then_forgotten() -> No
     story.run(3.0)
     ask(story, Switchover(1))
     story.run(7.0)
-    assert "pooler p2 does not report" in state_of(story).switchover_failure, "p2 was not missed"
+    assert "pooler p2 does not report" in state_of(story).operations.last.switchover_failure, (
+        "p2 was not missed"
+    )
     assert first.pauses == 0
     story.run(FORGET_AFTER)
     ask(story, Switchover(1, "n2"))
@@ -151,5 +156,5 @@ def test_an_idle_watcher_cannot_answer_for_a_busy_one_of_the_same_name() -> None
     Watcher(story, "p")
     story.run(0.5)
     ask(story, Switchover(1))
-    story.until("the refusal", lambda: state_of(story).switchovers_ended > 0, 15.0)
-    assert "two watchers have that name" in state_of(story).switchover_failure
+    story.until("the refusal", lambda: state_of(story).operations.last.switchovers > 0, 15.0)
+    assert "two watchers have that name" in state_of(story).operations.last.switchover_failure

@@ -111,7 +111,7 @@ def test_clones_that_do_not_help_back_off(monkeypatch: pytest.MonkeyPatch) -> No
     assert next_clone() > 16.0
     story.until("it says when", lambda: "next attempt" in agent.state.why, 15.0)
     monkeypatch.undo()
-    story.until("it streams", lambda: agent.state.stuck_clones == 0, 5.0)
+    story.until("it streams", lambda: agent.state.rejoining.stuck_clones == 0, 5.0)
 
 
 def test_standbys_of_an_idle_primary_are_not_stuck() -> None:

@@ -9,7 +9,7 @@ from tests.stories.story import Story
 def routes(story: Story, older_release: str = "") -> Routes:
     heard: list[TimedRecord] = []
     for port, name in enumerate(("n1", "n2", "n3"), 1):
-        if (agent := story[name].agent) and (record := agent.state.published):
+        if (agent := story[name].agent) and (record := agent.state.heartbeats.published):
             lagging = () if name == older_release else record.lagging
             heard.append(TimedRecord(replace(record, port=port, lagging=lagging), 0.0))
     return route(heard, 0.0, 3.0)

@@ -114,7 +114,7 @@ def test_a_standby_that_has_just_begun_to_stream_is_not_restarted() -> None:
     story.run(STUCK_RESTART - 1.0)
     story.observes(standby.name)
     story.until("one look finds it streaming", lambda: state.postgres.streaming, 0.5)
-    state.stuck_since -= 2.0
+    state.server.stuck_since -= 2.0
     step(state, Tick(), standby.clock())
     assert state.pg is None
     story.run(3.0)
@@ -196,7 +196,7 @@ def test_a_failed_clone_ends_the_reinitialization(monkeypatch: pytest.MonkeyPatc
     story.expect("n2 reinitialize", "n2 failed", "n2 refused")
     agent = story["n2"].agent
     assert agent is not None and restart_refusal(agent.state) == ""
-    assert "no space left" in agent.state.clone_failure, "`pgregent reinit` shows it"
+    assert "no space left" in agent.state.rejoining.clone_failure, "`pgregent reinit` shows it"
     story.well()
     assert story["n2"].store.incarnation == before
 

@@ -138,7 +138,7 @@ def test_an_election_cancels_the_restart(monkeypatch: pytest.MonkeyPatch) -> Non
     story.heal()
     story.well()
     agent = story["n1"].agent
-    assert agent is not None and not agent.state.holding
+    assert agent is not None and not agent.state.operations.holding
 
 
 def test_refusals_change_nothing() -> None:

@@ -64,8 +64,8 @@ def test_a_restore_its_undo_and_a_failover(name: str, other: str, settings: dict
     assert story.register.primary.name == name
     assert all(story[n].set_aside[0] is disk for n, disk in old.items())
     story.silent("suspect", "election", "refused", "failed")
-    slots = state(story, name).slots
-    assert slots is not None and set(slots[1]) == old.keys() - {name}, "none for itself"
+    slots = state(story, name).role.slots
+    assert set(slots.members) == old.keys() - {name}, "none for itself"
 
     writes = old["n1"].writes()
     ends_on(story, restore(story, "n1", undo=True))

@@ -64,7 +64,7 @@ def test_a_failing_clone_backs_off_and_is_reported(monkeypatch: pytest.MonkeyPat
     story.run(0.15)
     assert state.why.count(ERROR) == 1
     story.well()
-    assert ERROR not in state.why and not record_of(state).problems and not state.retries
+    assert ERROR not in state.why and not record_of(state).problems and not state.retries.failed
 
 
 def test_a_new_primary_is_cloned_without_the_pause(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -82,7 +82,7 @@ def test_a_failure_delays_no_other_work(monkeypatch: pytest.MonkeyPatch) -> None
     state, agent = state_of(story, "n2"), story["n2"].agent
     assert agent is not None
     agent.post(Reinitialize())
-    story.until("the clone fails", lambda: bool(state.clone_failure), 10.0)
+    story.until("the clone fails", lambda: bool(state.rejoining.clone_failure), 10.0)
     story.until("the old data is started", lambda: state.running, 1.5)
 
 

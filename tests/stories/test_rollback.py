@@ -46,7 +46,7 @@ def test_the_kept_member_is_left_alone_until_the_finish(
     story.run(10.0)
     assert story["n2"].disk is disk and (disk.major, disk.log) == (OLD, wal)
     assert story["n2"].server is None and not disk.disabled
-    assert "n2" not in state(story).slots[1], "its slot would keep all WAL"
+    assert "n2" not in state(story).role.slots.members, "its slot would keep all WAL"
 
     ask(story, FinishUpgrade(stored(story).id))
     story.until("the finish", lambda: stored(story).phase == FINISHED, 5.0)
@@ -99,7 +99,9 @@ def test_the_new_version_goes_on_if_the_kept_data_is_incomplete() -> None:
     story = upgraded()
     del story["n2"].disk.log[-3:]
     roll_back(story)
-    story.until("a refusal", lambda: bool(state(story, "n2").upgrade_work.rollback_failure), 10.0)
+    story.until(
+        "a refusal", lambda: bool(state(story, "n2").operations.upgrade_work.rollback_failure), 10.0
+    )
     story.well()
     assert story.serves("n1") and not stored(story).is_rollback
 

@@ -58,7 +58,7 @@ def test_pre_promote_is_killed_when_its_member_is_cut_off() -> None:
     story = Story(clients=False)
     set_pre_promote(story, "n2", "20", "0")
     story["n1"].kill_server()
-    story.until("n2 runs it", lambda: state_of(story, "n2").script is not None, 5.0)
+    story.until("n2 runs it", lambda: state_of(story, "n2").scripts.current is not None, 5.0)
     story.isolate("n2", "peers", "sql", "dcs")
     story.run(6.0)
     assert "killed the script pre_promote" in story.transcript()

@@ -6,7 +6,8 @@ from dataclasses import replace
 import pytest
 
 from pgregent.core.short_lease import renew_short_lease
-from pgregent.core.state import ServerRun, State
+from pgregent.core.state import State
+from pgregent.core.state.server import ServerRun
 from pgregent.core.types.observation import Postgres
 from tests.sim.port import Port
 from tests.sim.world import Work
@@ -230,7 +231,7 @@ def test_a_hanging_disk_does_not_wait_for_the_full_lease() -> None:
 @pytest.mark.parametrize(("before", "after"), [(1.0, 3.0), (3.0, 1.0)])
 def test_the_short_lease_follows_suspect_after(before: float, after: float) -> None:
     def seconds(state: State) -> float:
-        return state.published.short_lease if state.published else 0.0
+        return state.heartbeats.published.short_lease if state.heartbeats.published else 0.0
 
     story = asynchronous(suspect_after=before)
     settle_on(story, suspect_after=after)

@@ -31,7 +31,7 @@ def suspected_after(heartbeat: Callable[[float], Record | None], wal_until: floa
         if (record := heartbeat(late) if late > 0 else PRIMARY) is not None:
             step(state, PeerHeard(replace(record, beat=tick + 101)), now)
         seen = replace(seen, answered_at=now, wal_received_at=100.0 + min(late, wal_until))
-        step(state, Observed(seen, state.effects_done), now)
+        step(state, Observed(seen, state.process.effects_done), now)
         if isinstance(state.pg, Follow):
             step(state, Done(state.pg), now)
         if state.suspicion is not None:
@@ -72,7 +72,11 @@ def test_an_agent_waits_longer_for_a_server_that_commits(commits: bool, expected
     for tick in range(200):
         now = 100.0 + tick / 10
         record = replace(STANDBY, beat=tick, position=Position(1, 9000 + tick * commits))
-        events = (RegisterRead(OFFICE, now), PeerHeard(record), Observed(seen, state.effects_done))
+        events = (
+            RegisterRead(OFFICE, now),
+            PeerHeard(record),
+            Observed(seen, state.process.effects_done),
+        )
         if any(isinstance(e, Stop) for event in events for e in step(state, event, now)):
             break
     assert state.now - 100.0 == pytest.approx(expected, abs=0.15)

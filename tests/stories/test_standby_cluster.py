@@ -36,7 +36,7 @@ NOW = 1000.0
 def member(register: Register, stage: Stage = Stage.NONE) -> State:
     """The state of A, whose server last started long ago."""
     state = State.at_start(Settings("a", follows=True), Durable(A, register, stage=stage), 0.0, 0.0)
-    state.now, state.dcs_ok, state.seq_seen_at = NOW, True, NOW - 100
+    state.now, state.dcs.reads, state.dcs.seq_seen_at = NOW, True, NOW - 100
     return state
 
 
@@ -52,7 +52,7 @@ def plan(state: State) -> list[object]:
     """The effects that A asks for now."""
     state.out.clear()
     assert state.register is not None
-    plan_standby_cluster(state, state.register)
+    plan_standby_cluster(state, state.role, state.register)
     return [effect for effect in state.out if isinstance(effect, Clone | Rewind | Start | Stop)]
 
 
@@ -65,7 +65,7 @@ def test_a_server_that_waits_for_an_earlier_leader_is_restarted() -> None:
     assert plan(state) == []
 
     led = led_by(C, 6, 1, "7", "b has failed: c is the new leader of the standby cluster")
-    state.durable, state.seq_seen_at = replace(state.durable, register=led), NOW
+    state.durable, state.dcs.seq_seen_at = replace(state.durable, register=led), NOW
     assert plan(state) == []
     state.now += 6.0
     hear(state, C)
@@ -111,7 +111,7 @@ def test_a_lost_site_comes_back_without_taking_writes(stage: Stage) -> None:
     register = replace(register, rules=(make_sync_set(state, A, ()),), released=False)
     state.durable = replace(state.durable, register=register, promoted=3)
     state.postgres = Postgres(PgState.STOPPED, disk_timeline=3)
-    state.read_at = state.now
+    state.dcs.read_at = state.now
     assert plan_demotion(state, register) == (stage is Stage.NONE)
     written = [effect.register for effect in state.out if isinstance(effect, WriteRegister)]
     assert [(r.follows, r.primary, r.term) for r in written] == [(True, A, 0)] * len(written)
@@ -135,7 +135,7 @@ def test_a_promotion_takes_a_term_that_no_site_has_used(
     assert state.out == [Seal(1, read_archive=True)]
     handle_done(state, Done(Seal(1, read_archive=True), Sealed(1, end, timeline)))
     plan(state)
-    assert state.cas is not None and state.cas.register.term == term
+    assert state.dcs.cas is not None and state.dcs.cas.register.term == term
 
 
 @pytest.mark.parametrize("paused", [False, True])
@@ -157,7 +157,7 @@ def test_a_server_runs_until_its_clone_is_complete(leader: Incarnation, reinit: 
     if reinit:
         begin_reinitialize(state, from_leader=False)
     source = REMOTE if leader == A else B
-    assert plan(state) == [] and state.clone_in_progress == PrepareClone(source, 0)
+    assert plan(state) == [] and state.rejoining.clone_in_progress == PrepareClone(source, 0)
     handle_done(state, Done(Follow(source, 0)))
     assert plan(state) == []
     handle_done(state, Done(PrepareClone(source, 0)))
@@ -178,8 +178,8 @@ def test_a_leader_without_logical_slots_lets_an_equal_member_be_promoted(lacks_s
     plan(state)
     handle_done(state, Done(Seal(1, read_archive=True), Sealed(1, end, 1)))
     plan(state)
-    assert state.cas is not None
-    assert state.cas.register.primary == (B if lacks_slots else A)
+    assert state.dcs.cas is not None
+    assert state.dcs.cas.register.primary == (B if lacks_slots else A)
 
 
 @pytest.mark.parametrize("has_host", [True, False])
@@ -220,4 +220,4 @@ def test_data_is_replaced_only_after_a_confirmed_divergence(found: Divergence, a
     """The upstream cluster may just have failed over, and a segment may still reach the archive."""
     state = member(led_by(A, 5, 1, "7", ""))
     state.postgres = Postgres(PgState.STANDBY, Position(1, 100), divergence=found)
-    assert bool(Stop(immediate=False) in plan(state) or state.clone_in_progress) == acts
+    assert bool(Stop(immediate=False) in plan(state) or state.rejoining.clone_in_progress) == acts

@@ -128,7 +128,7 @@ def test_standby_dies_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch) -> 
     story.expect("n1 switchover", "n1 refused", "n1 rule")
     agent = story["n1"].agent
     assert agent is not None
-    ended = agent.state.switchovers_ended, agent.state.switchover_failure
+    ended = agent.state.operations.last.switchovers, agent.state.operations.last.switchover_failure
     assert ended == (1, "the candidate can no longer take over")
 
 
@@ -177,7 +177,7 @@ def test_no_switchover_from_a_server_that_was_shut_down_in_recovery(seed: int) -
     assert n1.agent is not None
     state = n1.agent.state
     story.dcs.forget()
-    story.until("n1 sees it", lambda: state.register_lost and state.cas is None, 5.0)
+    story.until("n1 sees it", lambda: state.dcs.lost and state.dcs.cas is None, 5.0)
     assert state.register is not None
     n1.agent.post(RestoreDcs(state.register.seq))
     story.until("it is back", lambda: story.dcs.register is not None, 5.0)

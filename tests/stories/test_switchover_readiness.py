@@ -58,8 +58,8 @@ def test_cancelled_without_downtime_if_the_candidate_does_not_catch_up() -> None
     hold_back_replay(story, "n2")
     server, state = story["n1"].server, state_of(story, "n1")
     assert ask(story, "n1", "n2") == ""
-    story.until("it ends", lambda: state.switchovers_ended == 1, CATCH_UP_LIMIT + 1.0)
-    assert state.switchover_failure.startswith("n2 has not caught up in time")
+    story.until("it ends", lambda: state.operations.last.switchovers == 1, CATCH_UP_LIMIT + 1.0)
+    assert state.operations.last.switchover_failure.startswith("n2 has not caught up in time")
     assert story["n1"].server is server
     story.acknowledges("n1")
 
@@ -93,7 +93,7 @@ def test_a_lost_standby_does_not_block_commits_during_the_wait() -> None:
     story.run(1.0)
     story["n3"].kill()
     story.acknowledges("n1", 3.0)
-    assert state_of(story, "n1").switchover is not None
+    assert state_of(story, "n1").operations.switchover is not None
 
 
 @pytest.mark.parametrize(("seconds", "expected"), [(0.01, 1), (1.0, 3), (CATCH_UP_LIMIT + 1, 1)])

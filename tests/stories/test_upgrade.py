@@ -44,7 +44,7 @@ def stored(story: Story) -> Upgrade:
 
 
 def does(story: Story, step: type, name: str = "n1") -> bool:
-    return isinstance(state(story, name).upgrade_work.effect, step)
+    return isinstance(state(story, name).operations.upgrade_work.effect, step)
 
 
 PHASES: dict[str, Callable[[Story], bool]] = {
@@ -91,7 +91,9 @@ def add_pooler(story: Story) -> None:
 
     def report() -> None:
         if (agent := story["n1"].agent) is not None:
-            pause = agent.state.published.pause if agent.state.published else None
+            pause = (
+                agent.state.heartbeats.published.pause if agent.state.heartbeats.published else None
+            )
             agent.post(PoolerHeard(PoolerReport("p", pause.number if pause else 0)))
         story.world.call(0.1, None, report)
 
@@ -99,7 +101,7 @@ def add_pooler(story: Story) -> None:
 
 
 def pauses(story: Story) -> bool:
-    published = state(story).published
+    published = state(story).heartbeats.published
     return published is not None and published.pause is not None
 
 

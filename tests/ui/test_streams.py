@@ -85,7 +85,7 @@ async def test_a_change_is_sent_quickly() -> None:
     ):
         await until(answer, "cluster", paused=False, primary="n1")
         changed = time.monotonic()
-        made.dcs_ok, made.dcs_error = False, "it is away"
+        made.dcs.reads, made.dcs.error = False, "it is away"
         dcs = {"ok": False, "why": "it is away", "lost": ""}
         assert await until(answer, "cluster", dcs=dcs) - changed < SOON_S
 

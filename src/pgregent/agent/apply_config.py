@@ -57,7 +57,7 @@ class ConfigApplier:
             api_url=old.api_url,
         )
         reset_pauses(self.node.state)
-        self.node.state.pre_promote_retry = None
+        self.node.state.scripts.pre_promote_retry = None
         self.key.renew(cluster_key(config))
         self.node.synchronous_mode = dynamic.synchronous_mode
         self.node.maximum_lag = dynamic.maximum_lag_on_failover
@@ -71,7 +71,7 @@ class ConfigApplier:
     def set_pending_restart(self, parameters: Mapping[str, tuple[str, str]]) -> None:
         """Record which parameters need a restart of PostgreSQL."""
         self.node.pending_restart = parameters
-        self.node.pending_since = self.node.state.server_started_at
+        self.node.pending_since = self.node.state.process.started_at
 
 
 async def prepare(

@@ -43,7 +43,7 @@ class Callbacks:
     def poll(self) -> None:
         """Run the script for any change since the last poll."""
         before, now = self._role, _role(self._state)
-        if self._state.restart_is_starting:
+        if self._state.operations.restart_is_starting:
             # A later poll sees the end of the restart: PostgreSQL is running again, or stopped.
             self._restarting = True
             return
@@ -55,7 +55,7 @@ class Callbacks:
         self._role = now
         restarted, self._restarting = self._restarting and now == before, False
         if not now:
-            self._failures = self._state.start_failures
+            self._failures = self._state.process.start_failures
             self._call(self._changes, "on_stop", before)
             return
         action = "on_role_change" if self._last_role not in ("", now) else "on_start"
@@ -65,7 +65,7 @@ class Callbacks:
     def _report_failed_start(self) -> None:
         """Run on_role_change if a former leader has stopped and fails to start."""
         state = self._state
-        failed = bool(state.start_error) or state.start_failures > self._failures
+        failed = bool(state.process.start_error) or state.process.start_failures > self._failures
         if failed and not self._role and self._last_role in ("primary", "standby_leader"):
             self._last_role = "demoted"
             self._call(self._changes, "on_role_change", self._last_role)

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from pgregent.core.state import State
+from pgregent.core.state.roles import Primary
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
 
@@ -45,7 +46,7 @@ class DowntimeTimer:
 
 def _completed_phases(state: State, register: Register) -> Iterator[str]:
     """Yield the phases that are complete in this state."""
-    if state.exited_at > state.served_at or _is_suspected(state, register):
+    if state.process.exited_at > state.served_at or _is_suspected(state, register):
         yield "detected"
     if register.electing:
         yield "agreed"
@@ -53,9 +54,9 @@ def _completed_phases(state: State, register: Register) -> Iterator[str]:
         if vote is not None and vote.round == register.round:
             yield "sealed"
     elif state.is_primary and not state.server.opened:
-        if state.register_seen_at > state.served_at:
+        if state.dcs.register_seen_at > state.served_at:
             yield "appointed"
-        promotion = state.promotion
+        promotion = state.role.promotion if isinstance(state.role, Primary) else None
         is_promoted = promotion is not None and promotion.timeline == register.term
         if is_promoted and state.postgres.state is PgState.PRIMARY:
             yield "promoted"

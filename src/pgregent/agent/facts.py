@@ -86,7 +86,9 @@ async def gather_facts(
         dcs=dcs,
         access=access_facts(config, access),
         short_lease_allowed=settings.short_lease,
-        short_lease_standbys=len(state.published.short_lease_for) if state.published else 0,
+        short_lease_standbys=len(state.heartbeats.published.short_lease_for)
+        if state.heartbeats.published
+        else 0,
         failover_without_short_lease=round(
             replaced_after(replace(settings, short_lease=False, synchronous=False)), 1
         ),

@@ -202,7 +202,7 @@ class Agent:
     async def _handle_events(self) -> None:
         while True:
             event = await self._events.get()
-            if not self.state.settled:
+            if not self.state.agent.settled:
                 self._before_step(self.state)
             effects = step(self.state, event, self._clock.now(), self._clock.epoch())
             if self.state.durable is not self._saved:
@@ -210,7 +210,7 @@ class Agent:
             for effect in effects:
                 await self._perform(effect)
             self._schedule_tick()
-            if self.state.settled:
+            if self.state.agent.settled:
                 self.unsettled.clear()
                 continue
             self.unsettled.set()
@@ -404,7 +404,7 @@ class Agent:
         while True:
             await self._executor.wait_until_idle(POLL_POSTPONED_S)
             self._poll_now.clear()
-            count = self.state.effects_done
+            count = self.state.process.effects_done
             self.post(Observed(await self._server.observe(), count))
             exposed = any(p.kind == SLOT_UNPROTECTED for p in self.state.postgres.problems)
             stable_interval = POLL_CONSUMERS_S if exposed else POLL_STABLE_S

@@ -136,7 +136,7 @@ async def _run(
         clock = BoottimeClock()
         state = State.at_start(settings, durable, clock.now(), clock.epoch())
         stored = at_start.register
-        state.dcs_foreign = stored is not None and is_foreign_register(durable.register, stored)
+        state.dcs.foreign = stored is not None and is_foreign_register(durable.register, stored)
         await serve(
             config,
             dynamic_config,

@@ -168,14 +168,16 @@ async def _ask_poolers(
     state: State, post: Callable[[Event], None], unchecked: list[Unchecked]
 ) -> dict[str, str]:
     """Have the watchers look at their poolers, and return why any does not serve."""
-    if not state.poolers or state.register is None or state.register.primary != state.me:
+    if not state.poolers.reports or state.register is None or state.register.primary != state.me:
         return {}
     # Heartbeat numbers never repeat, so no answer to an earlier question counts for this one.
-    number = state.beat + 1
+    number = state.heartbeats.beat + 1
     post(CheckPoolers(number))
 
     def silent() -> list[str]:
-        return [name for name, (report, _) in state.poolers.items() if report.checked != number]
+        return [
+            name for name, (report, _) in state.poolers.reports.items() if report.checked != number
+        ]
 
     loop = asyncio.get_running_loop()
     until = loop.time() + POOLERS_S
@@ -185,5 +187,5 @@ async def _ask_poolers(
             break
     why = "its watcher does not answer, or is of an older release"
     unchecked += [Unchecked(f"pooler {name}", why) for name in silent()]
-    reports = (report for report, _ in state.poolers.values() if report.checked == number)
+    reports = (report for report, _ in state.poolers.reports.values() if report.checked == number)
     return {report.name: report.blocked for report in reports if report.blocked}

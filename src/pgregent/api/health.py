@@ -58,7 +58,7 @@ def _is_heard_by_primary(state: State) -> bool:
     peer = state.peers.get(state.register.primary.name) if state.register is not None else None
     if peer is None or peer.record is None:
         return state.is_primary
-    return peer.record.heard.get(state.me.name) in state.sent_at
+    return peer.record.heard.get(state.me.name) in state.heartbeats.sent_at
 
 
 def _parse_lag(parameters: Mapping[str, str]) -> int | None:

@@ -21,8 +21,8 @@ def estimate_loss(state: State) -> dict[str, Any] | None:
         return None
     return {
         "refusal": why_no_loss(state),
-        "under_way": state.accepted_loss is not None,
-        "given_up": state.accepted_loss_failure,
+        "under_way": state.operations.accepted_loss is not None,
+        "given_up": state.operations.last.accepted_loss_failure,
         **_position(own),
         "replayed_at": state.postgres.replayed_at or None,
         "rules": [f"{r.writer.name}: {r}" for r in unsatisfied_sync_sets(state, register)],

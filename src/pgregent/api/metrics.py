@@ -153,14 +153,14 @@ def _own(node: Node) -> Iterator[Metric]:
     yield "pgregent_up", "gauge", "1 if the agent's main loop is running.", node.alive
     yield "pgregent_serving", "gauge", "1 if this member accepts writes.", node.serving
     yield "pgregent_authority_seconds", "gauge", "Seconds left on the primary's lease.", left
-    holders = len(state.published.short_lease_for) if state.published else 0
+    holders = len(state.heartbeats.published.short_lease_for) if state.heartbeats.published else 0
     help_text = "Standbys that could replace this asynchronous primary after its short lease."
     yield "pgregent_short_lease_standbys", "gauge", help_text, holders
     help_text = "Seconds of silence after which the primary's host would be replaced now."
     yield "pgregent_silence_timeout_seconds", "gauge", help_text, round(silence_timeout(state), 2)
     help_text = "1 if repeated failovers have raised that timeout."
     yield "pgregent_failover_damped", "gauge", help_text, is_damped(state)
-    yield "pgregent_dcs_up", "gauge", "1 if the last DCS request succeeded.", state.dcs_ok
+    yield "pgregent_dcs_up", "gauge", "1 if the last DCS request succeeded.", state.dcs.ok
     if register is None:
         return
     yield "pgregent_term", "gauge", "The current term.", register.term

@@ -62,7 +62,7 @@ class Node:
     @property
     def current_pending_restart(self) -> Mapping[str, tuple[str, str]]:
         """`pending_restart`, or empty if PostgreSQL has restarted since it was recorded."""
-        is_old = self.pending_since not in (None, self.state.server_started_at)
+        is_old = self.pending_since not in (None, self.state.process.started_at)
         return {} if is_old else self.pending_restart
 
     @property
@@ -74,7 +74,7 @@ class Node:
         """True if this peer has sent no heartbeat for more than `ttl`, over the channel or in the
         DCS, so that Patroni's key would have expired. False while the DCS is unreachable."""
         state, peer = self.state, self.state.peers.get(name)
-        if peer is None or name == state.me.name or not state.dcs_ok:
+        if peer is None or name == state.me.name or not state.dcs.ok:
             return False
         return state.now - max(peer.heard_at, peer.beat_changed_at, state.started_at) > self.ttl
 
@@ -121,7 +121,7 @@ class Node:
         postgres = self.state.postgres
         if postgres.state is not PgState.STOPPED:
             return patroni_state(postgres.state)
-        if self.state.start_failures or self.state.start_error:
+        if self.state.process.start_failures or self.state.process.start_error:
             return "start failed"
         return "stopped" if postgres.clean else "crashed"
 
@@ -149,7 +149,7 @@ class Node:
         return (
             running
             and not is_other_cluster
-            and not state.needs_rewind
+            and not state.rejoining.cannot_follow
             and not state.is_standby_leader
         )
 
@@ -186,14 +186,14 @@ class Node:
     @property
     def is_in_failsafe_mode(self) -> bool:
         """True if this primary accepts writes although the DCS is unreachable."""
-        return self.serving and not self.state.dcs_ok
+        return self.serving and not self.state.dcs.ok
 
     @property
     def dcs_last_seen(self) -> int:
         """When the newest register was last read from the DCS, in epoch seconds; 0 if never."""
         state = self.state
-        never = state.read_at == float("-inf")
-        return 0 if never else int(state.epoch - (state.now - state.read_at))
+        never = state.dcs.read_at == float("-inf")
+        return 0 if never else int(state.epoch - (state.now - state.dcs.read_at))
 
     @property
     def visible_tags(self) -> dict[str, object]:

@@ -121,17 +121,19 @@ class RestartService:
         wanted = parse_conditions(body)
         if not wanted.are_met(self.node):
             return text_response(503, "restart conditions are not satisfied", "conditions_not_met")
-        started_at = state.server_started_at
+        started_at = state.process.started_at
         timeout = wanted.timeout or state.settings.primary_start_timeout
         try:
             self.restart()
         except Refused as refused:
             return text_response(503, f"restart failed: {refused}", refused.code)
-        if not await wait_until(lambda: state.restarting is None, timeout):
+        if not await wait_until(lambda: state.operations.restart is None, timeout):
             return text_response(503, f"postgres is still starting: {state.why}", "still_running")
-        if state.server_started_at == started_at:
+        if state.process.started_at == started_at:
             return text_response(
-                503, f"restart failed: {state.restart_failure or state.why}", "operation_failed"
+                503,
+                f"restart failed: {state.operations.last.restart_failure or state.why}",
+                "operation_failed",
             )
         if not await wait_until(lambda: state.server.opened or not state.is_primary, timeout):
             return text_response(503, f"postgres is still starting: {state.why}", "still_running")
@@ -142,9 +144,10 @@ class RestartService:
         state = self.node.state
         self.reinitialize(body)
         await wait_until(
-            lambda: not state.reinitializing or state.clone_in_progress is not None, _BEGIN_S
+            lambda: not state.operations.reinit or state.rejoining.clone_in_progress is not None,
+            _BEGIN_S,
         )
-        if state.reinitializing or isinstance(state.pg, Clone):
+        if state.operations.reinit or isinstance(state.pg, Clone):
             return text_response(200, "reinitialize started")
         return text_response(503, f"reinitialize failed: {state.why}", "operation_failed")
 

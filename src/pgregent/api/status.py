@@ -57,11 +57,9 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         },
         "members": [_member(state, r, register, end) for _, r in sorted(records.items())],
         "dcs": {
-            "ok": state.dcs_ok,
-            "why": state.dcs_error,
-            "lost": (state.restore_blocker or "restoring the DCS keys")
-            if state.register_lost
-            else "",
+            "ok": state.dcs.ok,
+            "why": state.dcs.error,
+            "lost": state.dcs.loss.progress if state.dcs.loss else "",
         },
         "history": [
             {
@@ -75,18 +73,18 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
             for t in (register.terms if register else ())
         ],
         "trusted_cas": node.trusted_cas,
-        "switchover": state.switchover is not None,
-        "switchovers_ended": state.switchovers_ended,
-        "switchover_failure": state.switchover_failure,
+        "switchover": state.operations.switchover is not None,
+        "switchovers_ended": state.operations.last.switchovers,
+        "switchover_failure": state.operations.last.switchover_failure,
         "finds_unlogged_tables": True,
         "loss": estimate_loss(state),
-        "removing": sorted(state.removing),
+        "removing": sorted(state.operations.removals),
         "paused": state.settings.paused,
-        "restarting": state.restarting is not None,
-        "restart_failure": state.restart_failure,
-        "poolers": sorted(state.poolers),
-        "reinitializing": state.reinitializing is not None or isinstance(state.pg, Clone),
-        "clone_failure": state.clone_failure,
+        "restarting": state.operations.restart is not None,
+        "restart_failure": state.operations.last.restart_failure,
+        "poolers": sorted(state.poolers.reports),
+        "reinitializing": state.operations.reinit is not None or isinstance(state.pg, Clone),
+        "clone_failure": state.rejoining.clone_failure,
         "reads_archive": state.reads_archive,
         "started_at": run_id(state),
         "state": node.pg_state,
@@ -99,12 +97,12 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "schedules": node.schedules,
         "upgrade": _upgrade(node),
         "rollback": {
-            "under_way": state.upgrade_work.rollback is not None,
-            "failure": state.upgrade_work.rollback_failure,
+            "under_way": state.operations.upgrade_work.rollback is not None,
+            "failure": state.operations.upgrade_work.rollback_failure,
         },
         "restore": {
-            "under_way": state.restore_work.request is not None,
-            "failure": state.restore_work.failure,
+            "under_way": state.operations.restore_work.request is not None,
+            "failure": state.operations.restore_work.failure,
         },
         "processes": dict(processes()),
     }
@@ -112,7 +110,7 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
 
 def _upgrade(node: Node) -> dict[str, Any] | None:
     """Return the last major upgrade, and this member's part in it."""
-    register, own = node.state.register, node.state.upgrade_work
+    register, own = node.state.register, node.state.operations.upgrade_work
     if register is None or (upgrade := register.upgrade) is None:
         return None
     pending = register.pending_upgrade is not None
@@ -135,7 +133,7 @@ def _upgrade(node: Node) -> dict[str, Any] | None:
 
 def run_id(state: State) -> str:
     """Return an identifier that changes with each start of PostgreSQL or of this agent."""
-    return f"{state.started_at:.6f} {state.server_started_at:.6f}"
+    return f"{state.started_at:.6f} {state.process.started_at:.6f}"
 
 
 def require_same_run(state: State, started_at: str) -> None:

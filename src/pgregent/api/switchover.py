@@ -90,7 +90,7 @@ class SwitchoverService:
         if scheduled:
             await self.schedule(wanted, scheduled)
             return text_response(202, "Switchover scheduled")
-        register, ended = self._check(wanted), self.state.switchovers_ended
+        register, ended = self._check(wanted), self.state.operations.last.switchovers
         try:
             await self._start_on_primary(register, Switchover(register.term, wanted.candidate))
         except Refused as refused:
@@ -158,8 +158,12 @@ class SwitchoverService:
                 stopped = True
             elif serves.term > before.term or (serves.follows and serves.primary != before.primary):
                 return _success_response(wanted, serves.primary.name)
-            elif stopped or state.switchovers_ended > ended:
-                why = state.switchover_failure if state.switchovers_ended > ended else state.why
+            elif stopped or state.operations.last.switchovers > ended:
+                why = (
+                    state.operations.last.switchover_failure
+                    if state.operations.last.switchovers > ended
+                    else state.why
+                )
                 return text_response(503, f"{action} failed: {why}", "operation_failed")
         why = f"{action} status unknown after {WAIT_S:g} seconds: {state.why}"
         return text_response(503, why, "still_running")

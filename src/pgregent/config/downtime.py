@@ -9,7 +9,7 @@ from pgregent.config.timers import timing_settings
 from pgregent.core.failover.election import STUCK_LIMIT
 from pgregent.core.health import FAULT_LIMIT
 from pgregent.core.primary import FAILOVER_WAIT, UNANSWERED_LIMIT
-from pgregent.core.state import MIN_SHORT_LEASE
+from pgregent.core.state.server import MIN_SHORT_LEASE
 from pgregent.core.timing import GUARD_TIME, replaced_after
 
 PROBE_S = 0.2

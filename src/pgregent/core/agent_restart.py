@@ -60,8 +60,8 @@ def suspicion_timeouts(state: State, register: Register) -> tuple[float, float]:
 
 def plan_agent_restart(state: State) -> None:
     """End this agent once the guard gives the next one enough time, or after ANNOUNCE_LIMIT."""
-    since = state.agent_restart_since
-    if state.now < since or state.exiting:
+    since = state.agent.restart_since
+    if state.now < since or state.agent.exiting:
         return
     kept = state.server.confirmed_deadline
     has_time = kept is not None and kept >= since + AGENT_RESTART_LIMIT
@@ -69,7 +69,7 @@ def plan_agent_restart(state: State) -> None:
     has_time = has_time and short_lease.suspend_at is None and short_lease.pending is None
     if not has_time and _needs_time(state) and state.now - since < ANNOUNCE_LIMIT:
         return
-    state.exiting = True
+    state.agent.exiting = True
     state.out.append(Detach())
 
 
@@ -78,6 +78,6 @@ def _needs_time(state: State) -> bool:
     register = state.register
     if register is None or not register.rules or not state.is_primary or not state.running:
         return False
-    if state.leaving is not None:
+    if state.operations.leaving is not None:
         return False
     return lease_end(state) is not None

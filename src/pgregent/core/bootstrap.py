@@ -34,7 +34,7 @@ def plan_bootstrap(state: State) -> None:
         _claim_register(state)
     elif register.released:
         _exit_after_release(state, register)
-    elif state.is_primary and state.read_at == float("-inf"):
+    elif state.is_primary and state.dcs.read_at == float("-inf"):
         # An earlier agent made the claim, perhaps long ago: this disk may be an old one.
         state.why = "reading the DCS to check whether this member still has to create the cluster"
     elif state.is_primary:
@@ -43,7 +43,7 @@ def plan_bootstrap(state: State) -> None:
         name = register.primary.name
         state.why = f"waiting for {name} to create the cluster"
         peer = state.peer(name)
-        silent = state.now - max(peer.heard_at, state.started_at, state.register_seen_at)
+        silent = state.now - max(peer.heard_at, state.started_at, state.dcs.register_seen_at)
         if silent > TAKEOVER_AFTER and state.postgres.state is PgState.ABSENT:
             write_register(state, _claim(state, register.seq))
 
@@ -52,7 +52,7 @@ def _exit_after_release(state: State, register: Register) -> None:
     """Stop this agent and its server, which still ran when the cluster was released to Patroni."""
     state.why = f"{register.why}; this agent exits"
     if state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
-        state.exiting = True
+        state.agent.exiting = True
         state.out.append(Exit())
     else:
         request(state, Stop(immediate=True), preempt=True)
@@ -64,8 +64,8 @@ def _claim(state: State, seq: int) -> Register:
 
 
 def _claim_register(state: State) -> None:
-    if not state.register_absent:
-        state.why = f"waiting for the DCS: {state.dcs_error}"
+    if (absent_since := state.dcs.absent_since) is None:
+        state.why = f"waiting for the DCS: {state.dcs.error}"
     elif state.postgres.state is PgState.UNKNOWN:
         state.why = "checking the data directory"
     elif holder := _member_with_data(state):
@@ -80,7 +80,7 @@ def _claim_register(state: State) -> None:
         )
     elif unfit := why_unfit(state):
         state.why = f"not creating a cluster: {unfit}"
-    elif first := _whose_turn(state):
+    elif first := _whose_turn(state, absent_since):
         state.why = f"waiting for {first} to create the cluster"
     elif state.settings.follows:
         why = f"{state.me.name} is creating the standby cluster as its leader"
@@ -89,11 +89,11 @@ def _claim_register(state: State) -> None:
         write_register(state, _claim(state, 0))
 
 
-def _whose_turn(state: State) -> str:
+def _whose_turn(state: State, absent_since: float) -> str:
     """Who is to create the cluster before this member does; empty: it is this member's turn."""
     if state.now - state.started_at < DISCOVERY_TIME:
         return "any member that is still starting"
-    if state.now - state.absent_since >= TURN_AFTER:
+    if state.now - absent_since >= TURN_AFTER:
         return ""
     names = [name for name, peer in state.peers.items() if peer.record is not None]
     first = min(names, default=state.me.name)
@@ -121,12 +121,12 @@ def _create(state: State, register: Register) -> None:
         case PgState.STOPPED if postgres.disk_timeline:
             state.why = "creating the cluster: starting PostgreSQL"
             request(state, Start(postgres.disk_timeline, SyncSet(state.me, 0, ()), None))
-        case PgState.PRIMARY if not state.started_server:
+        case PgState.PRIMARY if not state.process.is_own:
             # An earlier agent started it, and may not have created the roles: start it again.
             request(state, Stop(immediate=False))
         case PgState.PRIMARY if holder := _member_with_data(state):
             state.why = _why_not_created(holder)
-        case PgState.PRIMARY if state.now - state.register_seen_at < MIN_CREATE_TIME:
+        case PgState.PRIMARY if state.now - state.dcs.register_seen_at < MIN_CREATE_TIME:
             state.why = (
                 "creating the cluster: waiting in case a member with existing data is starting"
             )

@@ -13,6 +13,7 @@ from dataclasses import replace
 from pgregent.core.effects import Seal
 from pgregent.core.requests import request
 from pgregent.core.state import State
+from pgregent.core.state.roles import Standby
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
@@ -36,22 +37,22 @@ def application_name(state: State, register: Register) -> str:
     return state.me.name if register.follows or (plain and not counts) else state.me.label
 
 
-def choose_upstream(state: State, register: Register) -> Incarnation:
+def choose_upstream(state: State, role: Standby, register: Register) -> Incarnation:
     """The member from which this standby streams now."""
     record = configured_upstream(state, register)
     if register.follows:
         if record is not None and _cascades_in_standby_cluster(state, record):
             return record.incarnation
         return root_upstream(state, register)
-    avoided = state.now < state.cascade_avoided_until
+    avoided = state.now < role.cascade_avoided_until
     if record is None or avoided or _is_needed_as_sync(state, register):
         return register.primary
     if can_be_upstream(record, register) and state.recent_record(record.incarnation.name):
-        state.cascade_seen_at = state.now
+        role.cascade_seen_at = state.now
         return record.incarnation
     now = (state.server.upstream, state.server.upstream_term)
     stays = now == (record.incarnation, register.term) and state.postgres.streaming
-    waits = state.now - state.cascade_seen_at < CASCADE_TIMEOUT
+    waits = state.now - role.cascade_seen_at < CASCADE_TIMEOUT
     return record.incarnation if stays and waits else register.primary
 
 
@@ -71,14 +72,14 @@ def _is_needed_as_sync(state: State, register: Register) -> bool:
     return direct < state.settings.minimum_k
 
 
-def avoid_stuck_cascade(state: State, register: Register) -> bool:
+def avoid_stuck_cascade(state: State, role: Standby, register: Register) -> bool:
     """Switch this standby to the primary if its cascading upstream sends no WAL. Returns whether it
     still streams from there, or did until now."""
     if state.server.upstream in (None, register.primary):
         return False
-    if state.now - state.stuck_since > CASCADE_TIMEOUT:
-        state.cascade_avoided_until = state.now + AVOIDED_FOR
-        state.stuck_since = state.now
+    if state.now - state.server.stuck_since > CASCADE_TIMEOUT:
+        role.cascade_avoided_until = state.now + AVOIDED_FOR
+        state.server.stuck_since = state.now
     return True
 
 
@@ -116,7 +117,7 @@ def verify_timeline(state: State, reached: int) -> bool:
         return True
     record = state.recent_record(cascade.name)
     other = record is not None and record.incarnation != cascade
-    waited = state.now - max(state.register_seen_at, state.started_at)
+    waited = state.now - max(state.dcs.register_seen_at, state.started_at)
     if other or waited > VERIFY_TIMEOUT:
         state.announce(
             "refused",

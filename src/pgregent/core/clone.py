@@ -17,18 +17,18 @@ def ensure_clone(state: State, register: Register) -> bool:
     complete. The member keeps its own data until then."""
     source, donor = clone_upstream(state, register), clone_donor(state, register)
     wanted = PrepareClone(source, register.term, donor, state.reinit_from_leader)
-    if state.clone_ready == wanted:
+    if state.rejoining.clone_ready == wanted:
         return True
-    state.clone_ready = None
-    if state.clone_in_progress != wanted and may_attempt(state, wanted):
-        state.clone_in_progress = wanted
+    state.rejoining.clone_ready = None
+    if state.rejoining.clone_in_progress != wanted and may_attempt(state, wanted):
+        state.rejoining.clone_in_progress = wanted
         state.out.append(wanted)
     return False
 
 
 def clone_donor(state: State, register: Register) -> Incarnation:
     """The member to clone: a standby tagged clonefrom, or else the upstream."""
-    if state.clone_from_primary or state.reinit_from_leader or register.follows:
+    if state.rejoining.clone_from_primary or state.reinit_from_leader or register.follows:
         return clone_upstream(state, register)
     for name in sorted(state.peers):
         record = state.recent_record_or_dcs(name)
@@ -42,25 +42,25 @@ def awaits_donor(state: State) -> bool:
     DCS may be from before it began to stream."""
     unheard = (peer.record for peer in state.peers.values() if peer.heard_at < state.started_at)
     is_new = state.now - state.started_at < DONOR_WAIT
-    unread = state.read_at == float("-inf")  # Then it does not even know of such a standby.
+    unread = state.dcs.read_at == float("-inf")  # Then it does not even know of such a standby.
     return is_new and (unread or any(r is not None and r.clone_source for r in unheard))
 
 
 def handle_clone_result(state: State, answer: Done | Failed) -> None:
     """Note that the base backup is complete or has failed. Results of earlier ones are ignored."""
-    effect = state.clone_in_progress
+    effect = state.rejoining.clone_in_progress
     if effect is None or effect != answer.effect:
         return
-    state.clone_in_progress = None
+    state.rejoining.clone_in_progress = None
     if isinstance(answer, Done):
-        state.clone_ready, state.clone_from_primary = effect, False
+        state.rejoining.clone_ready, state.rejoining.clone_from_primary = effect, False
     elif effect.donor not in (None, effect.source):
-        state.clone_from_primary = True
+        state.rejoining.clone_from_primary = True
         state.announce("failed", f"base backup of {effect.donor.name}: {answer.reason}")
     else:
         note_failure(state, effect, answer.reason)
         state.announce("failed", f"base backup: {answer.reason}")
-        if state.reinitializing:
+        if state.operations.reinit:
             # The member's own data is intact: the operator decides whether to try again.
-            state.reinitializing, state.clone_failure = None, answer.reason
+            state.operations.reinit, state.rejoining.clone_failure = None, answer.reason
             state.announce("refused", "reinitialize: cancelled: the base backup failed")

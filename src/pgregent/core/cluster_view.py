@@ -10,7 +10,10 @@ from pgregent.core.failover.damping import note_heartbeat
 from pgregent.core.operations.removal import forget_removed
 from pgregent.core.rejoin import MAX_TERMS
 from pgregent.core.short_lease import note_promise
-from pgregent.core.state import Peer, State
+from pgregent.core.state import State
+from pgregent.core.state.dcs import RegisterLoss
+from pgregent.core.state.peer import Peer
+from pgregent.core.state.roles import Standby
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
@@ -40,11 +43,11 @@ def accept_register(state: State, register: Register) -> None:
     election = (register.term, register.round, register.electing)
     changed = known is None or (known.term, known.round, known.electing) != election
     state.durable = replace(state.durable, register=register)
-    state.seq_seen_at = state.now
-    state.register_absent = False
+    state.dcs.seq_seen_at = state.now
+    state.dcs.absent_since = None
     _note_register_restored(state, register)
     if changed:
-        state.register_seen_at = state.now
+        state.dcs.register_seen_at = state.now
         if register.electing:
             name = register.primary.name
             state.announce("election", f"started round {register.round} to replace primary {name}")
@@ -52,7 +55,8 @@ def accept_register(state: State, register: Register) -> None:
             state.announce("register", register.why)
     if register.electing or register.primary != state.me:
         state.server.opened = state.server.opened and register.primary == state.me
-        state.suspicion = None
+        if isinstance(state.role, Standby):
+            state.role.suspicion = None
 
 
 def _may_have_created(state: State, register: Register) -> bool:
@@ -67,20 +71,22 @@ def handle_register_read(
     state: State, register: Register | None, asked_at: float, members: tuple[Record, ...]
 ) -> None:
     """Apply the result of a linearizable read of the DCS."""
-    if state.put_failure and not state.dcs_reads:
-        state.put_at = float("-inf")  # The DCS is back: see at once whether it takes writes.
-    state.dcs_reads, state.dcs_foreign = True, False
-    state.dcs_ok, state.dcs_error = not state.put_failure, state.put_failure
-    state.own_dcs_record = next((r for r in members if r.incarnation.name == state.me.name), None)
+    if state.dcs.put_failure and not state.dcs.reads:
+        state.heartbeats.put_at = float(
+            "-inf"
+        )  # The DCS is back: see at once whether it takes writes.
+    state.dcs.reads, state.dcs.foreign = True, False
+    state.dcs.error = state.dcs.put_failure
+    state.dcs.own_record = next((r for r in members if r.incarnation.name == state.me.name), None)
     known = state.register
     if register is None:
-        if known is None and not state.register_absent:
-            state.register_absent, state.absent_since = True, state.now
-        if known is not None and asked_at > state.seq_seen_at:
+        if known is None and state.dcs.absent_since is None:
+            state.dcs.absent_since = state.now
+        if known is not None and asked_at > state.dcs.seq_seen_at:
             _note_register_lost(state, 0)
     elif is_foreign_register(known, register):
-        state.dcs_ok, state.dcs_foreign = False, True
-        state.dcs_error = (
+        state.dcs.foreign = True
+        state.dcs.error = (
             "the DCS holds the register of another cluster: correct this member's DCS or scope"
         )
     else:
@@ -93,10 +99,10 @@ def handle_register_read(
             if register != newest:
                 # This copy came from a member of an older release, and lacks the newer fields.
                 state.durable = replace(state.durable, register=register)
-            state.read_at = max(state.read_at, asked_at)
+            state.dcs.read_at = max(state.dcs.read_at, asked_at)
             if not register.electing:
-                state.confirmed_at = max(state.confirmed_at, asked_at)
-        elif register.seq <= newest.seq and asked_at > state.seq_seen_at:
+                state.dcs.confirmed_at = max(state.dcs.confirmed_at, asked_at)
+        elif register.seq <= newest.seq and asked_at > state.dcs.seq_seen_at:
             _note_register_lost(state, register.seq)
     for record in members:
         _handle_dcs_record(state, record)
@@ -105,9 +111,9 @@ def handle_register_read(
 
 def handle_member_put(state: State, failure: str) -> None:
     """Note whether the DCS takes writes. One that is full, for instance, still answers reads."""
-    state.put_failure = f"writes to the DCS fail: {failure}" if failure else ""
-    if state.dcs_reads and not state.dcs_foreign:
-        state.dcs_ok, state.dcs_error = not failure, state.put_failure
+    state.dcs.put_failure = f"writes to the DCS fail: {failure}" if failure else ""
+    if state.dcs.reads and not state.dcs.foreign:
+        state.dcs.error = state.dcs.put_failure
 
 
 def is_foreign_register(known: Register | None, shown: Register) -> bool:
@@ -123,17 +129,17 @@ def is_foreign_register(known: Register | None, shown: Register) -> bool:
 
 
 def _note_register_lost(state: State, shown: int) -> None:
-    if not state.register_lost:
+    if state.dcs.loss is None:
         state.announce("dcs_lost", "the DCS lost data: the cluster state is missing or outdated")
-        state.lost_beat = state.beat + 1
-    state.register_lost, state.lost_seq = True, shown
+        state.dcs.loss = RegisterLoss(shown, state.heartbeats.beat + 1)
+    state.dcs.loss.seq = shown
 
 
 def _note_register_restored(state: State, register: Register) -> None:
     """Note that the DCS has the newest register, again if it was lost there."""
-    if state.register_lost:
+    if state.dcs.lost:
         state.announce("dcs_restored", register.why)
-    state.register_lost = False
+    state.dcs.loss = None
 
 
 def _is_duplicate_or_foreign(state: State, record: Record) -> bool:
@@ -200,23 +206,24 @@ def _handle_dcs_record(state: State, record: Record) -> None:
 
 def handle_cas_result(state: State, answer: CasAnswer) -> None:
     """Note that a CAS was stored, that it was not, or that its outcome is unknown."""
-    if state.cas != answer.effect:
+    if state.dcs.cas != answer.effect:
         return
-    state.cas = None
+    state.dcs.cas = None
     if answer.done:
         _note_register_restored(state, answer.effect.register)
         accept_register(state, answer.effect.register)
         state.server.written_seq = answer.effect.register.seq
         if state.register is not None and state.register.is_copy_of(answer.effect.register):
-            state.read_at = max(state.read_at, answer.asked_at)
+            state.dcs.read_at = max(state.dcs.read_at, answer.asked_at)
             if not answer.effect.register.electing:
-                state.confirmed_at = max(state.confirmed_at, answer.asked_at)
+                state.dcs.confirmed_at = max(state.dcs.confirmed_at, answer.asked_at)
     else:
-        state.cas_failed_at = state.now
-        # The DCS may have changed, and others may have acted on that: only newer answers count.
-        state.lost_beat = state.beat + 1
+        state.dcs.cas_failed_at = state.now
+        if state.dcs.loss is not None:
+            # The DCS may have changed, and others may have acted on that: only newer answers count.
+            state.dcs.loss.beat = state.heartbeats.beat + 1
         if answer.done is None:
-            state.dcs_error = f"the outcome of a write to the DCS is unknown: {answer.reason}"
+            state.dcs.error = f"the outcome of a write to the DCS is unknown: {answer.reason}"
 
 
 def handle_peer_record(state: State, record: Record) -> None:
@@ -245,7 +252,7 @@ def handle_peer_record(state: State, record: Record) -> None:
     register = state.register
     if register is not None and record.serving and record.incarnation == register.primary:
         state.served_at = state.now
-    sent = state.sent_at.get(record.heard.get(state.me.name, -1))
+    sent = state.heartbeats.sent_at.get(record.heard.get(state.me.name, -1))
     if sent is not None and record.grant:
         note_promise(state, peer, record, sent)
         if peer.granted_term != record.grant:

@@ -11,7 +11,8 @@ from dataclasses import replace
 from pgregent.core.effects import RepairWal, Stop
 from pgregent.core.rejoin import fork_from
 from pgregent.core.requests import new_incarnation, request
-from pgregent.core.state import State, WalRepair
+from pgregent.core.state import State
+from pgregent.core.state.server import WalRepair
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT
 from pgregent.core.types.record import Record
@@ -95,4 +96,4 @@ def give_up_damaged_wal(state: State) -> None:
         state.announce("restart", state.why)
         renewed = new_incarnation(state.durable, state.durable.stage)
         state.durable = replace(renewed, promoted=state.durable.promoted)
-        state.server.vote, state.restarted_for_damage_at = None, state.postgres.replay_lsn
+        state.server.vote, state.rejoining.restarted_for_damage_at = None, state.postgres.replay_lsn

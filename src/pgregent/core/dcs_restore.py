@@ -19,6 +19,7 @@ from pgregent.core.effects import WriteRegister
 from pgregent.core.in_place_restore import is_restored, others_have_no_data, serving_backup
 from pgregent.core.requests import CAS_RETRY
 from pgregent.core.state import State
+from pgregent.core.state.dcs import RegisterLoss
 from pgregent.core.types.observation import Postgres
 from pgregent.core.types.register import NOBODY, Incarnation, Register, Term
 
@@ -29,34 +30,39 @@ RESTORE_SKIPPED_TERMS = 16
 """Terms that are skipped if the operator restores a copy: an unknown primary may have used them."""
 
 
-def plan_restore(state: State) -> None:
+def plan_restore(state: State, loss: RegisterLoss) -> None:
     """Restore the register, if this member may."""
     register = state.register
-    if register is None or state.cas is not None or state.now - state.cas_failed_at < CAS_RETRY:
+    if (
+        register is None
+        or state.dcs.cas is not None
+        or state.now - state.dcs.cas_failed_at < CAS_RETRY
+    ):
         return
     if state.postgres == Postgres() and state.now - state.started_at < state.settings.startup_grace:
         return  # Its data directory has not been checked yet, and may hold a restored backup.
     if is_restored(state, register):
-        state.restore_blocker = "waiting until all other members report empty data directories"
-        if state.postgres.disk_timeline > register.term and others_have_no_data(state, register):
+        loss.blocker = "waiting until all other members report empty data directories"
+        is_newer = state.postgres.disk_timeline > register.term
+        if is_newer and loss.seq == 0 and others_have_no_data(state, register):
             begun = serving_backup(state, register)
-            _write(state, begun, begun.why)
+            _write(state, loss, begun, begun.why)
         return
-    state.restore_blocker = _restore_blocker(state, register)
-    if not state.restore_blocker and register.term == 0:
+    loss.blocker = _restore_blocker(state, loss, register)
+    if not loss.blocker and register.term == 0:
         # The cluster was not created yet. A member that knows more has a newer copy.
-        state.cas = WriteRegister(state.lost_seq, register)
-        state.out.append(state.cas)
-    elif not state.restore_blocker:
+        state.dcs.cas = WriteRegister(loss.seq, register)
+        state.out.append(state.dcs.cas)
+    elif not loss.blocker:
         why = "the DCS lost data; its keys were restored from the members' copies"
-        _write(state, register, why)
+        _write(state, loss, register, why)
 
 
 def restore_by_operator(state: State, seq: int) -> None:
     """The operator accepts that what only missing members know is lost. Nothing happens unless
     the register is lost and this member's copy is the one (`seq`) that the operator was shown."""
-    register = state.register
-    if register is None or register.seq != seq or not state.register_lost or state.cas is not None:
+    register, loss = state.register, state.dcs.loss
+    if register is None or register.seq != seq or loss is None or state.dcs.cas is not None:
         return
     why = "the DCS lost data; its keys were restored by `pgregent dcs restore`"
     newest = max([register.term, *(t.term for t in register.terms)])
@@ -65,19 +71,19 @@ def restore_by_operator(state: State, seq: int) -> None:
     is_there = state.is_primary or (primary is not None and primary.incarnation == register.primary)
     lost_from = 0 if is_there else end.lsn if end is not None else 1
     skipped = Term(newest + RESTORE_SKIPPED_TERMS, NOBODY, 0, lost_from, why, state.epoch)
-    _write(state, replace(register, terms=(*register.terms, skipped)), why)
+    _write(state, loss, replace(register, terms=(*register.terms, skipped)), why)
 
 
-def _write(state: State, register: Register, why: str) -> None:
+def _write(state: State, loss: RegisterLoss, register: Register, why: str) -> None:
     known = max(register.seq, register.round, state.durable.rewritten)
     fresh = max(known + SEQ_JUMP, int(state.epoch * 1000))
     state.durable = replace(state.durable, rewritten=fresh)
     again = replace(register, seq=fresh, round=fresh, electing=False, why=why)
-    state.cas = WriteRegister(state.lost_seq, again)
-    state.out.append(state.cas)
+    state.dcs.cas = WriteRegister(loss.seq, again)
+    state.out.append(state.dcs.cas)
 
 
-def _restore_blocker(state: State, register: Register) -> str:
+def _restore_blocker(state: State, loss: RegisterLoss, register: Register) -> str:
     """Why this member may not restore the register; empty if it may."""
     primary = register.primary
     if register.term == 0:
@@ -91,14 +97,16 @@ def _restore_blocker(state: State, register: Register) -> str:
         )
     if primary != state.me:
         return f"waiting for the agent of primary {primary.name} to write the DCS keys again"
-    absent = register.named - _members_confirming_loss(state, register)
+    absent = register.named - _members_confirming_loss(state, loss, register)
     if not register.sync_set.can_elect(absent):
         return ""
     names = " or ".join(sorted(m.name for m in absent))
     return f"waiting for {names}, which could have elected another primary in the meantime"
 
 
-def _members_confirming_loss(state: State, register: Register) -> set[Incarnation]:
+def _members_confirming_loss(
+    state: State, loss: RegisterLoss, register: Register
+) -> set[Incarnation]:
     """The members that confirmed the loss after this member had seen it, and hold the same copy."""
     found = {state.me}
     for name in state.peers:
@@ -107,6 +115,6 @@ def _members_confirming_loss(state: State, register: Register) -> set[Incarnatio
             continue
         if not record.register.is_copy_of(register):
             continue
-        if record.heard.get(state.me.name, -1) >= state.lost_beat:
+        if record.heard.get(state.me.name, -1) >= loss.beat:
             found.add(record.incarnation)
     return found

@@ -30,7 +30,9 @@ from pgregent.core.failover.election import vote_is_eligible
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.restore import note_set_aside
 from pgregent.core.retries import START, action_name, note_failure, note_success
-from pgregent.core.state import ServerRun, ShortLease, State
+from pgregent.core.state import State
+from pgregent.core.state.roles import Primary
+from pgregent.core.state.server import ServerRun, ShortLease
 from pgregent.core.synchronous_standbys import synchronous_standby_names
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState, Postgres
@@ -51,13 +53,13 @@ def handle_server_exit(state: State, why: str, *, data_at_fault: bool = True) ->
     nothing_ran = state.postgres.state in (PgState.STOPPED, PgState.ABSENT)
     if not nothing_ran or isinstance(state.pg, Start):
         state.allow_start(False)
-    state.exited_at = state.now
+    state.process.exited_at = state.now
     if isinstance(state.pg, Promote):
         _note_failed_promotion(state)
-    if isinstance(state.pg, Start) or state.now - state.server_started_at < DIED_SOON:
-        state.start_failures += data_at_fault
+    if isinstance(state.pg, Start) or state.now - state.process.started_at < DIED_SOON:
+        state.process.start_failures += data_at_fault
         note_failure(state, Start(0, None, None), why)
-        state.start_error = why if isinstance(state.pg, Start) or not data_at_fault else ""
+        state.process.start_error = why if isinstance(state.pg, Start) or not data_at_fault else ""
     if not isinstance(state.pg, Initdb | Rewind | Clone | SetAside):
         state.pg = None
     state.postgres = Postgres(PgState.STOPPED, system_id=state.postgres.system_id)
@@ -66,19 +68,18 @@ def handle_server_exit(state: State, why: str, *, data_at_fault: bool = True) ->
 
 def note_lasting_start(state: State) -> None:
     """End the pauses between starts once the server works, or has not died soon."""
-    lasts = state.now - state.server_started_at >= DIED_SOON
+    lasts = state.now - state.process.started_at >= DIED_SOON
     if state.running and (lasts or state.postgres.streaming or state.server.opened):
-        state.retries.pop(START, None)
+        state.retries.failed.pop(START, None)
 
 
 def _note_failed_promotion(state: State) -> None:
-    state.promotion = None
-    state.promotions_failed += 1
-    state.promotion_failed_at = state.now
+    state.process.promotions_failed += 1
+    state.process.promotion_failed_at = state.now
 
 
 def _forget_server(state: State) -> None:
-    state.effects_done += 1
+    state.process.effects_done += 1
     # If only the connection to the guard was lost, the server is still running.
     state.server = ServerRun(short_lease=ShortLease.inherited(state.durable, state.now))
     if state.durable.promoting:  # A new value is synced before the others hear of the exit.
@@ -93,7 +94,9 @@ def handle_done(state: State, answer: Done) -> None:
             state.server.barrier = None
             note_success(state, effect)
             if state.server.applied == effect.sync_set:
-                state.server.confirmed, state.reclaim_armed = effect.sync_set, True
+                state.server.confirmed = effect.sync_set
+                if isinstance(state.role, Primary):
+                    state.role.reclaim_armed = True
         return
     if isinstance(effect, PrepareClone):
         handle_clone_result(state, answer)
@@ -101,7 +104,7 @@ def handle_done(state: State, answer: Done) -> None:
     if state.pg != effect:
         return
     state.pg = None
-    state.effects_done += 1
+    state.process.effects_done += 1
     if answer.postgres is not None:
         state.postgres = answer.postgres
     if not isinstance(effect, Start):
@@ -118,10 +121,10 @@ def _apply_result(
         case Start(term, sync_set, upstream, deadline):
             state.server.confirmed_deadline = deadline
             state.server.closed_to_clients = sync_set is not None
-            state.started_server, state.server_started_at = True, state.now
-            state.restarting, state.start_error = None, ""
+            state.process.is_own, state.process.started_at = True, state.now
+            state.operations.restart, state.process.start_error = None, ""
             # The guard ignored any deadline while nothing ran: send it again.
-            state.deadline_sent_at = float("-inf")
+            state.process.deadline_sent_at = float("-inf")
             _note_applied(state, sync_set)
             if upstream is not None:
                 why = f"following {upstream.name} in term {term}"
@@ -155,14 +158,15 @@ def _note_new_data(
     effect: Initdb | Rewind | Clone | SetAside,
     result: Sealed | Promoted | Created | None,
 ) -> None:
+    rejoining = state.rejoining
     match effect:
         case Rewind(term=term):
             state.durable = replace(state.durable, stage=Stage.REWOUND, rewound=term)
-            state.needs_rewind = state.start_failures = 0
+            rejoining.cannot_follow, state.process.start_failures = None, 0
         case Clone(backup_of=backup_of):
             state.durable = replace(state.durable, stage=Stage.NONE, promoted=0)
-            state.needs_rewind, state.clone_unproven, state.clone_ready = 0, not backup_of, None
-            state.clone_from_primary = False
+            rejoining.cannot_follow = rejoining.clone_ready = None
+            rejoining.clone_unproven, rejoining.clone_from_primary = not backup_of, False
         case SetAside():
             note_set_aside(state, effect)
         case Initdb():
@@ -181,17 +185,17 @@ def _note_sealed(state: State, result: Sealed | Promoted | Created | None) -> No
 
 
 def _note_checkpoint(state: State) -> None:
-    for operation in state.shutdowns:
+    for operation in state.operations.shutdowns:
         operation.checkpointed = True
 
 
 def _note_stopped(state: State) -> None:
-    state.exited_at = state.now
+    state.process.exited_at = state.now
     state.allow_start(True)
-    if state.restarting is not None:
-        state.restarting.stopped, state.restarting.holding = True, False
-    if state.upgrading is not None and state.upgrading.holding:
-        state.upgrading.stopped = True
+    if state.operations.restart is not None:
+        state.operations.restart.stopped, state.operations.restart.holding = True, False
+    if state.operations.upgrade is not None and state.operations.upgrade.holding:
+        state.operations.upgrade.stopped = True
     _forget_server(state)
 
 
@@ -207,12 +211,14 @@ def _note_created(state: State, created: Sealed | Promoted | Created | None) -> 
 
 def _note_applied(state: State, sync_set: SyncSet | None) -> None:
     state.server.applied, state.server.confirmed = sync_set, None
-    state.names_were_empty = sync_set is not None and not synchronous_standby_names(sync_set)
+    state.process.names_were_empty = sync_set is not None and not synchronous_standby_names(
+        sync_set
+    )
 
 
 def _vote(state: State, sealed: Sealed) -> None:
     eligible, reason = vote_is_eligible(state)
-    state.voted_at, state.server.catching_up = state.now, False
+    state.server.voted_at, state.server.catching_up = state.now, False
     own = state.postgres.system_id
     history = sealed.newest_history
     state.server.vote = Vote(
@@ -232,10 +238,9 @@ def _note_promoted(state: State, effect: Promote, promoted: Promoted) -> None:
     _note_applied(state, None)
     position = Position(promoted.timeline, promoted.start)
     state.postgres = replace(state.postgres, state=PgState.PRIMARY, position=position)
-    state.started_server, state.restarted, state.fenced_on = True, False, -1
-    state.promotion, state.promotions_failed = promoted, 0
-    # As a standby this server had to drop the others' slots. Now they need slots to stream from it.
-    state.slots_at = float("-inf")
+    state.process.is_own, state.process.promotions_failed = True, 0
+    if isinstance(state.role, Primary):
+        state.role.promotion = promoted
 
 
 def handle_failed(state: State, answer: Failed) -> None:
@@ -253,7 +258,7 @@ def handle_failed(state: State, answer: Failed) -> None:
     if state.pg != answer.effect:
         return
     state.pg = None
-    state.effects_done += 1
+    state.process.effects_done += 1
     if answer.postgres is not None:
         state.postgres = answer.postgres
     if isinstance(answer.effect, Checkpoint):
@@ -270,12 +275,13 @@ def handle_failed(state: State, answer: Failed) -> None:
         state.server.vote = None
     if isinstance(answer.effect, Clone):
         # If the old directory is usable, a start shows again what it needs.
-        state.clone_from_primary, state.clone_ready, state.needs_rewind = True, None, 0
-        state.clone_failure = answer.reason if state.durable.stage is Stage.NONE else ""
+        state.rejoining.cannot_follow = state.rejoining.clone_ready = None
+        state.rejoining.clone_from_primary = True
+        state.rejoining.clone_failure = answer.reason if state.durable.stage is Stage.NONE else ""
     if isinstance(answer.effect, Rewind):
         # A rewind that failed leaves a directory that cannot be used.
         state.durable = replace(state.durable, stage=Stage.CLONE)
-        state.needs_rewind = 0
+        state.rejoining.cannot_follow = None
     if isinstance(answer.effect, Stop) and state.postgres.state is PgState.STOPPED:
         # Its guard died meanwhile, and the next one ended what ran.
         _note_stopped(state)

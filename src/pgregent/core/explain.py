@@ -27,7 +27,7 @@ def _alive(state: State, own: Record) -> dict[Incarnation, Record]:
 def failover_candidates(state: State, own: Record, without: frozenset[str]) -> list[str]:
     """Who could take over if the primary and `without` died now."""
     register = state.register
-    if register is None or register.term == 0 or not state.dcs_ok or state.settings.paused:
+    if register is None or register.term == 0 or not state.dcs.ok or state.settings.paused:
         return []
     standbys = {m: r for m, r in _alive(state, own).items() if m != register.primary}
     alive = {m: r for m, r in standbys.items() if m.name not in without}
@@ -58,7 +58,7 @@ def explain_failover(state: State, own: Record) -> str:
         return f"{why}, after replaying {least >> 20} MB of WAL" if least > BACKLOG else why
     if state.settings.paused:
         return f"no standby would take over from {primary}: the cluster is paused"
-    if not state.dcs_ok:
+    if not state.dcs.ok:
         return f"no standby could take over from {primary}: the DCS is unavailable"
     if _all_lag(state, own, register):
         return (
@@ -119,7 +119,7 @@ def explain_failures(state: State, own: Record) -> dict[str, str]:
         elif register.sync_set.k and any(m.name == name for m in register.sync_set.members):
             if len(register.sync_set.members) > register.sync_set.k:
                 found[name] = "writes would continue without a pause"
-            elif state.dcs_ok:
+            elif state.dcs.ok:
                 found[name] = (
                     "writes would pause briefly, until this member is removed from the "
                     "synchronous standbys"

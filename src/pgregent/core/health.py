@@ -101,5 +101,5 @@ def needs_restart(state: State) -> bool:
         return False
     fault = lasting_fault(state)
     helps = fault is not None and fault.restart_helps and not fault.of_disk
-    due = state.now - state.restarted_for_fault_at >= RESTART_EVERY
+    due = state.now - state.process.restarted_for_fault_at >= RESTART_EVERY
     return helps and due and not state.settings.paused

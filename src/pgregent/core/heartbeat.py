@@ -12,6 +12,7 @@ from pgregent.core.problems import problems
 from pgregent.core.retries import failing_work
 from pgregent.core.scripts import script_steps
 from pgregent.core.state import State
+from pgregent.core.state.roles import Standby
 from pgregent.core.suspension import has_short_lease_expired, unresponsive_for
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
@@ -54,7 +55,7 @@ def serving(state: State) -> bool:
         and state.is_primary
         and not register.electing
         and state.server.opened
-        and not (state.holding or state.server.closed_to_clients)
+        and not (state.operations.holding or state.server.closed_to_clients)
         and state.postgres.state is PgState.PRIMARY
         and has_lease(state)
     )
@@ -76,7 +77,7 @@ def record_of(state: State) -> Record:
     turned = state.register is not None and state.server.upstream_term == state.register.term
     return Record(
         incarnation=state.me,
-        beat=state.beat,
+        beat=state.heartbeats.beat,
         state=postgres.state,
         position=postgres.position,
         replay_lsn=postgres.replay_lsn,
@@ -87,11 +88,11 @@ def record_of(state: State) -> Record:
         suspicion=state.suspicion,
         grant=grant_for(state),
         heard=heard,
-        down=state.down,
+        down=state.is_down,
         serving=serving(state),
         leaving=state.is_withdrawing,
-        dcs_ok=state.dcs_ok,
-        dcs_lost=state.register_lost,
+        dcs_ok=state.dcs.ok,
+        dcs_lost=state.dcs.lost,
         eligible=is_eligible(state),
         sync=not settings.nosync,
         sync_priority=settings.sync_priority,
@@ -128,10 +129,10 @@ def record_of(state: State) -> Record:
         short_lease=short_lease.seconds if short_lease.holders else 0.0,
         short_lease_for=short_lease.holders,
         suspended=has_short_lease_expired(state),
-        poolers=tuple(sorted(state.poolers)),
+        poolers=tuple(sorted(state.poolers.reports)),
         pause=pause_request(state),
-        pooler_check=state.pooler_check,
-        upgrade=state.upgrade_work.report,
+        pooler_check=state.poolers.check,
+        upgrade=state.operations.upgrade_work.report,
         restored=state.durable.restored,
     )
 
@@ -140,32 +141,32 @@ def _high_water_marks(state: State) -> dict[str, Position]:
     """The WAL high-water marks of the members in the register. The receiver is among them: it may
     have lost WAL without knowing."""
     ids = {m.id for m in state.register.named} if state.register is not None else set[str]()
-    return {i: p for i, p in state.wal_high_water.items() if i in ids}
+    return {i: p for i, p in state.wal.high_water.items() if i in ids}
 
 
 def _reported_wal_ends(state: State) -> dict[str, Position]:
     """The end of WAL that the asynchronous primaries in the register have reported."""
     rules = state.register.rules if state.register is not None else ()
     ids = {sync_set.writer.id for sync_set in rules if sync_set.asynchronous}
-    return {i: p for i, p in state.reported_wal_ends.items() if i in ids}
+    return {i: p for i, p in state.wal.reported_ends.items() if i in ids}
 
 
 def _starts_after_planned_stop(state: State) -> bool:
     """Whether the standbys should wait for this primary's restart: not while it awaits the DCS."""
-    begins = state.dcs_ok or isinstance(state.pg, Start)
-    if state.upgrading is not None and state.upgrading.holding:
-        return state.now - state.upgrading.cut_off_since < state.settings.startup_grace
-    return state.restart_is_starting and state.is_primary and begins
+    begins = state.dcs.ok or isinstance(state.pg, Start)
+    if state.operations.upgrade is not None and state.operations.upgrade.holding:
+        return state.now - state.operations.upgrade.cut_off_since < state.settings.startup_grace
+    return state.operations.restart_is_starting and state.is_primary and begins
 
 
 def _restarts_in(state: State) -> int:
-    restarts = state.is_primary and state.now >= state.agent_restart_since
+    restarts = state.is_primary and state.now >= state.agent.restart_since
     return state.register.term if restarts and state.register is not None else 0
 
 
 def is_beat_due(state: State) -> bool:
     """Whether it is time for the next heartbeat."""
-    return state.now - state.published_at >= EARLIEST_BEAT * state.settings.heartbeat
+    return state.now - state.heartbeats.published_at >= EARLIEST_BEAT * state.settings.heartbeat
 
 
 def publish(state: State) -> None:
@@ -173,16 +174,16 @@ def publish(state: State) -> None:
     serves = serving(state)
     if serves:
         state.served_at = state.now
-    last = state.published
+    last = state.heartbeats.published
     urgent = last is None or _has_changed(state, last, serves)
     if not urgent and not is_beat_due(state):
         return
-    state.beat += 1
+    state.heartbeats.beat += 1
     record = record_of(state)
-    state.published, state.published_at = record, state.now
-    state.sent_at[state.beat] = state.now
-    if len(state.sent_at) > KEEP_BEATS:
-        del state.sent_at[next(iter(state.sent_at))]
+    state.heartbeats.published, state.heartbeats.published_at = record, state.now
+    state.heartbeats.sent_at[state.heartbeats.beat] = state.now
+    if len(state.heartbeats.sent_at) > KEEP_BEATS:
+        del state.heartbeats.sent_at[next(iter(state.heartbeats.sent_at))]
     state.out.append(Publish(record))
     _put(state, record, last)
 
@@ -193,32 +194,42 @@ def _put(state: State, record: Record, last: Record | None) -> None:
     # Members of 0.1.0 go by the heartbeat in the DCS even while they hear the primary.
     doubted = state.is_primary and (not record.serving or record.answered_ago > SUSPECTED_AFTER)
     decisive = _beat_decides(state.register) and (doubted or unheard)
-    every = PUT_EVERY_DECISIVE if decisive else PUT_AGAIN_AFTER if state.put_failure else PUT_EVERY
-    suspicious = state.suspicion is not None
-    if suspicious and state.now - state.suspected_at >= VOTE_PUT_AFTER:
+    every = (
+        PUT_EVERY_DECISIVE if decisive else PUT_AGAIN_AFTER if state.dcs.put_failure else PUT_EVERY
+    )
+    role = state.role
+    if (
+        isinstance(role, Standby)
+        and role.suspicion
+        and state.now - role.suspected_at >= VOTE_PUT_AFTER
+    ):
         every = min(every, PUT_EVERY_SUSPICIOUS)
     if record.dcs_lost:
         # A member that finds the DCS empty must learn that the cluster exists.
         every = 0.0 if last is None or not last.dcs_lost else min(every, PUT_EVERY_LOST)
-    late_vote = record.vote != state.put_vote and (
-        record.vote is None or state.now - state.voted_at >= VOTE_PUT_AFTER
+    late_vote = record.vote != state.heartbeats.put_vote and (
+        record.vote is None or state.now - state.server.voted_at >= VOTE_PUT_AFTER
     )
     # A standby that starts during the agent's restart learns of the restart from the DCS.
     announces = last is not None and record.agent_restarts != last.agent_restarts
-    if not state.dcs_ok and state.read_at == float("-inf"):
+    if not state.dcs.ok and state.dcs.read_at == float("-inf"):
         # This member's key says how far its WAL has been: read that before overwriting the key.
         return
-    if state.dcs_foreign:
+    if state.dcs.foreign:
         # The DCS has another cluster's register. A member there may have this one's name, and its
         # key would be overwritten.
         return
     delegates = _primary_stores_mark(state)
-    overdue = state.mark_delegated and not delegates
+    overdue = state.heartbeats.mark_delegated and not delegates
     period = min(every, PRIMARY_PUTS_AFTER * PUT_EVERY) if state.is_primary else every
-    if late_vote or announces or overdue or state.now - state.put_at >= period:
-        state.put_at, state.put_vote, state.mark_delegated = state.now, record.vote, delegates
+    if late_vote or announces or overdue or state.now - state.heartbeats.put_at >= period:
+        state.heartbeats.put_at, state.heartbeats.put_vote, state.heartbeats.mark_delegated = (
+            state.now,
+            record.vote,
+            delegates,
+        )
         needed = late_vote or announces or unheard or every < PUT_EVERY
-        if_absent = not needed and _is_equivalent(state.own_dcs_record, record, delegates)
+        if_absent = not needed and _is_equivalent(state.dcs.own_record, record, delegates)
         state.out.append(PutMember(record, if_absent))
 
 
@@ -289,7 +300,7 @@ def _may_be_unheard(state: State) -> bool:
         if state.now - max(peer.heard_at, peer.beat_changed_at, state.started_at) > 3 * PUT_EVERY:
             continue  # It is down, or does not reach the DCS either.
         confirmed = peer.record.heard.get(state.me.name, -1) if peer.record is not None else -1
-        sent = min(state.sent_at.get(confirmed, float("-inf")), peer.heard_at)
+        sent = min(state.heartbeats.sent_at.get(confirmed, float("-inf")), peer.heard_at)
         if peer.closed or state.now - sent > UNHEARD_AFTER * state.settings.suspect_after:
             return True
     return False
@@ -306,11 +317,11 @@ def _has_changed(state: State, last: Record, serves: bool) -> bool:
         or last.vote != state.server.vote
         or (last.suspicion is None) != (state.suspicion is None)
         or last.incarnation != state.me
-        or last.down != state.down
+        or last.down != state.is_down
         or last.pause != pause_request(state)
-        or last.upgrade != state.upgrade_work.report
+        or last.upgrade != state.operations.upgrade_work.report
         or last.leaving != state.is_withdrawing
-        or last.dcs_lost != state.register_lost
+        or last.dcs_lost != state.dcs.lost
         or last.eligible != is_eligible(state)
         or _has_replayed_the_rest(state, last)
     )

@@ -9,6 +9,7 @@ given up, and none of them can have become the primary.
 from dataclasses import replace
 
 from pgregent.core.state import State
+from pgregent.core.state.roles import Primary
 from pgregent.core.synchronous_standbys import make_sync_set
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
@@ -17,11 +18,12 @@ from pgregent.core.types.register import Register, Term
 
 def is_restored(state: State, register: Register) -> bool:
     """Whether this stopped primary's data is on another timeline than the one that it wrote."""
-    postgres, durable = state.postgres, state.durable
-    if not state.is_primary or postgres.state is not PgState.STOPPED or not postgres.was_primary:
+    postgres, durable, role = state.postgres, state.durable, state.role
+    stopped = postgres.state is PgState.STOPPED and postgres.was_primary
+    if not isinstance(role, Primary) or not stopped:
         return False
     # After a promotion the control file names an earlier timeline, until the next checkpoint.
-    other = postgres.disk_timeline > register.term or postgres.disk_timeline == state.fenced_on
+    other = postgres.disk_timeline > register.term or postgres.disk_timeline == role.fenced_on
     return other and durable.promoted == register.term and durable.stage is Stage.NONE
 
 
@@ -35,10 +37,10 @@ def why_not_served(state: State, register: Register) -> str:
 
 
 def others_have_no_data(state: State, register: Register) -> bool:
-    """Whether the DCS is empty, and all other members say so and have empty data directories."""
+    """Whether all other members say that the DCS has lost the register, and have no data."""
     names = {member.name for member in register.named} | state.peers.keys()
     records = (state.recent_record(name) for name in names - {state.me.name})
-    return state.lost_seq == 0 and all(
+    return all(
         record is not None
         and record.state is PgState.ABSENT
         and record.dcs_lost

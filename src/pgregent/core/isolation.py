@@ -16,9 +16,12 @@ RECONNECT_GRACE = 1.0
 
 def note_contact(state: State) -> None:
     """Record that a peer or the DCS has responded."""
-    if state.now - state.contact_at >= ISOLATED_AFTER and state.contact_at >= state.started_at:
-        state.isolated = (state.contact_at, state.now)
-    state.contact_at = state.now
+    if (
+        state.now - state.network.contact_at >= ISOLATED_AFTER
+        and state.network.contact_at >= state.started_at
+    ):
+        state.network.isolated = (state.network.contact_at, state.now)
+    state.network.contact_at = state.now
 
 
 def explains_silence(state: State, name: str) -> bool:
@@ -27,8 +30,8 @@ def explains_silence(state: State, name: str) -> bool:
     peer = state.peer(name)
     if peer.closed or state.recent_record(name, ISOLATED_AFTER) is not None:
         return False
-    began, ended = state.isolated
-    if state.now - state.contact_at >= ISOLATED_AFTER:
-        began, ended = state.contact_at, state.now
+    began, ended = state.network.isolated
+    if state.now - state.network.contact_at >= ISOLATED_AFTER:
+        began, ended = state.network.contact_at, state.now
     silent = ended - max(peer.heard_at, state.started_at)
     return state.now - ended < RECONNECT_GRACE and 0.0 < silent <= 2 * (ended - began)

@@ -40,7 +40,7 @@ def lease_end(state: State) -> float | None:
         return None
     # In asynchronous mode others rely on the lease, so a read that shows an election renews none.
     relied_on = any(sync_set.asynchronous for sync_set in register.rules)
-    read_at = state.confirmed_at if relied_on else state.read_at
+    read_at = state.dcs.confirmed_at if relied_on else state.dcs.read_at
     sync_set = register.sync_set
     needed = len(sync_set.members) if sync_set.asynchronous else sync_set.k
     end = max(read_at, _granted_at_least(state, register, needed)) + lease_duration(state, register)
@@ -50,7 +50,7 @@ def lease_end(state: State) -> float | None:
     # stops early. One in the majority needs the rest of its lease for the DCS to elect a leader.
     majority_at = _granted_at_least(state, register, (len(sync_set.members) + 1) // 2)
     contact_at = max(read_at, majority_at)
-    if contact_at >= state.agent_restart_since:
+    if contact_at >= state.agent.restart_since:
         return end
     return min(end, contact_at + state.settings.isolation_timeout)
 
@@ -70,7 +70,7 @@ def guard_deadline(state: State) -> float | None:
     set have answered; members of the early 0.1.0 builds never answer one. In asynchronous mode, the
     sync set gets a longer lease instead."""
     until, register = lease_end(state), state.register
-    if until is None or register is None or state.now < state.agent_restart_since:
+    if until is None or register is None or state.now < state.agent.restart_since:
         return until
     if register.sync_set.asynchronous:
         return until
@@ -136,26 +136,33 @@ def set_deadline(state: State) -> None:
         return
     at = guard_deadline(state)
     if at is not None and at <= state.now:
-        none_sent = state.deadline is None and state.deadline_sent_at > float("-inf")
+        none_sent = state.process.deadline is None and state.process.deadline_sent_at > float(
+            "-inf"
+        )
         if not none_sent:
             return
         at = state.now
-    sent = state.now - state.deadline_sent_at < DEADLINE_EVERY
-    moved = at != state.deadline and (
-        at is None or state.deadline is None or abs(at - state.deadline) >= DEADLINE_STEP
+    sent = state.now - state.process.deadline_sent_at < DEADLINE_EVERY
+    moved = at != state.process.deadline and (
+        at is None
+        or state.process.deadline is None
+        or abs(at - state.process.deadline) >= DEADLINE_STEP
     )
     if moved or not sent:
         if has_deadline_passed(state):
             state.server.resumed_at = state.now  # An observation may come before the guard's reply.
-        state.deadline, state.deadline_sent_at = at, state.now
+        state.process.deadline, state.process.deadline_sent_at = at, state.now
         state.out.append(Deadline(at, _grace(state, register) if serves else 0.0))
 
 
 def _lift_deadline(state: State) -> None:
     """Keep a standby running whose promotion was refused for damaged WAL. After a restart it would
     no longer know how much WAL it has confirmed."""
-    if state.deadline is not None or state.now - state.deadline_sent_at >= DEADLINE_EVERY:
-        state.deadline, state.deadline_sent_at = None, state.now
+    if (
+        state.process.deadline is not None
+        or state.now - state.process.deadline_sent_at >= DEADLINE_EVERY
+    ):
+        state.process.deadline, state.process.deadline_sent_at = None, state.now
         state.out.append(Deadline(None, 0.0))
 
 
@@ -170,5 +177,5 @@ def _grace(state: State, register: Register) -> float:
 
 def has_deadline_passed(state: State) -> bool:
     """Whether the last deadline that this agent sent for the running server has passed."""
-    is_current = state.deadline_sent_at > state.exited_at
-    return is_current and state.deadline is not None and state.deadline <= state.now
+    is_current = state.process.deadline_sent_at > state.process.exited_at
+    return is_current and state.process.deadline is not None and state.process.deadline <= state.now

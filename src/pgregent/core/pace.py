@@ -38,9 +38,15 @@ def is_settled(state: State) -> bool:
     register = state.register
     if register is None or len(register.rules) > 1 or not _has_primary(state, register):
         return False
-    busy = state.pg or state.cas or state.shutdowns or state.accepted_loss or state.reinitializing
-    restarts = state.now >= state.agent_restart_since
-    if busy or restarts or state.now - state.seq_seen_at < REGISTER_IS_NEW:
+    busy = (
+        state.pg
+        or state.dcs.cas
+        or state.operations.shutdowns
+        or state.operations.accepted_loss
+        or state.operations.reinit
+    )
+    restarts = state.now >= state.agent.restart_since
+    if busy or restarts or state.now - state.dcs.seq_seen_at < REGISTER_IS_NEW:
         return False
     if state.is_primary:
         return all(state.recent_record(m.name, LATE_AFTER) for m in register.sync_set.members)
@@ -52,14 +58,18 @@ def _has_primary(state: State, register: Register) -> bool:
     if register.electing or state.suspicion is not None:
         return False
     is_me = register.primary.name == state.me.name
-    record = state.published if is_me else state.recent_record(register.primary.name, LATE_AFTER)
+    record = (
+        state.heartbeats.published
+        if is_me
+        else state.recent_record(register.primary.name, LATE_AFTER)
+    )
     return record is not None and (record.serving or register.follows)
 
 
 def is_routine(state: State, event: Event) -> bool:
     """Whether decisions can wait for this member's next heartbeat: it is settled, and the event
     reports only that time has passed, WAL has advanced, or the lease was renewed."""
-    if not state.settled or is_beat_due(state):
+    if not state.agent.settled or is_beat_due(state):
         return False
     if not isinstance(event, PeerHeard):
         return isinstance(event, DeadlineConfirmed | SuspendConfirmed | PoolerHeard)
@@ -71,8 +81,8 @@ def is_routine(state: State, event: Event) -> bool:
 
 def next_tick(state: State) -> float:
     """When the core needs a Tick, unless another step changes that."""
-    beat = state.published_at + state.settings.heartbeat
-    if state.settled:
+    beat = state.heartbeats.published_at + state.settings.heartbeat
+    if state.agent.settled:
         return beat if state.is_primary else beat + STANDBY_SLACK
     register = state.register
     waits = register is not None and not _has_primary(state, register)

@@ -6,8 +6,8 @@ nobody requests a pause and a primary serves, or else at its own deadline. Nothi
 commit's safety depends on any of this.
 """
 
-from pgregent.core.running_operations import Leaving, Pause, Shutdown
 from pgregent.core.state import State
+from pgregent.core.state.operations import Leaving, Pause, Shutdown
 from pgregent.core.types.record import PauseRequest, PoolerReport
 
 REPORT_EVERY = 1.0
@@ -27,18 +27,18 @@ MAX_ATTEMPTS = 3
 
 def handle_pooler_report(state: State, report: PoolerReport) -> None:
     """Store a watcher's report."""
-    if report.name not in state.poolers and state.is_primary:
+    if report.name not in state.poolers.reports and state.is_primary:
         state.announce("pooler", f"pooler {report.name} will be paused for planned changes")
     if (last := _recent_report(state, report.name)) and last.process != report.process:
-        state.poolers_replaced_at[report.name] = state.now
-    state.poolers[report.name] = report, state.now
+        state.poolers.replaced_at[report.name] = state.now
+    state.poolers.reports[report.name] = report, state.now
 
 
 def forget_silent_poolers(state: State) -> None:
     """Forget the poolers whose watchers are gone, so that they do not block maintenance."""
-    for name, (_, at) in list(state.poolers.items()):
+    for name, (_, at) in list(state.poolers.reports.items()):
         if state.now - at > FORGET_AFTER:
-            del state.poolers[name]
+            del state.poolers.reports[name]
             if state.is_primary:
                 why = f"its watcher has not reported for {FORGET_AFTER:.0f} s"
                 state.announce("pooler", f"pooler {name} will no longer be paused: {why}")
@@ -46,7 +46,7 @@ def forget_silent_poolers(state: State) -> None:
 
 def pause_request(state: State) -> PauseRequest | None:
     """What this member's heartbeat asks of the poolers."""
-    for operation in state.shutdowns:
+    for operation in state.operations.shutdowns:
         if is_pausing(state, operation):
             return PauseRequest(operation.pause.number, operation.pause_limit)
     return None
@@ -86,11 +86,13 @@ def _cannot_be_refused(operation: Shutdown) -> bool:
 def _known_poolers(state: State) -> list[str]:
     """The poolers that any member knows: this agent may have just started."""
     records = (state.recent_record(name) for name in state.peers)
-    return sorted({*state.poolers, *(name for r in records if r for name in r.poolers or ())})
+    return sorted(
+        {*state.poolers.reports, *(name for r in records if r for name in r.poolers or ())}
+    )
 
 
 def _recent_report(state: State, name: str) -> PoolerReport | None:
-    report, at = state.poolers.get(name, (None, float("-inf")))
+    report, at = state.poolers.reports.get(name, (None, float("-inf")))
     return report if state.now - at <= SILENT_AFTER else None
 
 
@@ -110,7 +112,11 @@ def _begin_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
         pause.skipped += tuple(silent)
         state.announce("pooler", f"going ahead although transactions may fail: {why}")
     # Heartbeat numbers never repeat, so no answer to an earlier request counts for this one.
-    pause.number, pause.began_at, pause.attempts = state.beat + 1, state.now, pause.attempts + 1
+    pause.number, pause.began_at, pause.attempts = (
+        state.heartbeats.beat + 1,
+        state.now,
+        pause.attempts + 1,
+    )
 
 
 def _check_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
@@ -139,7 +145,7 @@ def _check_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
 def _obstacle(state: State, pause: Pause, name: str) -> str:
     """Why this pooler does not count as drained; empty if it does."""
     report = _recent_report(state, name)
-    if state.now - state.poolers_replaced_at.get(name, float("-inf")) < SILENT_AFTER:
+    if state.now - state.poolers.replaced_at.get(name, float("-inf")) < SILENT_AFTER:
         return f"pooler {name} could not be paused: two watchers have that name; use --name"
     if report is not None and report.drained == pause.number:
         return ""

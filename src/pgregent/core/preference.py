@@ -10,4 +10,4 @@ PREFERENCE_TIMEOUT = 3.0
 def can_wait_for_better(state: State, register: Register) -> bool:
     """Whether the election still waits for a better candidate."""
     limit = PREFERENCE_TIMEOUT + max((sync_set.lease for sync_set in register.rules), default=0.0)
-    return state.now - state.register_seen_at < limit
+    return state.now - state.dcs.register_seen_at < limit

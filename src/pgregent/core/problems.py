@@ -43,7 +43,7 @@ def problems(state: State) -> tuple[Problem, ...]:
 
 def _is_changing_files(state: State) -> bool:
     """Whether the agent's own work may have left the data directory incomplete."""
-    works = state.pg is not None or state.upgrade_work.effect is not None
+    works = state.pg is not None or state.operations.upgrade_work.effect is not None
     return works or state.durable.stage in (Stage.CLONE, Stage.REWIND)
 
 
@@ -63,13 +63,15 @@ def note_problems(state: State) -> None:
     server.wal_end, server.replay_lsn = end, postgres.replay_lsn
     server.lags_since = min(server.lags_since, state.now) if _all_lag(state) else float("inf")
     server.lagged_for = max(0.0, state.now - server.lags_since)
-    known = {p: at for p, at in state.problems_seen.items() if state.now - at < FORGOTTEN_AFTER}
+    known = {
+        p: at for p, at in state.agent.problems_seen.items() if state.now - at < FORGOTTEN_AFTER
+    }
     for found in state.postgres.problems:
         problem = Problem(found.kind, without_next_attempt(found.text))
         if problem not in known:
             state.announce("problem", problem.text)
         known[problem] = state.now
-    state.problems_seen = known
+    state.agent.problems_seen = known
 
 
 def _upstream_has_more(state: State, end: int) -> bool:

@@ -6,7 +6,8 @@ standbys with its own clock. So the result covers standbys of older releases, an
 failover, and the restart of an agent or an entry point.
 """
 
-from pgregent.core.state import ReplayLag, State
+from pgregent.core.state import State
+from pgregent.core.state.agent import ReplayLag
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 
@@ -22,7 +23,7 @@ def measure_replay_lag(state: State) -> None:
     if register is None or state.now - lag.measured_at < SAMPLE_EVERY:
         return
     lag.measured_at = state.now
-    heard = (state.published, *(state.recent_record(name) for name in state.peers))
+    heard = (state.heartbeats.published, *(state.recent_record(name) for name in state.peers))
     records = {r.incarnation.name: r for r in heard if r is not None}
     primary = records.pop(register.primary.name, None)
     if primary is not None and primary.position and (primary.serving or register.follows):

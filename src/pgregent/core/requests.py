@@ -37,13 +37,13 @@ is being killed too."""
 
 def write_register(state: State, register: Register) -> None:
     """Ask for a CAS from the newest register seen to `register`."""
-    if state.cas is not None or state.register_lost or state.dcs_foreign:
+    if state.dcs.cas is not None or state.dcs.lost or state.dcs.foreign:
         return
     expected = state.register.seq if state.register is not None else 0
-    if state.now - state.cas_failed_at < CAS_RETRY and expected == state.cas_expected:
+    if state.now - state.dcs.cas_failed_at < CAS_RETRY and expected == state.dcs.cas_expected:
         return
-    state.cas, state.cas_expected = WriteRegister(expected, register), expected
-    state.out.append(state.cas)
+    state.dcs.cas, state.dcs.cas_expected = WriteRegister(expected, register), expected
+    state.out.append(state.dcs.cas)
 
 
 def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> bool:
@@ -58,7 +58,7 @@ def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> b
     if isinstance(effect, Start | ApplySyncSet) and effect.sync_set is not None:
         # From here on the names may be empty, whatever becomes of the effect: only a CHECKPOINT
         # after the next reload makes the sync flag certain again.
-        state.names_were_empty |= not synchronous_standby_names(effect.sync_set)
+        state.process.names_were_empty |= not synchronous_standby_names(effect.sync_set)
     if isinstance(effect, ApplySyncSet):
         # Nothing is known of the sync set in force until it is done, also if it fails.
         state.server.applied = state.server.confirmed = state.server.barrier = None
@@ -103,9 +103,9 @@ def commit_barrier(state: State, sync_set: SyncSet, term: int) -> None:
     """Request a barrier under `sync_set`. One under another set is abandoned, not cancelled."""
     barrier = state.server.barrier
     if barrier is None or barrier.sync_set != sync_set or barrier.term != term:
-        barrier = Barrier(sync_set, term, state.barriers + 1)
+        barrier = Barrier(sync_set, term, state.process.barriers + 1)
         if may_attempt(state, barrier):
-            state.barriers, state.server.barrier = barrier.number, barrier
+            state.process.barriers, state.server.barrier = barrier.number, barrier
             state.out.append(barrier)
 
 
@@ -146,6 +146,6 @@ def restart_if_sessions_fail(state: State) -> bool:
         return False
     state.why = f"{why_unfit(state)}; restarting PostgreSQL"
     if request(state, Stop(immediate=False)):
-        state.restarted_for_fault_at = state.now
+        state.process.restarted_for_fault_at = state.now
         state.announce("restart", state.why)
     return True

@@ -97,10 +97,10 @@ def _backoff(state: State, effect: Work) -> Backoff:
 
 def may_attempt(state: State, effect: Work) -> bool:
     """Whether this work has no pause to wait for. Ask only if nothing else holds it up."""
-    if not state.retries or (retry := state.retries.get(_kind(effect))) is None:
+    if not state.retries.failed or (retry := state.retries.failed.get(_kind(effect))) is None:
         return True
     if retry.target != _target(effect):
-        del state.retries[_kind(effect)]
+        del state.retries.failed[_kind(effect)]
         return True
     retry.wanted_at = state.now
     return state.now >= retry.due
@@ -108,7 +108,7 @@ def may_attempt(state: State, effect: Work) -> bool:
 
 def note_failure(state: State, effect: Work, error: str) -> None:
     """Begin the pause before the next attempt."""
-    retry = state.retries.setdefault(_kind(effect), Retry(_target(effect), state.now))
+    retry = state.retries.failed.setdefault(_kind(effect), Retry(_target(effect), state.now))
     backoff = _backoff(state, effect)
     retry.failures, retry.lasted = retry.failures + 1, state.now - retry.since
     retry.error, retry.wanted_at = shortened(error), state.now
@@ -118,13 +118,13 @@ def note_failure(state: State, effect: Work, error: str) -> None:
 
 def note_success(state: State, effect: Work) -> None:
     """End the pauses of this kind of work."""
-    if state.retries:
-        state.retries.pop(_kind(effect), None)
+    if state.retries.failed:
+        state.retries.failed.pop(_kind(effect), None)
 
 
 def reset_pauses(state: State) -> None:
     """Begin again with the shortest pauses, because the cause of the failures may be gone."""
-    for retry in state.retries.values():
+    for retry in state.retries.failed.values():
         retry.failures = 0
         _schedule(state, retry, retry.earliest)
 
@@ -137,30 +137,35 @@ def review_retries(state: State) -> None:
     """Before each decision: reset the pauses at an election, and forget work that has ended."""
     register = state.register
     election = (register.term, register.round, register.primary) if register else None
-    if election != state.retries_election:
-        state.retries_election = election
+    if election != state.retries.election:
+        state.retries.election = election
         reset_pauses(state)
-    if not state.retries:
+    if not state.retries.failed:
         return
     running = _running(state)
-    for kind, retry in list(state.retries.items()):
+    for kind, retry in list(state.retries.failed.items()):
         if kind in running:
             retry.wanted_at = state.now
         elif state.now - retry.wanted_at > FORGOTTEN_AFTER:
-            del state.retries[kind]
+            del state.retries.failed[kind]
 
 
 def _running(state: State) -> set[str]:
-    effects = (state.pg, state.clone_in_progress, state.server.barrier, state.upgrade_work.effect)
+    effects = (
+        state.pg,
+        state.rejoining.clone_in_progress,
+        state.server.barrier,
+        state.operations.upgrade_work.effect,
+    )
     return {_kind(effect) for effect in effects if effect is not None}
 
 
 def explain_retries(state: State) -> str:
     """What `why` adds about the failed work that the last decision wanted. The text changes only
     when an attempt begins or ends."""
-    start_failed = bool(state.start_error) and not state.running
-    text = f"; the last start failed: {state.start_error}" if start_failed else ""
-    for kind, retry in sorted(state.retries.items(), key=lambda item: item[0] != START):
+    start_failed = bool(state.process.start_error) and not state.running
+    text = f"; the last start failed: {state.process.start_error}" if start_failed else ""
+    for kind, retry in sorted(state.retries.failed.items(), key=lambda item: item[0] != START):
         if retry.wanted_at < state.now:
             continue
         if not (kind == START and start_failed):
@@ -173,7 +178,7 @@ def failing_work(state: State) -> tuple[Problem, ...]:
     """The work that keeps failing."""
     return tuple(
         Problem(WORK_FAILING, f"{kind} keeps failing: {retry.error}" + _next_attempt(state, retry))
-        for kind, retry in state.retries.items()
+        for kind, retry in state.retries.failed.items()
         if retry.lasted >= REPORTED_AFTER and state.now - retry.wanted_at < REPORTED_FOR
     )
 

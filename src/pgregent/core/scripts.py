@@ -8,7 +8,8 @@ from pgregent.core.backoff import Backoff, Retry, next_attempt_at
 from pgregent.core.effects import KillScript, RunScript, Stop
 from pgregent.core.events import ScriptEnded
 from pgregent.core.lease import has_lease
-from pgregent.core.state import Script, State
+from pgregent.core.state import State
+from pgregent.core.state.agent import Script
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
 
@@ -31,7 +32,7 @@ def ensure_pre_promote(state: State, register: Register) -> bool:
 
 def pre_promote_failure(state: State) -> str:
     """Why this member may not be promoted before a pause has ended; empty if it may."""
-    retry = state.pre_promote_retry
+    retry = state.scripts.pre_promote_retry
     if retry is None or state.now >= retry.due:
         return ""
     return retry.error + next_attempt_at(retry.due_epoch)
@@ -47,7 +48,7 @@ def ensure_before_stop(state: State) -> bool:
 
 def has_before_stop_begun(state: State) -> bool:
     """Whether before_stop runs, or has run for the coming shutdown."""
-    return state.script is not None and state.script.effect.name == BEFORE_STOP
+    return state.scripts.current is not None and state.scripts.current.effect.name == BEFORE_STOP
 
 
 def _is_failing_over(state: State) -> bool:
@@ -58,10 +59,12 @@ def _is_failing_over(state: State) -> bool:
 
 
 def _ensure_ended(state: State, name: str, command: tuple[str, ...]) -> bool:
-    script, term = state.script, state.register.term if state.register is not None else 0
+    script, term = state.scripts.current, state.register.term if state.register is not None else 0
     if script is None or script.effect.name != name or not _is_wanted(state, script, state.now):
-        state.scripts += 1
-        script = state.script = Script(RunScript(name, state.scripts, command), term, state.now)
+        state.scripts.count += 1
+        script = state.scripts.current = Script(
+            RunScript(name, state.scripts.count, command), term, state.now
+        )
         state.out.append(script.effect)
         state.announce("script", _running(state, script))
     script.wanted_at = state.now
@@ -70,7 +73,11 @@ def _ensure_ended(state: State, name: str, command: tuple[str, ...]) -> bool:
 
 def handle_script_result(state: State, answer: ScriptEnded) -> None:
     """Note the end of the script, unless it was killed meanwhile."""
-    if (script := state.script) is not None and script.effect == answer.effect and not script.ended:
+    if (
+        (script := state.scripts.current) is not None
+        and script.effect == answer.effect
+        and not script.ended
+    ):
         _note_end(state, script, answer.failure)
 
 
@@ -78,26 +85,28 @@ def _note_end(state: State, script: Script, failure: str) -> None:
     name, script.ended = script.effect.name, True
     if not failure:
         if name == PRE_PROMOTE:
-            state.pre_promote_retry = None
+            state.scripts.pre_promote_retry = None
         return
     error = f"the script {name} failed: {failure}"
     state.announce("failed", error)
     if name == PRE_PROMOTE:
-        retry = state.pre_promote_retry = state.pre_promote_retry or Retry(None, state.now)
+        retry = state.scripts.pre_promote_retry = state.scripts.pre_promote_retry or Retry(
+            None, state.now
+        )
         retry.failures, retry.error = retry.failures + 1, error
         pause = AFTER_FAILURE.pause(retry.failures)
         retry.due, retry.due_epoch = state.now + pause, state.epoch + pause
-        state.script = None
+        state.scripts.current = None
 
 
 def review_script(state: State) -> None:
     """After each decision: kill a script that is late or has lost its purpose, or else say that it
     runs. A pre_promote that outlived its election could fence the next primary."""
-    if (script := state.script) is None:
+    if (script := state.scripts.current) is None:
         return
     limit = state.settings.script_timeout
     if not _is_wanted(state, script, script.wanted_at):
-        state.script = None
+        state.scripts.current = None
         if not script.ended:
             state.out.append(KillScript())
             state.announce("script", f"killed the script {script.effect.name}: no longer needed")
@@ -112,9 +121,11 @@ def _is_wanted(state: State, script: Script, asked_at: float) -> bool:
     register = state.register
     if script.effect.name == PRE_PROMOTE:
         elected = register is not None and register.term == script.term and not register.electing
-        return elected and state.leaving is None and (script.ended or has_lease(state))
+        return elected and state.operations.leaving is None and (script.ended or has_lease(state))
     stopped = state.postgres.state in (PgState.STOPPED, PgState.ABSENT)
-    return not stopped and (bool(state.shutdowns) or state.now - asked_at < STOP_GIVEN_UP_AFTER)
+    return not stopped and (
+        bool(state.operations.shutdowns) or state.now - asked_at < STOP_GIVEN_UP_AFTER
+    )
 
 
 def _running(state: State, script: Script) -> str:
@@ -124,5 +135,5 @@ def _running(state: State, script: Script) -> str:
 def script_steps(state: State) -> int:
     """A number that grows while a script runs. Other members take that for the progress of a
     promotion, and so start no election."""
-    script = state.script
+    script = state.scripts.current
     return 0 if script is None or script.ended else 1 + int(2 * (state.now - script.since))

@@ -19,7 +19,9 @@ from pgregent.core.effects import Start, Suspend
 from pgregent.core.events import SuspendConfirmed
 from pgregent.core.lease import granted_at
 from pgregent.core.requests import write_register
-from pgregent.core.state import Peer, Promise, ShortLease, State
+from pgregent.core.state import State
+from pgregent.core.state.peer import Peer, Promise
+from pgregent.core.state.server import ShortLease
 from pgregent.core.suspension import note_resumption
 from pgregent.core.timing import DRIFT, short_lease_seconds
 from pgregent.core.types.observation import PgState
@@ -61,7 +63,7 @@ def renew_short_lease(state: State) -> None:
         lease.holders = tuple(member.id for member in responsive)
         lease.promised_at.update(dict.fromkeys(responsive, state.now))
     to_revoke = lease.promised_at.keys() - responsive
-    if to_revoke and state.dcs_ok and not register.electing:
+    if to_revoke and state.dcs.ok and not register.electing:
         lease.silent_at.update({member.name: state.now for member in to_revoke})
         write_register(state, replace(register, seq=register.seq + 1))
 
@@ -83,8 +85,8 @@ def _responsive_standbys(state: State, register: Register, lease: ShortLease) ->
         return []
     if not settings.short_lease or lease.seconds != short_lease_seconds(settings):
         return []
-    restarts = state.now >= state.agent_restart_since
-    if settings.paused or restarts or not state.dcs_ok or state.register_lost:
+    restarts = state.now >= state.agent.restart_since
+    if settings.paused or restarts or not state.dcs.ok or state.dcs.lost:
         return []
     members = register.sync_set.members
     # Any other member would take a suspension for a failure.
@@ -106,7 +108,7 @@ def _forget_void_promises(state: State, register: Register, lease: ShortLease) -
     if lease.seq != register.seq and not register.electing:
         lease.seq, lease.promised_at = register.seq, {}
     for member, promised_at in list(lease.promised_at.items()):
-        no_election_at = max(state.confirmed_at, granted_at(state, register, member))
+        no_election_at = max(state.dcs.confirmed_at, granted_at(state, register, member))
         if no_election_at > promised_at + promise_validity(register) * DRIFT:
             del lease.promised_at[member]
 
@@ -132,10 +134,10 @@ def _instruct_guard(
         changed = at >= sent + SUSPEND_STEP or (at > sent and ends_soon)
     resend = lease.pending is not None and state.now - lease.sent_at >= RESEND_AFTER
     if (changed or resend) and (at is None or at > state.now):
-        state.suspends += 1
+        state.process.suspends += 1
         lease.suspend_at, lease.sent_at = at, state.now
         lease.confirmed = lease.confirmed and at is not None
-        lease.pending = Suspend(at, state.suspends)
+        lease.pending = Suspend(at, state.process.suspends)
         state.out.append(lease.pending)
 
 
@@ -164,9 +166,13 @@ def promised_suspension(state: State, register: Register) -> float:
     this member has no valid promise. It has granted nothing since it saw the election."""
     peer = state.peer(register.primary.name)
     promise = peer.promise
-    if promise is None or promise.seq != register.seq - 1 or state.register_seen_at > promise.until:
+    if (
+        promise is None
+        or promise.seq != register.seq - 1
+        or state.dcs.register_seen_at > promise.until
+    ):
         return float("inf")
-    granted = min(max(peer.heard_at, peer.beat_changed_at), state.register_seen_at)
+    granted = min(max(peer.heard_at, peer.beat_changed_at), state.dcs.register_seen_at)
     return granted + promise.seconds * DRIFT
 
 

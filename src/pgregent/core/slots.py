@@ -2,6 +2,7 @@
 
 from pgregent.core.effects import Slots
 from pgregent.core.state import State
+from pgregent.core.state.roles import Primary, SlotsRequest, Standby
 
 SLOTS_EVERY = 5.0
 OPENING_TIME = 0.5
@@ -9,12 +10,12 @@ OPENING_TIME = 0.5
 the syncs for further ones would delay its first commits."""
 
 
-def maintain_slots(state: State) -> None:
+def maintain_slots(state: State, role: Primary | Standby) -> None:
     """Have the server keep, or drop, the slots of all other members that were heard recently. A
     standby keeps only those of members that stream from it: idle slots, left from its time as a
     primary, would hold back its WAL until the disk is full."""
-    promoted = state.is_primary and state.promotion is not None
-    if promoted and state.now - state.register_seen_at < OPENING_TIME:
+    promoted = isinstance(role, Primary) and role.promotion is not None
+    if promoted and state.now - state.dcs.register_seen_at < OPENING_TIME:
         return
     kept = state.register.kept_member if state.register is not None else ""
     heard = {
@@ -33,7 +34,10 @@ def maintain_slots(state: State) -> None:
         downstreams = streaming
     else:
         downstreams = tuple(n for n, r in cascading.items() if r.relay == state.me.name)
-    wanted = (state.is_primary, names, downstreams)
-    if wanted != state.slots or state.now - state.slots_at > SLOTS_EVERY:
-        state.slots, state.slots_at = wanted, state.now
+    last = role.slots
+    if (names, downstreams) != (
+        last.members,
+        last.downstreams,
+    ) or state.now - last.at > SLOTS_EVERY:
+        role.slots = SlotsRequest(state.now, names, downstreams)
         state.out.append(Slots(names, downstreams, ends))

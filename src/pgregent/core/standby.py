@@ -31,6 +31,8 @@ from pgregent.core.rejoin import Rejoin, fork_from, fork_is_final, rejoin
 from pgregent.core.requests import address, new_incarnation, request, restart_if_sessions_fail
 from pgregent.core.slots import maintain_slots
 from pgregent.core.state import State
+from pgregent.core.state.rejoining import CannotFollow
+from pgregent.core.state.roles import Standby
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import NEEDS_CLONE, PgState
 from pgregent.core.types.register import Incarnation, Register
@@ -66,11 +68,9 @@ LOST_STATE = (
 )
 
 
-def plan_standby(state: State) -> None:
+def plan_standby(state: State, role: Standby, register: Register) -> None:
     """Follow the primary of the newest register, or take part in its election."""
-    register = state.register
-    assert register is not None
-    state.down, state.diverged_at = False, 0
+    state.rejoining.diverged_at = 0
     if _source_was_superseded(state, register):
         state.why = "the primary changed during pg_rewind; this member will be recloned"
         state.durable = replace(state.durable, stage=Stage.CLONE)
@@ -84,11 +84,11 @@ def plan_standby(state: State) -> None:
         try_elect_winner(state, register)
         return
     state.server.vote = None
-    watch_primary(state, register)
-    run_standby(state, register)
+    watch_primary(state, role, register)
+    run_standby(state, role, register)
 
 
-def run_standby(state: State, register: Register) -> None:
+def run_standby(state: State, role: Standby, register: Register) -> None:
     """Keep the server running as a standby of its upstream; rewind or clone it where needed."""
     stop_if_stranded = _stop_if_diverged if register.follows else _stop_if_wal_is_gone
     if _stop_for_clone(state) or stop_if_stranded(state, register):
@@ -108,17 +108,19 @@ def run_standby(state: State, register: Register) -> None:
         case PgState.STANDBY if restart_if_sessions_fail(state):
             pass
         case PgState.STANDBY:
-            _follow(state, register)
+            _follow(state, role, register)
         case PgState.STARTING if state.postgres.position is not None:
             # It accepts no connections before WAL of a primary comes.
-            _follow(state, register)
-        case PgState.STOPPED | PgState.STARTING if _waits_for_former_upstream(state, register):
+            _follow(state, role, register)
+        case PgState.STOPPED | PgState.STARTING if _waits_for_former_upstream(
+            state, role, register
+        ):
             state.why = "PostgreSQL is waiting for WAL from a former primary; restarting it"
             if register.follows:
                 state.why = "PostgreSQL is waiting for WAL from a former leader; restarting it"
             request(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
         case PgState.STOPPED:
-            _start(state, register)
+            _start(state, role, register)
         case PgState.ABSENT if _try_restore_backup(state, register):
             pass
         case PgState.ABSENT:
@@ -146,8 +148,8 @@ def _stop_if_diverged(state: State, register: Register) -> bool:
         return False
     never_opens = starts and is_silent(state, state.settings.primary_start_timeout)
     lsn = NEEDS_CLONE if never_opens and stage is Stage.REWOUND else diverged_at(postgres)
-    if not lsn and state.server.streaming_steadily and not state.reinitializing:
-        state.clone_ready = None  # It streams again, so its clone would become outdated.
+    if not lsn and state.server.streaming_steadily and not state.operations.reinit:
+        state.rejoining.clone_ready = None  # It streams again, so its clone would become outdated.
     if not lsn or state.settings.paused or why_upstream_unavailable(state, register):
         return False
     if _leader_has_diverged_too(state, register, lsn):
@@ -155,7 +157,7 @@ def _stop_if_diverged(state: State, register: Register) -> bool:
     how, because = _rejoin_method(state, lsn)
     if how is Rejoin.CLONE and stage is Stage.NONE and not ensure_clone(state, register):
         return False
-    state.diverged_at, state.why = lsn, f"{because}; stopping PostgreSQL"
+    state.rejoining.diverged_at, state.why = lsn, f"{because}; stopping PostgreSQL"
     request(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
     return True
 
@@ -169,7 +171,7 @@ def _stop_if_wal_is_gone(state: State, register: Register) -> bool:
     if not (primary_serves(state, register) and can_be_spared(state, register)):
         return False
     state.why = f"{LACKS_WAL}; stopping PostgreSQL"
-    state.needs_rewind, state.needs_clone = register.term, LACKS_WAL
+    state.rejoining.cannot_follow = CannotFollow(register.term, LACKS_WAL)
     request(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
     return True
 
@@ -195,18 +197,18 @@ def _rejoin_method(state: State, lsn: int) -> tuple[Rejoin, str]:
     return how, "local WAL has diverged from the upstream cluster"
 
 
-def _waits_for_former_upstream(state: State, register: Register) -> bool:
+def _waits_for_former_upstream(state: State, role: Standby, register: Register) -> bool:
     """Whether the server, which does not accept connections yet, was configured for an earlier term
     or leader. It may accept connections only once more WAL comes, and until then its agent cannot
     redirect it."""
     starts = isinstance(state.pg, Start) or state.postgres.state is PgState.STARTING
     earlier = starts and 0 < state.server.requested_term < register.term
-    lately = state.now - state.register_seen_at < STUCK_RESTART
+    lately = state.now - state.dcs.register_seen_at < STUCK_RESTART
     if register.follows:
-        upstream = choose_upstream(state, register)
+        upstream = choose_upstream(state, role, register)
         good = (("", 0), address(state, upstream), address(state, register.primary))
         earlier = starts and has_upstream(state) and state.server.upstream_address not in good
-        lately = state.now - state.seq_seen_at < STUCK_RESTART
+        lately = state.now - state.dcs.seq_seen_at < STUCK_RESTART
     return earlier and not lately and not state.settings.paused
 
 
@@ -245,7 +247,7 @@ def primary_serves(state: State, register: Register) -> bool:
     return record.register is not None and record.register.term == register.term
 
 
-def _follow(state: State, register: Register) -> None:
+def _follow(state: State, role: Standby, register: Register) -> None:
     end_catching_up(state, register)
     if state.postgres.damaged_wal:
         _repair_or_clone(state, register)
@@ -262,7 +264,7 @@ def _follow(state: State, register: Register) -> None:
     if not has_upstream(state):
         state.why = NO_UPSTREAM
         return
-    source, name = choose_upstream(state, register), application_name(state, register)
+    source, name = choose_upstream(state, role, register), application_name(state, register)
     if not _is_configured_for(state, source, register.term, name):
         if ensure_timeline_verified(state, register, source):
             what = "primary" if source == register.primary else "cascading upstream"
@@ -285,11 +287,11 @@ def _follow(state: State, register: Register) -> None:
             "; replay paused (manually, or because parameters are lower than the primary's)"
         )
     if state.running:
-        maintain_slots(state)
+        maintain_slots(state, role)
     if not register.follows:
-        _clone_if_stuck(state, register)
-    elif state.clone_in_progress is not None:
-        state.why += f"; taking a base backup of {state.clone_in_progress.source.name}"
+        _clone_if_stuck(state, role, register)
+    elif state.rejoining.clone_in_progress is not None:
+        state.why += f"; taking a base backup of {state.rejoining.clone_in_progress.source.name}"
 
 
 def _repair_or_clone(state: State, register: Register) -> None:
@@ -299,12 +301,12 @@ def _repair_or_clone(state: State, register: Register) -> None:
     spared = primary_serves(state, register) and can_be_spared(state, register)
     if not failed or not (spared or register.follows):
         return
-    if state.restarted_for_damage_at != state.postgres.replay_lsn:
+    if state.rejoining.restarted_for_damage_at != state.postgres.replay_lsn:
         give_up_damaged_wal(state)
     elif not register.follows:
         state.why = f"{DAMAGED_WAL}; taking a base backup of {register.primary.name}"
         if ensure_clone(state, register):
-            state.needs_rewind, state.needs_clone = register.term, DAMAGED_WAL
+            state.rejoining.cannot_follow = CannotFollow(register.term, DAMAGED_WAL)
             request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop))
 
 
@@ -334,8 +336,8 @@ def _may_follow_primary(state: State, register: Register) -> bool:
     elif state.recent_record(register.primary.name) is None:
         state.why += f"; the agent of {register.primary.name} is unreachable"
     elif fork_is_final(register) and primary_serves(state, register):
-        state.needs_rewind = register.term
-        state.needs_clone = ONLY_COPY if needed is Rejoin.CLONE else ""
+        because = ONLY_COPY if needed is Rejoin.CLONE else ""
+        state.rejoining.cannot_follow = CannotFollow(register.term, because)
         request(state, Stop(immediate=False))
     return False
 
@@ -367,7 +369,7 @@ def _is_configured_for(state: State, source: Incarnation, term: int, name: str) 
     return where == (source, term, address(state, source)) and server.application_name == name
 
 
-def _clone_if_stuck(state: State, register: Register) -> None:
+def _clone_if_stuck(state: State, role: Standby, register: Register) -> None:
     """Restart, and later clone, a stuck standby: the primary may not have its WAL any more."""
     postgres = state.postgres
     end = postgres.position.lsn if postgres.position else 0
@@ -376,29 +378,32 @@ def _clone_if_stuck(state: State, register: Register) -> None:
     # would not end a delay, a pause or a conflict, and damaged WAL is handled before this.
     replays = postgres.replay_lsn < end or lsn != state.server.stuck_lsn
     if state.server.streaming_steadily:
-        state.stuck_clones = 0
+        state.rejoining.stuck_clones = 0
     moves = replays or state.server.streaming_steadily or state.settings.nostream
     if moves or state.settings.paused or not primary_serves(state, register):
-        state.server.stuck_lsn, state.stuck_since = lsn, state.now
+        state.server.stuck_lsn, state.server.stuck_since = lsn, state.now
         return
     if postgres.streaming:
         return  # The next observation shows whether it streams indeed.
-    if avoid_stuck_cascade(state, register):
+    if avoid_stuck_cascade(state, role, register):
         return
     if postgres.upstream_error:
-        state.stuck_since = state.now  # Neither a restart nor a clone would let it log in.
-    waited, limit = state.now - state.stuck_since, RECLONING.pause(state.stuck_clones + 1)
-    if waited > STUCK_RESTART and state.server_started_at < state.register_seen_at:
+        state.server.stuck_since = state.now  # Neither a restart nor a clone would let it log in.
+    waited, limit = (
+        state.now - state.server.stuck_since,
+        RECLONING.pause(state.rejoining.stuck_clones + 1),
+    )
+    if waited > STUCK_RESTART and state.process.started_at < state.dcs.register_seen_at:
         # Its recovery may wait for a timeline of a promotion that came to nothing.
         state.why = f"{state.why}; restarting PostgreSQL"
         request(state, Stop(immediate=False))
     elif waited > limit and can_be_spared(state, register):
         state.why = f"no WAL from {register.primary.name} for {limit:.0f} s; recloning"
         if ensure_clone(state, register):
-            state.needs_rewind, state.needs_clone = register.term, LACKS_WAL
+            state.rejoining.cannot_follow = CannotFollow(register.term, LACKS_WAL)
             if request(state, Stop(immediate=False)):
-                state.stuck_clones += 1
-    elif state.stuck_clones and STUCK_RESTART < waited <= limit:
+                state.rejoining.stuck_clones += 1
+    elif state.rejoining.stuck_clones and STUCK_RESTART < waited <= limit:
         state.why += "; the last clone did not help" + next_attempt_at(state.epoch + limit - waited)
 
 
@@ -407,12 +412,12 @@ def can_be_spared(state: State, register: Register) -> bool:
     it, unless the primary can change them, for which both must reach the DCS."""
     named = any(state.me == r.writer or state.me in r.members for r in register.rules)
     record = state.recent_record(register.primary.name)
-    changes = state.dcs_ok and record is not None and record.dcs_ok
+    changes = state.dcs.ok and record is not None and record.dcs_ok
     return fork_is_final(register) and (changes or not named)
 
 
-def _start(state: State, register: Register) -> None:
-    replaced = state.reinitializing or state.durable.stage is Stage.CLONE
+def _start(state: State, role: Standby, register: Register) -> None:
+    replaced = state.operations.reinit or state.durable.stage is Stage.CLONE
     unknown = state.postgres.disk_timeline == 0 and not replaced
     if state.pg is not None or unknown:
         state.why = state.why if state.pg else "checking the data directory (pg_controldata)"
@@ -421,10 +426,17 @@ def _start(state: State, register: Register) -> None:
         return
     cascade, stage = state.durable.relayed.name, state.durable.stage
     reached = max(state.postgres.disk_timeline, state.postgres.newest_history)
-    if state.diverged_at and stage is Stage.NONE and why_upstream_unavailable(state, register):
-        state.diverged_at = 0  # It serves with the data that it has, and can lead or be promoted.
+    if (
+        state.rejoining.diverged_at
+        and stage is Stage.NONE
+        and why_upstream_unavailable(state, register)
+    ):
+        state.rejoining.diverged_at = (
+            0  # It serves with the data that it has, and can lead or be promoted.
+        )
     if stage is Stage.NONE and state.recent_record_or_dcs(register.primary.name) is None:
-        state.needs_rewind = 0  # The same without a primary: the operator may accept a loss here.
+        # The same without a primary: the operator may accept a loss here.
+        state.rejoining.cannot_follow = None
     if stage is Stage.NONE and not verify_timeline(state, reached):
         state.why = f"checking the timeline received from the cascading upstream {cascade}"
     elif (needed := _new_data_needed(state, register)) is not None:
@@ -435,7 +447,7 @@ def _start(state: State, register: Register) -> None:
     elif (
         register.follows or stage is Stage.REWOUND or state.postgres.disk_timeline == register.term
     ):
-        source = choose_upstream(state, register) if register.follows else register.primary
+        source = choose_upstream(state, role, register) if register.follows else register.primary
         state.why = f"starting as a standby of {source.name}"
         if stage is Stage.REWOUND:
             state.why = f"pg_rewind has finished: starting as a standby of {source.name}"
@@ -450,11 +462,11 @@ def _wait_for_primary(state: State, register: Register) -> bool:
     """Whether the stopped server cannot be made a standby of the primary yet. If that may last, it
     is started without an upstream: the operator can accept a loss only where PostgreSQL runs."""
     name = register.primary.name
-    opens = state.now - state.register_seen_at < NEW_PRIMARY_WAIT
+    opens = state.now - state.dcs.register_seen_at < NEW_PRIMARY_WAIT
     # After an upgrade, the primary opens only once a standby has started.
     opens = opens and not state.is_as_upgraded
     # The register's last change is the one that lets the new primary open.
-    reconnect = state.postgres.was_primary and state.now - state.seq_seen_at < RECONNECT_TIME
+    reconnect = state.postgres.was_primary and state.now - state.dcs.seq_seen_at < RECONNECT_TIME
     if name == state.me.name:
         state.why = LOST_STATE
         if state.durable.stage is Stage.NONE:
@@ -472,22 +484,23 @@ def _wait_for_primary(state: State, register: Register) -> bool:
 
 def _new_data_needed(state: State, register: Register) -> tuple[Rejoin, str] | None:
     """Whether the stopped server has to be rewound or cloned, and why; None: it can be started."""
-    stage, fails = state.durable.stage, state.start_failures >= START_ATTEMPTS
-    diverged = not register.follows and state.needs_rewind == register.term
-    if state.reinitializing:
+    stage, fails = state.durable.stage, state.process.start_failures >= START_ATTEMPTS
+    found = state.rejoining.cannot_follow
+    diverged = found if found is not None and found.term == register.term else None
+    if state.operations.reinit:
         return Rejoin.CLONE, "reinitialization was requested"
     if stage in (Stage.CLONE, Stage.REWIND) or (stage is Stage.REWOUND and fails):
         return Rejoin.CLONE, "the data directory is unusable"
-    if state.diverged_at:
-        return _rejoin_method(state, state.diverged_at)
-    if diverged and state.needs_clone:
-        return Rejoin.CLONE, state.needs_clone
+    if state.rejoining.diverged_at:
+        return _rejoin_method(state, state.rejoining.diverged_at)
+    if diverged and diverged.clone_because:
+        return Rejoin.CLONE, diverged.clone_because
     if stage is Stage.REWOUND:
         return None
     if diverged:
         how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
         return how, "local WAL has diverged from the primary"
-    if fails and not state.clone_unproven:
+    if fails and not state.rejoining.clone_unproven:
         return Rejoin.CLONE, "PostgreSQL repeatedly fails to start"
     return None
 
@@ -498,14 +511,19 @@ def _try_restore_backup(state: State, register: Register) -> bool:
     if not state.settings.can_restore_without_primary or register.follows or not register.system_id:
         return False
     name = register.primary.name
-    waited = state.now - max(state.started_at, state.register_seen_at, state.peer(name).heard_at)
-    away = state.recent_record_or_dcs(name) is None and not state.register_lost
+    waited = state.now - max(
+        state.started_at, state.dcs.register_seen_at, state.peer(name).heard_at
+    )
+    away = state.recent_record_or_dcs(name) is None and not state.dcs.lost
     if not away or waited < state.settings.startup_grace or not can_be_spared(state, register):
         return False
     effect = Clone(register.primary, register.term, backup_of=register.system_id)
-    if state.leaving is None and request(state, effect):
+    if state.operations.leaving is None and request(state, effect):
         # The stage stays: if this fails, the operator may put a data directory there manually.
-        state.durable, state.clone_failure = new_incarnation(state.durable, state.durable.stage), ""
+        state.durable, state.rejoining.clone_failure = (
+            new_incarnation(state.durable, state.durable.stage),
+            "",
+        )
         state.why = "the data directory is empty, and there is no primary: restoring a backup"
         state.announce("rejoin", state.why, how=Rejoin.CLONE.value)
     return state.pg == effect
@@ -523,7 +541,7 @@ def _rewind_or_clone(state: State, register: Register, how: Rejoin, because: str
         state.why = f"{because}; will {how.value} once {source.name} accepts writes in term {term}"
         ready = can_be_spared(state, register) and primary_serves(state, register)
         ready = ready and not (how is Rejoin.CLONE and awaits_donor(state))
-    if not ready or state.leaving is not None or state.pg is not None:
+    if not ready or state.operations.leaving is not None or state.pg is not None:
         return
     before = state.durable
     keeps = before.stage is Stage.NONE and state.postgres.state is not PgState.ABSENT
@@ -544,7 +562,11 @@ def _rewind_or_clone(state: State, register: Register, how: Rejoin, because: str
     if not request(state, effect):
         state.durable, state.why = before, because
         return
-    state.reinitializing, state.diverged_at, state.clone_failure = None, 0, ""
+    state.operations.reinit, state.rejoining.diverged_at, state.rejoining.clone_failure = (
+        None,
+        0,
+        "",
+    )
     action = "rewinding" if how is Rejoin.REWIND else "cloning"
     state.why = f"{because}; {action} from {donor.name}"
     state.announce("rejoin", state.why, how=how.value)
@@ -554,10 +576,10 @@ def _rewind(state: State, register: Register) -> Rewind:
     """The rewind, which needs a primary as its source. It keeps the WAL that may be the only copy
     of acknowledged commits, and WAL that this member has reported in its vote."""
     if register.follows:
-        return Rewind(REMOTE, 0, state.diverged_at)
+        return Rewind(REMOTE, 0, state.rejoining.diverged_at)
     left = fork_from(register, state.postgres.disk_timeline)
     lost_from = left.start if left is not None and left.lossy else 0
-    voted = state.voted_end
+    voted = state.rejoining.voted_end
     if voted and (fork := fork_from(register, voted.timeline)) and voted.lsn > fork.start:
         lost_from = lost_from or fork.start
     return Rewind(register.primary, register.term, lost_from)

@@ -29,9 +29,10 @@ from pgregent.core.operations.switchover import (
     why_dcs_unavailable,
 )
 from pgregent.core.requests import request, write_register
-from pgregent.core.running_operations import Shutdown
 from pgregent.core.standby import reclone_if_promoted_manually, run_standby
 from pgregent.core.state import State
+from pgregent.core.state.operations import Shutdown
+from pgregent.core.state.roles import Standby
 from pgregent.core.synchronous_standbys import make_sync_set
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
@@ -48,32 +49,33 @@ STAYS_STOPPED = (
 )
 
 
-def plan_standby_cluster(state: State, register: Register) -> None:
+def plan_standby_cluster(state: State, role: Standby, register: Register) -> None:
     """Follow the upstream cluster, or the member that does."""
-    state.down, state.suspicion = False, None
-    state.demoting = None
+    role.suspicion = state.operations.demotion = None
     if (state.durable.relayed, state.durable.relayed_in) != (NOBODY, 0):
         # The comparison with the upstream cluster verifies WAL from a cascading upstream.
         state.durable = replace(state.durable, relayed=NOBODY, relayed_in=0)
     reclone_if_promoted_manually(state, register)
-    if state.switchover is not None:
-        _switch_leader(state, register, state.switchover.request.candidate)
+    if state.operations.switchover is not None:
+        _switch_leader(state, register, state.operations.switchover.request.candidate)
     if not state.is_standby_leader:
-        replace_leader(state, register)
-    elif state.settings.promotes and state.leaving is None:
+        replace_leader(state, role, register)
+    elif state.settings.promotes and state.operations.leaving is None:
         if _try_promote(state, register):
             return
     elif register.primary != state.me or not register.system_id:
         _update_leader_identity(state, register)
     state.server.vote = None
-    if state.restarting is not None and plan_restart(state, register, state.restarting):
+    if state.operations.restart is not None and plan_restart(
+        state, register, state.operations.restart
+    ):
         return
     if plan_reinitialize(state, register):
         return
     if state.stays_stopped and state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
         state.why = STAYS_STOPPED
         return
-    run_standby(state, register)
+    run_standby(state, role, register)
 
 
 def _switch_leader(state: State, register: Register, candidate: str) -> None:
@@ -106,7 +108,7 @@ def _try_promote(state: State, register: Register) -> bool:
     """Make this leader the primary of a new term; False if it must stay a standby for now."""
     if state.postgres.state is not PgState.STANDBY or state.durable.stage is not Stage.NONE:
         return False
-    if state.now - max(state.seq_seen_at, state.started_at) < SETTINGS_KNOWN:
+    if state.now - max(state.dcs.seq_seen_at, state.started_at) < SETTINGS_KNOWN:
         return False
     state.why = "finding the end of WAL before the promotion"
     vote = state.server.vote
@@ -169,16 +171,18 @@ def plan_demotion(state: State, register: Register) -> bool:
         write_register(state, as_standby_cluster(state, register, why))
         return True
     if not wanted or register.electing or state.durable.promoted != register.term:
-        state.demoting = None
+        state.operations.demotion = None
         return False
     match postgres.state:
         case PgState.PRIMARY if not why_dcs_unavailable(state):
-            state.demoting = state.demoting or Shutdown(state.now)
-            stop_to_hand_over(state, state.demoting, "demoting to a standby cluster")
+            state.operations.demotion = state.operations.demotion or Shutdown(state.now)
+            stop_to_hand_over(state, state.operations.demotion, "demoting to a standby cluster")
             return True
         case PgState.UNKNOWN if isinstance(state.pg, Checkpoint | Stop):
             return True
-        case PgState.STOPPED if state.demoting and state.now - state.exited_at < HANDOVER_LIMIT:
+        case PgState.STOPPED if (
+            state.operations.demotion and state.now - state.process.exited_at < HANDOVER_LIMIT
+        ):
             if postgres.clean and postgres.disk_timeline == register.term:
                 end = f"{postgres.checkpoint_lsn >> 32:X}/{postgres.checkpoint_lsn & 0xFFFFFFFF:X}"
                 why = (
@@ -188,7 +192,7 @@ def plan_demotion(state: State, register: Register) -> bool:
                 write_register(state, as_standby_cluster(state, register, why))
             return not postgres.disk_timeline or postgres.clean
         case _:
-            state.demoting = None
+            state.operations.demotion = None
             return False
 
 
@@ -196,8 +200,8 @@ def _has_not_served(state: State) -> bool:
     """Whether this agent has found the last primary stopped, so that it need not take writes again:
     a site that was lost comes back as a standby cluster."""
     register, postgres = state.register, state.postgres
-    if register is None or state.durable.promoted != register.term or state.has_served:
+    if register is None or state.durable.promoted != register.term or state.process.has_served:
         return False
-    idle = postgres.state is PgState.STOPPED and state.pg is None and not state.demoting
+    idle = postgres.state is PgState.STOPPED and state.pg is None and not state.operations.demotion
     known = postgres.disk_timeline > 0 and state.durable.stage is Stage.NONE
     return idle and known and not why_dcs_unavailable(state)

@@ -97,6 +97,7 @@ from pgregent.core.short_lease import handle_suspend_confirmed, renew_short_leas
 from pgregent.core.standby import plan_standby
 from pgregent.core.standby_cluster import STAYS_STOPPED, plan_demotion, plan_standby_cluster
 from pgregent.core.state import State
+from pgregent.core.state.roles import Primary, Standby
 from pgregent.core.suspension import discount_freeze, is_suspended, note_resumption
 from pgregent.core.synchronous_standbys import check_standby_names, note_walsenders
 from pgregent.core.types.durable import Stage
@@ -117,16 +118,17 @@ _OUTDATES_OBSERVATIONS = (
 def step(state: State, event: Event, now: float, epoch: float = 0.0) -> list[Effect]:
     """Handle one event at `now` (monotonic seconds; `epoch` only labels history)."""
     if now - state.now > FROZEN_AFTER:
-        state.awake_since = now
+        state.agent.awake_since = now
         discount_freeze(state, now - state.now)
     state.now, state.epoch, state.out = now, epoch, []
     routine = is_routine(state, event)
     _apply_event(state, event)
+    state.update_role()
     if state.running and not isinstance(state.pg, Stop):
         # A server that is stopped while no agent runs and the cluster is paused must stay stopped.
         state.allow_start(False)
     _note_standby(state)
-    if not (state.exiting or routine):
+    if not (state.agent.exiting or routine):
         _decide(state)
     renew_short_lease(state)
     set_deadline(state)
@@ -134,25 +136,25 @@ def step(state: State, event: Event, now: float, epoch: float = 0.0) -> list[Eff
         return state.out
     publish(state)
     plan_agent_restart(state)
-    state.settled = is_settled(state)
+    state.agent.settled = is_settled(state)
     return state.out
 
 
 def _decide(state: State) -> None:
-    register = state.register
+    register, role = state.register, state.role
     forget_silent_poolers(state)
     note_failovers(state)
     measure_replay_lag(state)
     note_lasting_start(state)
     review_retries(state)
-    if state.why == state.why_annotated[1]:
-        state.why = state.why_annotated[0]  # A plan may keep it, and errors must not pile up.
-    if state.register_lost:
-        plan_restore(state)
+    if state.why == state.agent.why_annotated[1]:
+        state.why = state.agent.why_annotated[0]  # A plan may keep it, and errors must not pile up.
+    if state.dcs.loss is not None:
+        plan_restore(state, state.dcs.loss)
     if register is not None and plan_upgrade(state, register):
         pass
-    elif state.leaving is not None:
-        plan_leaving(state, state.leaving)
+    elif state.operations.leaving is not None:
+        plan_leaving(state, state.operations.leaving)
     elif register is not None and plan_cut_over(state, register):
         pass
     elif state.has_foreign_data:
@@ -160,19 +162,19 @@ def _decide(state: State) -> None:
             "the data directory belongs to another cluster (system identifier "
             f"{state.postgres.system_id}): move it away, or correct data_dir"
         )
-    elif register is not None and register.follows:
-        plan_standby_cluster(state, register)
+    elif register is not None and register.follows and isinstance(role, Standby):
+        plan_standby_cluster(state, role, register)
     elif register is None or register.term == 0:
         plan_bootstrap(state)
     elif _plan_operation(state, register):
         pass
     elif state.stays_stopped and _is_stopped(state) and not register.electing:
-        state.down, state.suspicion = False, None
+        role.stop_requesting_failover()
         state.why = STAYS_STOPPED
-    elif state.is_primary:
-        plan_primary(state)
+    elif isinstance(role, Primary):
+        plan_primary(state, role, register)
     else:
-        plan_standby(state)
+        plan_standby(state, role, register)
     plan_accepted_loss(state)
     plan_removal(state)
     review_script(state)
@@ -183,21 +185,20 @@ def _annotate_why(state: State) -> None:
     """Add the errors that hold up the plan."""
     plain = state.why
     state.why += explain_retries(state)
-    if state.register_lost:
-        lost, blocker = "the DCS lost data", state.restore_blocker or "restoring the DCS keys"
-        state.why = f"{lost}: {blocker}; meanwhile: {state.why}"
+    if state.dcs.loss is not None:
+        state.why = f"the DCS lost data: {state.dcs.loss.progress}; meanwhile: {state.why}"
     if state.postgres.login_error:
         state.why += f"; the agent cannot log in to PostgreSQL: {state.postgres.login_error}"
-    state.why_annotated = plain, state.why
+    state.agent.why_annotated = plain, state.why
 
 
 def _plan_operation(state: State, register: Register) -> bool:
     """Continue the running operation; False if the member continues as usual instead."""
-    if state.switchover is not None:
-        return plan_switchover(state, state.switchover)
-    if state.restarting is not None:
-        return plan_restart(state, register, state.restarting)
-    if state.is_primary and (state.settings.follows or state.demoting):
+    if state.operations.switchover is not None:
+        return plan_switchover(state, register, state.operations.switchover)
+    if state.operations.restart is not None:
+        return plan_restart(state, register, state.operations.restart)
+    if state.is_primary and (state.settings.follows or state.operations.demotion):
         return plan_demotion(state, register)
     return plan_reinitialize(state, register)
 
@@ -221,7 +222,7 @@ def _apply_event(state: State, event: Event) -> None:
             handle_pooler_report(state, report)
         case DeadlineConfirmed(at, asked_at, suspended_for):
             note_resumption(state, suspended_for, "lease")
-            if asked_at >= max(state.exited_at, state.server_started_at):
+            if asked_at >= max(state.process.exited_at, state.process.started_at):
                 state.server.confirmed_deadline = at
         case SuspendConfirmed():
             handle_suspend_confirmed(state, event)
@@ -253,7 +254,7 @@ def _apply_dcs_event(state: State, event: RegisterRead | DcsFailed | MemberPut |
             note_contact(state)
             handle_register_read(state, register, asked_at, members)
         case DcsFailed(reason):
-            state.dcs_ok, state.dcs_error, state.dcs_reads = False, reason, False
+            state.dcs.reads, state.dcs.error = False, reason
         case MemberPut(failure):
             handle_member_put(state, failure)
         case CasAnswer():
@@ -263,7 +264,7 @@ def _apply_dcs_event(state: State, event: RegisterRead | DcsFailed | MemberPut |
 def _apply_request(state: State, event: Request) -> None:
     match event:
         case RestartAgent():
-            state.agent_restart_since = min(state.agent_restart_since, state.now)
+            state.agent.restart_since = min(state.agent.restart_since, state.now)
         case StartUpgrade() | AbortUpgrade() | FinishUpgrade():
             handle_upgrade_request(state, event)
         case RollBackUpgrade():
@@ -287,11 +288,11 @@ def _apply_request(state: State, event: Request) -> None:
         case ResetDamping(term):
             reset_damping(state, term)
         case CheckPoolers(number):
-            state.pooler_check = number
+            state.poolers.check = number
 
 
 def _apply_observation(state: State, postgres: Postgres, effects_done: int) -> None:
-    if isinstance(state.pg, Promote) and effects_done == state.effects_done:
+    if isinstance(state.pg, Promote) and effects_done == state.process.effects_done:
         # Only its progress, which the others wait for. The rest comes with the effect's answer.
         replayed = postgres.replay_lsn if postgres.state is PgState.STANDBY else 0
         state.postgres = replace(
@@ -299,7 +300,7 @@ def _apply_observation(state: State, postgres: Postgres, effects_done: int) -> N
             replay_lsn=max(replayed, state.postgres.replay_lsn),
             promotion_steps=postgres.promotion_steps,
         )
-    if effects_done != state.effects_done or isinstance(state.pg, _OUTDATES_OBSERVATIONS):
+    if effects_done != state.process.effects_done or isinstance(state.pg, _OUTDATES_OBSERVATIONS):
         return
     falls_silent = postgres.state is PgState.UNKNOWN and state.postgres.state is PgState.PRIMARY
     if falls_silent and is_suspended(state):
@@ -323,4 +324,4 @@ def _note_standby(state: State) -> None:
     if state.durable.stage is Stage.REWOUND:
         state.durable = replace(state.durable, stage=Stage.NONE)
     if state.postgres.streaming:
-        state.start_failures, state.clone_unproven = 0, False
+        state.process.start_failures, state.rejoining.clone_unproven = 0, False

@@ -33,8 +33,8 @@ def is_suspended(state: State) -> bool:
     renewals: list[float] = []
     if lease.suspend_at is not None and lease.suspend_at <= state.now:
         renewals.append(lease.suspend_at - lease.seconds)
-    if state.deadline is not None and register is not None and has_deadline_passed(state):
-        renewals.append(state.deadline - lease_duration(state, register))
+    if state.process.deadline is not None and register is not None and has_deadline_passed(state):
+        renewals.append(state.process.deadline - lease_duration(state, register))
     return any(state.postgres.answered_at >= at - RESPONSE_GAP for at in renewals)
 
 

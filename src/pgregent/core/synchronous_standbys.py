@@ -68,7 +68,7 @@ def _asynchronous_set(
     knows = peer is not None and peer.record is not None and peer.record.knows_leases
     if not members or not (writer == state.me or knows):
         return SyncSet(writer, 0, ())
-    restarts = writer == state.me and state.now >= state.agent_restart_since
+    restarts = writer == state.me and state.now >= state.agent.restart_since
     lease = max(asynchronous_lease(state.settings), AGENT_RESTART_LIMIT if restarts else 0.0)
     return SyncSet(writer, 0, tuple(sorted(members)), lease=lease)
 
@@ -98,7 +98,7 @@ def transitional_set(rules: tuple[SyncSet, ...], sync_set: SyncSet) -> tuple[Syn
 def note_walsenders(state: State) -> None:
     """Record since when each walsender has not confirmed pending WAL."""
     position = state.postgres.position
-    before, state.unconfirmed = state.unconfirmed, {}
+    before, state.server.unconfirmed = state.server.unconfirmed, {}
     if position is None:
         return
     for walsender in state.postgres.walsenders:
@@ -108,7 +108,7 @@ def note_walsenders(state: State) -> None:
         lsn, since = before.get(name, (-1, state.now))
         moved = walsender.flush_lsn > lsn
         now_since = state.now if moved else since
-        state.unconfirmed[name] = (walsender.flush_lsn, now_since)
+        state.server.unconfirmed[name] = (walsender.flush_lsn, now_since)
 
 
 def application_names(state: State, member: Incarnation) -> frozenset[str]:
@@ -121,7 +121,7 @@ def application_names(state: State, member: Incarnation) -> frozenset[str]:
 def _unconfirmed_for(state: State, member: Incarnation) -> float:
     """Seconds for which the member has had WAL to confirm, and has confirmed none."""
     names = application_names(state, member)
-    behind = (state.unconfirmed.get(name, (0, state.now)) for name in names)
+    behind = (state.server.unconfirmed.get(name, (0, state.now)) for name in names)
     return state.now - min(since for _, since in behind)
 
 
@@ -196,8 +196,8 @@ def desired_sync_set(state: State) -> tuple[SyncSet, str]:
     highest = max((_sync_priority(state, m) for m in streaming), default=0)
     lower = (m for m in members | streaming if _sync_priority(state, m) < highest)
     spared = {m for m in lower if is_outranked(state, m, streaming)}
-    if state.switchover is not None:
-        spared = {m for m in spared if m.name != state.switchover.request.candidate}
+    if state.operations.switchover is not None:
+        spared = {m for m in spared if m.name != state.operations.switchover.request.candidate}
     why = [f"{m.name} has a lower sync_priority" for m in sorted(members & spared)]
     members, streaming = members - spared, streaming - spared
     for member in [m for m in state.server.missing_since if m in streaming or m not in members]:
@@ -253,7 +253,7 @@ def _sync_priority(state: State, member: Incarnation) -> int:
 def _is_dependable(state: State, member: Incarnation) -> bool:
     """Whether this streaming standby confirms commits, and could take over."""
     record = state.peer(member.name).record
-    if record is None or not record.eligible or (state.dcs_ok and not record.dcs_ok):
+    if record is None or not record.eligible or (state.dcs.ok and not record.dcs_ok):
         return False
     return _unconfirmed_for(state, member) < state.settings.suspect_after
 
@@ -302,7 +302,7 @@ def _starts_new_version(state: State, record: Record) -> bool:
     upgrade = state.register.committed_upgrade if state.register is not None else None
     if upgrade is None or state.recent_record(record.incarnation.name) is None:
         return False
-    just_started = state.now - state.server_started_at < state.settings.standby_grace
+    just_started = state.now - state.process.started_at < state.settings.standby_grace
     return just_started and (upgrade.phase == ANALYZING or record.upgrade is not None)
 
 
@@ -355,14 +355,16 @@ def check_standby_names(state: State) -> None:
     applied, postgres = state.server.applied, state.postgres
     same = applied is None or postgres.standby_names == synchronous_standby_names(applied)
     if same or postgres.state is not PgState.PRIMARY or state.pg is not None:
-        state.names_differ = 0
+        state.server.names_differ = 0
         return
-    state.names_differ += 1
-    if state.names_differ >= NAMES_OBSERVATIONS:
+    state.server.names_differ += 1
+    if state.server.names_differ >= NAMES_OBSERVATIONS:
         state.announce(
             "refused",
             f"synchronous_standby_names was changed to {postgres.standby_names!r} outside "
             "pgregent; setting it back",
         )
-        state.names_were_empty = state.names_were_empty or not postgres.standby_names
+        state.process.names_were_empty = (
+            state.process.names_were_empty or not postgres.standby_names
+        )
         state.server.applied = state.server.confirmed = None

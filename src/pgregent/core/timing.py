@@ -1,6 +1,6 @@
 """How long a primary's leases last with given settings, and when a silent one is replaced."""
 
-from pgregent.core.state import MIN_SHORT_LEASE
+from pgregent.core.state.server import MIN_SHORT_LEASE
 from pgregent.core.types.settings import Settings
 
 DRIFT = 1.05

@@ -18,7 +18,9 @@ def silence_timeout(state: State) -> float:
     damped = state.settings.damped_timeout if is_damped(state) else 0.0
     if register is None or not register.rules or not register.sync_set.asynchronous:
         return max(seconds, damped)
-    record = state.published if state.is_primary else state.peer(register.primary.name).record
+    record = (
+        state.heartbeats.published if state.is_primary else state.peer(register.primary.name).record
+    )
     if record is not None and record.short_lease:
         return max(surely_expired(record.short_lease), damped)
     return max(seconds + surely_expired(register.sync_set.lease), damped)
@@ -50,7 +52,7 @@ def explain_tolerance(state: State) -> str:
     text = describe_tolerance(state.settings, silence_timeout(state))
     if not is_damped(state):
         return text
-    left = state.damped_until - state.now
+    left = state.network.damped_until - state.now
     return f"after repeated failovers, and until the link has been stable for {left:.0f} s: {text}"
 
 

@@ -28,7 +28,7 @@ def has_upstream(state: State) -> bool:
 def clone_upstream(state: State, register: Register) -> Incarnation:
     """The server that a new data directory is made from. A clone of the upstream cluster stays
     usable if this member stops leading meanwhile."""
-    clone = state.clone_ready or state.clone_in_progress
+    clone = state.rejoining.clone_ready or state.rejoining.clone_in_progress
     begun = clone is not None and clone.source == REMOTE
     if begun and register.follows and state.settings.follows:
         return REMOTE

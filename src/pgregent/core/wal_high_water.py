@@ -51,14 +51,14 @@ def note_high_water(state: State, record: Record) -> None:
 
 def raise_high_water(state: State, identity: str, position: Position) -> None:
     """Record that the incarnation with this id has reached `position`."""
-    known = state.wal_high_water.get(identity)
+    known = state.wal.high_water.get(identity)
     if known is None or known < position:
-        state.wal_high_water[identity] = position
+        state.wal.high_water[identity] = position
 
 
 def has_lost_wal(state: State, member: Incarnation, end: Position) -> bool:
     """Whether `end` is below this member's high-water mark."""
-    known = state.wal_high_water.get(member.id)
+    known = state.wal.high_water.get(member.id)
     return known is not None and end < known
 
 

@@ -102,7 +102,7 @@ class PatroniKeyWriter:
 
     def _round_s(self) -> float:
         state = self._node.state
-        has_time = state.settled and state.settings.lease > 2 * SETTLED_ROUND_S
+        has_time = state.agent.settled and state.settings.lease > 2 * SETTLED_ROUND_S
         return SETTLED_ROUND_S if has_time else ROUND_S
 
     async def remove_keys(self) -> None:
@@ -142,7 +142,7 @@ class PatroniKeyWriter:
     async def _wait_for_change(self, seen: tuple[object, ...], seconds: float) -> None:
         until = time.monotonic() + seconds
         while True:
-            await asyncio.sleep(SETTLED_POLL_S if self._node.state.settled else POLL_S)
+            await asyncio.sleep(SETTLED_POLL_S if self._node.state.agent.settled else POLL_S)
             if self._snapshot() != seen or time.monotonic() >= until:
                 return
 

@@ -49,7 +49,7 @@ class SignedOperations:
     async def _switchover(self, request: web.Request) -> web.Response:
         body = await read_signed(request, self.key, term=int, candidate=str)
         terminate = is_set(await read_object(request), "terminate")
-        ended = self.node.state.switchovers_ended
+        ended = self.node.state.operations.last.switchovers
         self.switchovers.start(Switchover(body["term"], body["candidate"], terminate))
         return started_response(switchovers_ended=ended)
 
@@ -111,7 +111,7 @@ class SignedOperations:
 
     async def _restore(self, request: web.Request) -> web.Response:
         seq, state = (await read_signed(request, self.key, seq=int))["seq"], self.node.state
-        if not state.register_lost:
+        if not state.dcs.lost:
             raise Refused(
                 "nothing to restore: the DCS has not lost any data that this member knows of",
                 "nothing_to_restore",

@@ -45,7 +45,7 @@ def note_reported_wal_ends(state: State, record: Record) -> None:
     elif record.vote is not None:
         ends[record.incarnation.id] = record.vote.position
     for identity, end in ends.items():
-        state.reported_wal_ends[identity] = max(end, state.reported_wal_ends.get(identity, end))
+        state.wal.reported_ends[identity] = max(end, state.wal.reported_ends.get(identity, end))
 
 
 def votes_from_disk(state: State, register: Register) -> bool:
@@ -53,7 +53,7 @@ def votes_from_disk(state: State, register: Register) -> bool:
     missing WAL from this member's disk, and is promoted."""
     if not _is_writer(state, register.rules) or state.postgres.state is not PgState.STOPPED:
         return False
-    early = state.now - state.register_seen_at < DISK_VOTE_LIMIT
+    early = state.now - state.dcs.register_seen_at < DISK_VOTE_LIMIT
     vote = state.server.vote
     # A failed start resets the vote and `wal_end_unreadable`: then the member votes once more.
     voted = vote is not None and vote.round == register.round
@@ -89,7 +89,7 @@ def required_sync_sets(
         )
     if began == float("inf"):
         return register, ""
-    if why := _why_wait_for_primary(state, register, lost, max(began, state.register_seen_at)):
+    if why := _why_wait_for_primary(state, register, lost, max(began, state.dcs.register_seen_at)):
         return register, why
     behind = missing_wal_bytes(state, register, cast)
     if behind > state.settings.maximum_lag:
@@ -106,7 +106,7 @@ def missing_wal_bytes(state: State, register: Register, cast: Mapping[Incarnatio
     ends = [v.position for m, v in cast.items() if v.eligible or can_fetch_from(state, m)]
     missing = {r.writer.id for r in register.rules if r.asynchronous and r.writer not in cast}
     reported = max(
-        (end for i, end in state.reported_wal_ends.items() if i in missing), default=None
+        (end for i, end in state.wal.reported_ends.items() if i in missing), default=None
     )
     if reported is None or not ends or max(ends) >= reported:
         return 0
@@ -122,13 +122,15 @@ def can_fetch_from(state: State, source: Incarnation) -> bool:
     itself. Only asynchronous elections have to choose between that and a loss."""
     heard = source == state.me or state.recent_record_or_dcs(source.name) is not None
     lease = max((r.lease for r in state.register.rules), default=0.0) if state.register else 0.0
-    return heard and state.now - state.register_seen_at < lease + COMPLETION_LIMIT
+    return heard and state.now - state.dcs.register_seen_at < lease + COMPLETION_LIMIT
 
 
 def _voted_at(state: State, sync_set: SyncSet, cast: Mapping[Incarnation, Vote]) -> float:
     """Since when a member of the sync set is known to have stopped renewing the writer's lease."""
     voters = [m for m in sync_set.members if m in cast]
-    times = [state.voted_at if m == state.me else state.peer(m.name).voted_at for m in voters]
+    times = [
+        state.server.voted_at if m == state.me else state.peer(m.name).voted_at for m in voters
+    ]
     return min(times, default=float("inf"))
 
 

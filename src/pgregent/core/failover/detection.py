@@ -4,32 +4,33 @@ from pgregent.core.failover.election import pre_vote, rank, suspicion, wants_pro
 from pgregent.core.failover.voting import TURN
 from pgregent.core.requests import probe, write_register
 from pgregent.core.state import State
+from pgregent.core.state.roles import Standby
 from pgregent.core.types.register import Register
 
 
-def watch_primary(state: State, register: Register) -> None:
+def watch_primary(state: State, role: Standby, register: Register) -> None:
     """Look for evidence that the primary is down, and begin an election with those who agree."""
-    if state.leaving is not None or state.settings.paused:
-        state.suspicion = None
+    if state.operations.leaving is not None or state.settings.paused:
+        role.suspicion = None
         primary = state.peer(register.primary.name)
         # After a pause, the primary has the full time to start again.
         primary.not_primary_since = max(primary.not_primary_since, state.now)
         return
     if wants_probe(state):
         probe(state, register.primary.name)
-    before = state.suspicion
+    before = role.suspicion
     found = suspicion(state)
     if found is None:
-        state.suspicion = None
+        role.suspicion = None
         return
     if before is None or before.term != found.term:
-        state.suspected_at = state.now
+        role.suspected_at = state.now
         state.announce("suspect", found.why)
     if before is None or (before.term, before.positive) != (found.term, found.positive):
-        state.suspicion = found
+        role.suspicion = found
     holders = pre_vote(state)
     if holders is None:
         return
     turn = rank(state, holders - {register.primary})
-    if state.now - state.suspected_at >= TURN * turn:
+    if state.now - role.suspected_at >= TURN * turn:
         write_register(state, with_election(register, found.why))

@@ -58,8 +58,8 @@ def suspicion(state: State) -> Suspicion | None:
     grace = state.started_at + state.settings.startup_grace
     first = peer.heard_at if peer.heard_at >= state.started_at else grace
     # After a stall of this agent, a long limit does not start again: the promise would expire.
-    awake = state.now - state.awake_since >= max(AWAKE_LIMIT, state.settings.suspect_after)
-    heard = first if awake else max(first, state.awake_since)
+    awake = state.now - state.agent.awake_since >= max(AWAKE_LIMIT, state.settings.suspect_after)
+    heard = first if awake else max(first, state.agent.awake_since)
     # WAL that arrives while heartbeats are overdue shows a busy host. A frozen one stops both.
     wal_at = last_wal_from_primary(state, register)
     is_busy = wal_at > heard + 2 * state.settings.heartbeat
@@ -73,7 +73,7 @@ def suspicion(state: State) -> Suspicion | None:
     if state.now - heard >= heartbeat_limit:
         why = f"no heartbeat from the agent of primary {name} for {state.now - heard:.1f} s"
         return Suspicion(term, False, why)
-    since = max(peer.not_primary_since, state.register_seen_at, state.started_at)
+    since = max(peer.not_primary_since, state.dcs.register_seen_at, state.started_at)
     restarts = record is not None and record.restarts and not peer.closed
     limit = state.settings.primary_start_timeout if restarts else state.settings.startup_grace
     upgrades = restarts and register.pending_upgrade is not None
@@ -154,7 +154,7 @@ def _beat_stopped(state: State) -> bool:
     register = state.register
     assert register is not None
     peer = state.peer(register.primary.name)
-    if not state.dcs_ok:
+    if not state.dcs.ok:
         return False
     # While the channel works, the primary writes its heartbeat to the DCS only rarely.
     since = max(peer.beat_changed_at, peer.heard_at, state.started_at)
@@ -295,15 +295,15 @@ def renew_eligibility(state: State) -> None:
 
 def cannot_be_promoted(state: State) -> bool:
     """Whether this member's promotions have failed recently, so that another is to be promoted."""
-    lately = state.now - state.promotion_failed_at < UNFIT_FOR
-    return lately and state.promotions_failed >= PROMOTIONS_TRIED
+    lately = state.now - state.process.promotion_failed_at < UNFIT_FOR
+    return lately and state.process.promotions_failed >= PROMOTIONS_TRIED
 
 
 def vote_is_eligible(state: State) -> tuple[bool, str]:
     """Whether this member may become the primary, and if not, why."""
     if state.settings.nofailover:
         return False, "tagged nofailover"
-    if state.leaving is not None:
+    if state.operations.leaving is not None:
         return False, "the member is shutting down"
     if state.postgres.replay_paused:
         why = "WAL replay is paused (manually, or because parameters are lower than the primary's)"
@@ -312,7 +312,7 @@ def vote_is_eligible(state: State) -> tuple[bool, str]:
         return False, "PostgreSQL is not running"
     if state.durable.stage is not Stage.NONE:
         return False, "the data directory must be recloned"
-    if not state.dcs_ok:
+    if not state.dcs.ok:
         return False, "the member cannot reach the DCS"
     if cannot_be_promoted(state):
         return False, "the promotion failed"

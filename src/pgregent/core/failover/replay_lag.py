@@ -40,7 +40,7 @@ def prefer_replayed(
     candidate that is ahead then streams the WAL that it lacks."""
     if not can_wait_for_better(state, register):
         return cast
-    heard = (state.published, *(state.recent_record(name) for name in state.peers))
+    heard = (state.heartbeats.published, *(state.recent_record(name) for name in state.peers))
     able = [r for r in heard if r and r.incarnation in cast and cast[r.incarnation].eligible]
     rivals = [*able, *awaited_voters(state, cast)]
     behind = {record.incarnation for record in able if is_behind(record, rivals)}

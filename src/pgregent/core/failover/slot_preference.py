@@ -56,7 +56,10 @@ def awaited_voters(state: State, cast: Mapping[Incarnation, Vote]) -> list[Recor
     """The running, eligible standbys with the slots, perhaps this one, that have yet to vote."""
     return [
         record
-        for record in (state.published, *(state.recent_record(name) for name in state.peers))
+        for record in (
+            state.heartbeats.published,
+            *(state.recent_record(name) for name in state.peers),
+        )
         if record is not None
         and record.incarnation not in cast
         and record.state is PgState.STANDBY

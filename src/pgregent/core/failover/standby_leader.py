@@ -5,6 +5,7 @@ from dataclasses import replace
 from pgregent.core.divergence import diverged_at
 from pgregent.core.requests import write_register
 from pgregent.core.state import State
+from pgregent.core.state.roles import Standby
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register
 
@@ -41,13 +42,13 @@ def led_by(leader: Incarnation, seq: int, election: int, system_id: str, why: st
     )
 
 
-def replace_leader(state: State, register: Register) -> None:
+def replace_leader(state: State, role: Standby, register: Register) -> None:
     """Replace a failed leader, if this member has the most WAL."""
     name = register.primary.name
     record, peer = state.recent_record_or_dcs(name), state.peer(name)
     if record is not None and record.state is PgState.STANDBY and not record.leaving:
-        state.leader_ran_at = state.now
-    ran_at = max(state.leader_ran_at, state.started_at, state.register_seen_at)
+        role.leader_ran_at = state.now
+    ran_at = max(role.leader_ran_at, state.started_at, state.dcs.register_seen_at)
     silent_since = max(peer.heard_at, peer.beat_changed_at, state.started_at)
     ends = leader_candidates(state)
     if record is not None and not record.leaving:
@@ -56,7 +57,7 @@ def replace_leader(state: State, register: Register) -> None:
     else:
         limit = state.settings.suspect_after if ends else CREATE_LIMIT
         gone = state.now - silent_since >= limit or (record is not None and record.leaving)
-    if not gone or state.settings.paused or state.leaving is not None:
+    if not gone or state.settings.paused or state.operations.leaving is not None:
         return
     others = [n for n in state.peers if n != name and state.recent_record_or_dcs(n) is not None]
     first = max(sorted(ends), key=lambda n: ends[n]) if ends else min([state.me.name, *others])

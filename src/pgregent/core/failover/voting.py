@@ -49,7 +49,7 @@ PARAMETER_RESTART_EVERY = 10.0
 def seal_and_vote(state: State, register: Register) -> None:
     """Stop receiving WAL of earlier terms, and report the end of WAL."""
     if state.server.vote is not None and not state.server.catching_up:
-        state.voted_end = state.server.vote.position
+        state.rejoining.voted_end = state.server.vote.position
         reset_if_wal_lost(state, state.server.vote.position)
     voted = state.server.vote is not None and state.server.vote.round == register.round
     from_disk = votes_from_disk(state, register)
@@ -132,7 +132,7 @@ def try_elect_winner(state: State, register: Register) -> None:
         turn = TURN * (2 + rank(state, frozenset(cast)))
     if any(record.incarnation not in cast for record in reserves(state, register)):
         turn += RESERVE_VOTE_WAIT
-    if state.now - state.register_seen_at >= turn:
+    if state.now - state.dcs.register_seen_at >= turn:
         why = f"{winner.name} was elected, with all acknowledged commits"
         if counted != register:
             behind = missing_wal_bytes(state, register, cast)
@@ -163,7 +163,7 @@ def _catch_up(
     if state.me not in candidates:
         return
     turn = candidates.index(state.me) * CATCH_UP_TURN
-    if state.now - state.register_seen_at < turn or state.pg is not None:
+    if state.now - state.dcs.register_seen_at < turn or state.pg is not None:
         return
     record = state.peer(source.name).record
     if record is not None and record.damaged_wal:
@@ -197,11 +197,11 @@ def stop_if_silent(state: State, limit: float) -> None:
     state.why = "waiting for PostgreSQL to respond"
     if is_silent(state, limit):
         state.why = "PostgreSQL has not responded for too long; stopping it"
-        state.start_failures += 1
+        state.process.start_failures += 1
         request(state, Stop(immediate=True))
 
 
 def needs_parameter_restart(state: State) -> bool:
     """Whether a restart would let its replay go on."""
-    lately = state.now - state.server_started_at < PARAMETER_RESTART_EVERY
+    lately = state.now - state.process.started_at < PARAMETER_RESTART_EVERY
     return state.postgres.needs_higher_parameters and not lately

@@ -41,8 +41,8 @@ from pgregent.core.failover.election import (
 from pgregent.core.operations.switchover import why_dcs_unavailable
 from pgregent.core.rejoin import accepted_loss
 from pgregent.core.requests import write_register
-from pgregent.core.running_operations import AcceptingLoss
 from pgregent.core.state import State
+from pgregent.core.state.operations import AcceptingLoss
 from pgregent.core.synchronous_standbys import make_sync_set
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record, Vote
@@ -93,7 +93,7 @@ def _missing(state: State, name: str) -> Missing:
     last = max(peer.heard_at, peer.beat_changed_at)
     seconds = state.now - last if last > float("-inf") else None
     # A standby's own key in the DCS may be much older than its high-water mark.
-    ends = (peer.record.position, state.wal_high_water.get(peer.record.incarnation.id))
+    ends = (peer.record.position, state.wal.high_water.get(peer.record.incarnation.id))
     return Missing(name, max((end for end in ends if end is not None), default=None), seconds)
 
 
@@ -191,7 +191,7 @@ def _why_still_alive(state: State, missing: Iterable[str]) -> str:
 
 def begin_accepted_loss(state: State, asked: AcceptLoss) -> None:
     """Begin to make this member the primary, or announce why not."""
-    state.accepted_loss_failure = refusal = loss_refusal(state, asked)
+    state.operations.last.accepted_loss_failure = refusal = loss_refusal(state, asked)
     if refusal:
         state.announce("refused", f"failover: {refusal}")
         return
@@ -199,7 +199,7 @@ def begin_accepted_loss(state: State, asked: AcceptLoss) -> None:
 
 
 def _begin(state: State, operation: AcceptingLoss) -> None:
-    state.accepted_loss = operation
+    state.operations.accepted_loss = operation
     state.announce("failover", f"{_describe_loss(operation)}; this member will be promoted")
 
 
@@ -218,7 +218,7 @@ def _may_give_up_damaged_wal(state: State, register: Register) -> bool:
     never_served = state.durable.promoted != register.term
     if counted == register or not all(r.writer == state.me and never_served for r in counted.rules):
         return False
-    reported = (state.reported_wal_ends.get(r.writer.id, end) for r in register.rules)
+    reported = (state.wal.reported_ends.get(r.writer.id, end) for r in register.rules)
     newest = max(end, *reported, *(vote.position for vote in cast.values()))
     lost = newest.lsn - state.postgres.replay_lsn
     allowed = newest.timeline == end.timeline and lost <= state.settings.maximum_lag
@@ -227,7 +227,7 @@ def _may_give_up_damaged_wal(state: State, register: Register) -> bool:
 
 def plan_accepted_loss(state: State) -> None:
     """Do the next step towards an accepted loss. Sealing and voting are those of any election."""
-    operation, register = state.accepted_loss, state.register
+    operation, register = state.operations.accepted_loss, state.register
     if register is None:
         return
     if operation is None:
@@ -239,7 +239,7 @@ def plan_accepted_loss(state: State) -> None:
         return
     asked = operation.request
     if state.is_primary and not state.postgres.damaged_wal:
-        state.accepted_loss = None
+        state.operations.accepted_loss = None
         return
     if register.seq > asked.seq + 1 or (register.seq > asked.seq and not register.electing):
         _cancel(state, f"the cluster's state has changed: {register.why}")
@@ -279,11 +279,11 @@ def _elect_self(state: State, register: Register, operation: AcceptingLoss) -> N
         _cancel(state, why)
         return
     # A cut-off asynchronous primary cannot object, and serves until its lease expires.
-    began = max(state.register_seen_at, state.voted_at)
+    began = max(state.dcs.register_seen_at, state.server.voted_at)
     expired_at = leases_expired_at(state, register, register.rules, began)
     if operation.automatic and register.seq == operation.request.seq:
         expired_at = 0.0  # It began only after that lease had expired.
-    if max(state.register_seen_at + OBJECTION_TIME, expired_at) > state.now:
+    if max(state.dcs.register_seen_at + OBJECTION_TIME, expired_at) > state.now:
         state.why = (
             "failover with accepted loss: waiting in case a live primary cancels the election"
         )
@@ -306,7 +306,7 @@ def _why_not_best(state: State, register: Register) -> str:
 
 
 def _cancel(state: State, why: str) -> None:
-    state.accepted_loss, state.accepted_loss_failure = None, why
+    state.operations.accepted_loss, state.operations.last.accepted_loss_failure = None, why
     state.announce("refused", f"failover: cancelled: {why}")
 
 

@@ -6,9 +6,9 @@ from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.switchover import is_still_in_sync_set
 from pgregent.core.requests import request
 from pgregent.core.retries import reset_pauses
-from pgregent.core.running_operations import Reinitializing
 from pgregent.core.standby import can_be_spared, primary_serves
 from pgregent.core.state import State
+from pgregent.core.state.operations import Reinitializing
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
 from pgregent.core.upstream import why_upstream_unavailable
@@ -21,15 +21,15 @@ def reinitialize_refusal(state: State) -> str:
         return "there is no cluster yet"
     if state.is_primary:
         return f"{state.me.name} is the primary, and only a standby can be reinitialized"
-    if state.leaving is not None:
+    if state.operations.leaving is not None:
         return "the member is shutting down"
     if state.is_kept:
         return f"not possible in this state: {state.why}"
     if state.has_foreign_data:
         return "the data directory belongs to another cluster: move it away, or correct data_dir"
-    if state.reinitializing or isinstance(state.pg, Clone | Rewind):
+    if state.operations.reinit or isinstance(state.pg, Clone | Rewind):
         return "a clone or rewind is already in progress"
-    if state.restarting is not None and not state.restarting.stopped:
+    if state.operations.restart is not None and not state.operations.restart.stopped:
         return "PostgreSQL is being restarted"
     return _why_not_now(state, register)
 
@@ -57,7 +57,10 @@ def begin_reinitialize(state: State, from_leader: bool) -> None:
         return
     # A restart may still be waiting to start the data directory that is replaced now.
     end_restart(state, "the member is being reinitialized")
-    state.reinitializing, state.clone_failure = Reinitializing(state.now, from_leader), ""
+    state.operations.reinit, state.rejoining.clone_failure = (
+        Reinitializing(state.now, from_leader),
+        "",
+    )
     reset_pauses(state)
     why = "reinitialization requested by the operator: cloning the primary"
     state.announce("reinitialize", why)
@@ -67,15 +70,19 @@ def plan_reinitialize(state: State, register: Register) -> bool:
     """Leave the sync set and stop PostgreSQL once the clone is complete; False while the member
     continues as usual. Its old data counts until it is replaced: an election, or the next agent,
     finds a standby that was stopped."""
-    if (reinit := state.reinitializing) is None:
+    if (reinit := state.operations.reinit) is None:
         return False
     elected = "the member was elected as the new primary"
     why = elected if state.is_primary else _why_not_now(state, register)
-    if why and state.clone_in_progress is not None and not (state.is_primary or register.electing):
+    if (
+        why
+        and state.rejoining.clone_in_progress is not None
+        and not (state.is_primary or register.electing)
+    ):
         return False  # The clone may take hours, and continues while the primary is silent.
     if why:
         state.announce("refused", f"reinitialize: cancelled: {why}")
-        state.reinitializing = None
+        state.operations.reinit = None
         return False
     if state.postgres.state is not PgState.ABSENT and not ensure_clone(state, register):
         # The member serves, votes and confirms commits until the clone is complete.

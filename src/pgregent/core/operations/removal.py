@@ -89,29 +89,29 @@ def begin_removal(state: State, asked: Remove) -> None:
     peer = state.peer(asked.name)
     assert peer.record is not None
     peer.record = replace(peer.record, leaving=True)
-    state.removing[asked.name] = float("-inf")
+    state.operations.removals[asked.name] = float("-inf")
     state.announce("remove", f"removal of {asked.name} requested by the operator")
 
 
 def plan_removal(state: State) -> None:
     """Remove the keys of the members to be taken out that are in no sync set any more."""
     register = state.register
-    for name, asked_at in [*state.removing.items()]:
+    for name, asked_at in [*state.operations.removals.items()]:
         peer = state.peers.get(name)
         if peer is None or peer.record is None or not peer.record.leaving or not state.is_primary:
             # The member is forgotten or has come back, or this one is not the primary any more.
-            del state.removing[name]
+            del state.operations.removals[name]
         elif register is None or is_named(register, name) or state.now - asked_at < AGAIN_AFTER:
             continue
         else:
-            state.removing[name] = state.now
+            state.operations.removals[name] = state.now
             state.out.append(RemoveMember(name))
 
 
 def forget_removed(state: State, shown: Collection[str]) -> None:
     """Forget the silent members without a key in the DCS. `shown` are the members with one."""
     register = state.register
-    if register is None or register.term == 0 or state.register_lost or state.dcs_foreign:
+    if register is None or register.term == 0 or state.dcs.lost or state.dcs.foreign:
         return
     for name, peer in [*state.peers.items()]:
         silent = peer.closed or state.now - peer.heard_at > ALIVE_WITHIN

@@ -10,8 +10,9 @@ from pgregent.core.operations.switchover import may_stop, why_dcs_unavailable
 from pgregent.core.poolers import pause_refusal
 from pgregent.core.requests import request
 from pgregent.core.retries import reset_pauses
-from pgregent.core.running_operations import Restarting
 from pgregent.core.state import State
+from pgregent.core.state.operations import Restarting
+from pgregent.core.state.roles import Standby
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
@@ -24,13 +25,13 @@ def restart_refusal(state: State) -> str:
     register = state.register
     if register is None or (register.term == 0 and not register.follows):
         return "there is no cluster yet"
-    if state.leaving is not None:
+    if state.operations.leaving is not None:
         return "the member is shutting down"
-    if state.restarting is not None:
+    if state.operations.restart is not None:
         return "a restart is already in progress"
-    if state.upgrading is not None or register.pending_upgrade is not None:
+    if state.operations.upgrade is not None or register.pending_upgrade is not None:
         return "an upgrade is in progress"
-    if state.switchover is not None or state.reinitializing or state.is_kept:
+    if state.operations.switchover is not None or state.operations.reinit or state.is_kept:
         return f"not possible in this state: {state.why}"
     if register.electing:
         return f"an election is in progress: {register.why}"
@@ -45,13 +46,15 @@ def begin_restart(state: State, asked: Restart) -> None:
     """Begin the restart, or announce why not."""
     if refusal := restart_refusal(state):
         state.announce("refused", f"restart: {refusal}")
-        state.restart_failure = refusal
+        state.operations.last.restart_failure = refusal
         return
     state.announce("restart", asked.why)
-    state.restart_failure = ""
+    state.operations.last.restart_failure = ""
     reset_pauses(state)
-    state.suspicion, state.put_at = None, float("-inf")
-    state.restarting = Restarting(
+    state.heartbeats.put_at = float("-inf")
+    if isinstance(state.role, Standby):
+        state.role.suspicion = None
+    state.operations.restart = Restarting(
         state.now, ends_sessions=asked.ends_sessions, stopped=not state.running
     )
     if not state.running:
@@ -94,6 +97,6 @@ def _why_not_to_stop(state: State) -> str:
 
 def end_restart(state: State, why: str) -> None:
     """Cancel the restart, if one is in progress, because of `why`."""
-    if state.restarting is not None:
+    if state.operations.restart is not None:
         state.announce("refused", f"restart: cancelled: {why}")
-        state.restarting, state.restart_failure = None, why
+        state.operations.restart, state.operations.last.restart_failure = None, why

@@ -25,9 +25,9 @@ from pgregent.core.operations.accepted_loss import missing_members
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.switchover import end_switchover, why_dcs_unavailable
 from pgregent.core.requests import new_incarnation, request, write_register
-from pgregent.core.running_operations import CuttingOver
 from pgregent.core.standby import primary_serves
 from pgregent.core.state import State
+from pgregent.core.state.operations import CuttingOver
 from pgregent.core.synchronous_standbys import make_sync_set
 from pgregent.core.timing import surely_expired
 from pgregent.core.types.durable import Durable, Stage
@@ -69,7 +69,7 @@ def restore_refusal(state: State, stopped: Collection[str]) -> str:
         or (committed and committed.phase == ANALYZING)
     ):
         return "an upgrade is in progress"
-    if state.leaving is not None:
+    if state.operations.leaving is not None:
         return "the member is shutting down"
     if state.settings.paused:
         return "the cluster is paused: run `pgregent resume`"
@@ -121,19 +121,19 @@ def cut_over_refusal(state: State, asked: CutOver) -> str:
 def begin_cut_over(state: State, asked: CutOver) -> None:
     """Begin the cut-over. Its incarnation is reserved on disk, since the write may take effect
     without an answer."""
-    if state.restore_work.request is None:
+    if state.operations.restore_work.request is None:
         renewed = new_incarnation(state.durable, Stage.NONE)
         state.durable = replace(state.durable, remade=renewed.remade)
-        state.restore_work.request = CuttingOver(state.now, asked, renewed.incarnation)
-        state.restore_work.failure = ""
+        state.operations.restore_work.request = CuttingOver(state.now, asked, renewed.incarnation)
+        state.operations.restore_work.failure = ""
 
 
 def _store(state: State, register: Register, operation: CuttingOver) -> None:
-    work = state.restore_work
+    work = state.operations.restore_work
     if register.restore is not None and register.restore.member == operation.member:
         work.request = None
         return
-    if state.cas is not None:
+    if state.dcs.cas is not None:
         return
     why = cut_over_refusal(state, operation.request)
     if not why and state.now - operation.since > REQUEST_TIMEOUT:
@@ -183,7 +183,7 @@ def _with_restore(state: State, register: Register, operation: CuttingOver) -> R
 
 def plan_cut_over(state: State, register: Register) -> bool:
     """Continue a restore, if there is one; False if the member continues as usual."""
-    work, restore = state.restore_work, register.restore
+    work, restore = state.operations.restore_work, register.restore
     if work.request is not None:
         _store(state, register, work.request)
     if restore is None:
@@ -218,7 +218,7 @@ def _replace_data(state: State, register: Register, restore: Restore) -> bool:
     unseen = postgres.state is PgState.STOPPED and not (
         postgres.disk_timeline or postgres.control_error
     )
-    waited = state.now - max(state.started_at, state.exited_at)
+    waited = state.now - max(state.started_at, state.process.exited_at)
     if (
         state.pg is None
         and (unseen or postgres == Postgres())
@@ -259,10 +259,9 @@ def _cannot_shut_down(state: State) -> bool:
 def _end_operations(state: State) -> None:
     why = "the cluster is being restored"
     end_restart(state, why)
-    if state.switchover is not None:
+    if state.operations.switchover is not None:
         end_switchover(state, why)
-    state.reinitializing = state.demoting = state.suspicion = state.server.vote = None
-    state.down = False
+    state.operations.reinit = state.operations.demotion = state.server.vote = None
 
 
 def _await_fence(state: State, register: Register, restore: Restore) -> None:
@@ -289,7 +288,9 @@ def _why_unfenced(state: State, restore: Restore, sync_set: SyncSet, done: set[s
         )
     if not sync_set.lease:
         return ""
-    since = state.restore_work.unrenewed_since.setdefault((restore.id, sync_set), state.now)
+    since = state.operations.restore_work.unrenewed_since.setdefault(
+        (restore.id, sync_set), state.now
+    )
     over = since + surely_expired(sync_set.lease)
     if state.now < over:
         return f"waiting for the old primary {name} to stop, or for its lease to expire"
@@ -303,7 +304,7 @@ def note_set_aside(state: State, effect: SetAside) -> None:
     if effect.install and state.postgres.state is not PgState.ABSENT:
         return  # The next decision checks the directory, as it would after a crash.
     # A member that is added much later takes the usual way.
-    state.restore_work.is_emptied = effect.has_data or not register.sync_set.members
+    state.operations.restore_work.is_emptied = effect.has_data or not register.sync_set.members
     _begin_with_new_data(state, restore, installed=False)
 
 
@@ -313,9 +314,8 @@ def _begin_with_new_data(state: State, restore: Restore, *, installed: bool) -> 
     if installed:
         durable = replace(durable, incarnation=restore.member, promoted=restore.term)
     state.durable = replace(durable, restored=restore.id)
-    state.promotion = state.voted_end = state.clone_ready = state.clone_in_progress = None
-    state.needs_rewind = state.start_failures = state.promotions_failed = state.stuck_clones = 0
-    state.start_error = state.clone_failure = ""
-    state.fenced_on, state.slots_at, state.wal_verified = -1, float("-inf"), False
-    state.retries.clear()
+    state.forget_data()
+    state.process.start_failures = state.process.promotions_failed = 0
+    state.process.start_error = ""
+    state.retries.failed.clear()
     reset_damping(state, restore.term)

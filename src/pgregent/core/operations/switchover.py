@@ -20,9 +20,10 @@ from pgregent.core.poolers import ensure_paused, is_pausing, pause_refusal
 from pgregent.core.primary import plan_primary
 from pgregent.core.rejoin import MAX_TERMS
 from pgregent.core.requests import request, write_register
-from pgregent.core.running_operations import Leaving, Pause, Shutdown, SwitchingOver
 from pgregent.core.scripts import ensure_before_stop, has_before_stop_begun
 from pgregent.core.state import State
+from pgregent.core.state.operations import Leaving, Pause, Shutdown, SwitchingOver
+from pgregent.core.state.roles import Primary
 from pgregent.core.synchronous_standbys import (
     is_outranked,
     make_sync_set,
@@ -52,11 +53,15 @@ HANDOVER_LIMIT = 5.0
 def begin_leaving(state: State, *, cluster: bool) -> None:
     """Begin to stop this member. A switchover that runs may have made the checkpoint already, and
     any operation may have paused the poolers."""
-    if state.leaving is None:
-        checkpointed = state.switchover is not None and state.switchover.checkpointed
-        pause = next((op.pause for op in state.shutdowns if is_pausing(state, op)), Pause())
-        state.leaving = Leaving(state.now, checkpointed, pause=pause, cluster=cluster)
-    state.leaving.cluster, state.agent_restart_since = cluster, float("inf")
+    if state.operations.leaving is None:
+        checkpointed = (
+            state.operations.switchover is not None and state.operations.switchover.checkpointed
+        )
+        pause = next(
+            (op.pause for op in state.operations.shutdowns if is_pausing(state, op)), Pause()
+        )
+        state.operations.leaving = Leaving(state.now, checkpointed, pause=pause, cluster=cluster)
+    state.operations.leaving.cluster, state.agent.restart_since = cluster, float("inf")
     renew_eligibility(state)
 
 
@@ -69,7 +74,7 @@ def plan_leaving(state: State, leaving: Leaving) -> None:
         if hands_over and register is not None and _hand_over(state, register, leaving):
             return
         state.why = "shutting down: PostgreSQL is stopped"
-        state.exiting = True
+        state.agent.exiting = True
         state.out.append(Exit())
         return
     since = max(leaving.since, state.postgres.answered_at)
@@ -106,7 +111,7 @@ def _is_voter(state: State, register: Register, leaving: Leaving) -> bool:
 
 
 def _cluster_stops(state: State) -> bool:
-    return state.leaving is not None and state.leaving.cluster
+    return state.operations.leaving is not None and state.operations.leaving.cluster
 
 
 def is_still_in_sync_set(state: State, register: Register, since: float) -> bool:
@@ -124,7 +129,7 @@ def candidate(state: State, asked: Switchover | None = None) -> Record | None:
     """The standby to switch over to: of those that reach the DCS and keep up, the one with the
     highest priority, then the most WAL. In a switchover it has to be the requested one, if any, and
     have the logical slots; at a shutdown the slots are only preferred."""
-    asked = asked or (state.switchover.request if state.switchover else None)
+    asked = asked or (state.operations.switchover.request if state.operations.switchover else None)
     able = _possible_candidates(state)
     if asked is not None:
         named = (r for r in able if asked.candidate in ("", r.incarnation.name))
@@ -158,7 +163,7 @@ def _is_async_cascading(state: State, register: Register, record: Record) -> boo
 
 def _candidate_rank(state: State, record: Record, able: list[Record]) -> tuple[int, ...]:
     """Rank a candidate. Under load the reported LSNs differ by chance, so priority comes first."""
-    waits = state.running or state.now - state.exited_at < PRIORITY_WAIT
+    waits = state.running or state.now - state.process.exited_at < PRIORITY_WAIT
     keeps_up = waits or record.replay_lsn > state.postgres.checkpoint_lsn
     missing = len(missing_slots(state, record))
     fit = record.dcs_ok, -missing, record.priority > 0, not is_behind(record, able), keeps_up
@@ -200,12 +205,16 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
             f"the primary has changed in the meantime: {register.primary.name} is primary of term "
             f"{register.term}"
         )
-    if register.electing or not state.server.opened or state.leaving is not None:
+    if register.electing or not state.server.opened or state.operations.leaving is not None:
         return f"not possible in this state: {state.why}"
-    if state.switchover is not None:
+    if state.operations.switchover is not None:
         return "a switchover is already in progress"
-    if state.restarting is not None or state.upgrading is not None:
-        return "PostgreSQL is being restarted" if state.restarting else "an upgrade is in progress"
+    if state.operations.restart is not None or state.operations.upgrade is not None:
+        return (
+            "PostgreSQL is being restarted"
+            if state.operations.restart
+            else "an upgrade is in progress"
+        )
     if why := why_dcs_unavailable(state):
         return why
     named = state.recent_record(asked.candidate)
@@ -248,9 +257,9 @@ def _lead_refusal(state: State, register: Register, asked: Switchover) -> str:
     if not state.is_standby_leader:
         leader = register.primary.name
         return f"{state.me.name} is not the leader of this standby cluster, {leader} is"
-    if asked.term or state.leaving is not None or state.settings.promotes:
+    if asked.term or state.operations.leaving is not None or state.settings.promotes:
         return f"not possible in this state: {state.why}"
-    if state.switchover is not None:
+    if state.operations.switchover is not None:
         return "a switchover is already in progress"
     if why := why_dcs_unavailable(state):
         return why
@@ -264,10 +273,10 @@ def _lead_refusal(state: State, register: Register, asked: Switchover) -> str:
 def why_dcs_unavailable(state: State) -> str:
     """Why the DCS does not count as reachable; empty if it does. Without the DCS, no member can
     become the primary, and a stopped primary cannot start again."""
-    if state.register_lost:
+    if state.dcs.lost:
         return "the DCS lost data, so no member can become the primary"
-    if not state.dcs_ok or state.now - state.read_at > DCS_FRESH:
-        why = state.dcs_error or f"no response for {state.now - state.read_at:.0f} s"
+    if not state.dcs.ok or state.now - state.dcs.read_at > DCS_FRESH:
+        why = state.dcs.error or f"no response for {state.now - state.dcs.read_at:.0f} s"
         return f"the DCS is unavailable ({why}), so no member can become the primary"
     return ""
 
@@ -278,22 +287,22 @@ def begin_switchover(state: State, asked: Switchover) -> None:
         state.announce("refused", f"switchover: {refusal}")
         _note_end(state, refusal)
         return
-    state.switchover = SwitchingOver(
+    state.operations.switchover = SwitchingOver(
         state.now,
         ends_sessions=asked.ends_sessions,
         request=asked,
         first_replayed=replay_lsns(state),
     )
     # Before the primary stops, a write shows whether the DCS would take the handover.
-    state.put_at = float("-inf")
+    state.heartbeats.put_at = float("-inf")
     to = asked.candidate or "the best standby"
     state.announce("switchover", f"switchover to {to} requested by the operator")
 
 
-def plan_switchover(state: State, switchover: SwitchingOver) -> bool:
+def plan_switchover(state: State, register: Register, switchover: SwitchingOver) -> bool:
     """Do the next step of the switchover; False while the primary goes on as usual."""
-    register, asked = state.register, switchover.request
-    if register is None or not state.is_primary or register.term != asked.term:
+    role, asked = state.role, switchover.request
+    if not isinstance(role, Primary) or register.term != asked.term:
         return end_switchover(state, "")
     if register.electing:
         return end_switchover(state, "an election has started")
@@ -312,7 +321,7 @@ def plan_switchover(state: State, switchover: SwitchingOver) -> bool:
             stop_to_hand_over(state, switchover, "switchover")
             return True
         case PgState.PRIMARY if (target := candidate(state)) is not None:
-            return _stop_when_ready(state, switchover, target.incarnation.name)
+            return _stop_when_ready(state, role, register, switchover, target.incarnation.name)
         case PgState.UNKNOWN if isinstance(state.pg, Checkpoint | Stop):
             return True
         case PgState.STOPPED if _hand_over(state, register, switchover):
@@ -323,7 +332,9 @@ def plan_switchover(state: State, switchover: SwitchingOver) -> bool:
             return end_switchover(state, state.why)
 
 
-def _stop_when_ready(state: State, switchover: SwitchingOver, name: str) -> bool:
+def _stop_when_ready(
+    state: State, role: Primary, register: Register, switchover: SwitchingOver, name: str
+) -> bool:
     """Stop the primary once its candidate and its checkpoint are recent, and the poolers are
     paused; False if cancelled."""
     begun = switchover.holding or is_pausing(state, switchover) or has_before_stop_begun(state)
@@ -333,13 +344,13 @@ def _stop_when_ready(state: State, switchover: SwitchingOver, name: str) -> bool
             if is_overdue(state, switchover):
                 why = f"{name} has not caught up in time: it has yet to replay {behind}"
                 return end_switchover(state, why)
-            plan_primary(state)
+            plan_primary(state, role, register)
             state.why = f"switchover: still accepting writes while {name} replays {behind}"
             switchover.checkpointed, switchover.checkpoints = False, 0
             return True
         plan_checkpoint(state, switchover)
     if switchover.checkpointed and not may_stop(state, switchover):
-        plan_primary(state)
+        plan_primary(state, role, register)
         state.why = "switchover: pausing the poolers"
         return True
     stop_to_hand_over(state, switchover, "switchover")
@@ -350,15 +361,15 @@ def end_switchover(state: State, why: str) -> bool:
     """End the switchover, without another primary if there is a reason `why`. Returns False."""
     if why:
         state.announce("refused", f"switchover: cancelled: {why}")
-    state.switchover = None
+    state.operations.switchover = None
     _note_end(state, why)
     return False
 
 
 def _note_end(state: State, why: str) -> None:
     """Note that a switchover ended, and why it failed: whoever asked for it waits for that."""
-    state.switchovers_ended += 1
-    state.switchover_failure = why
+    state.operations.last.switchovers += 1
+    state.operations.last.switchover_failure = why
 
 
 def _hand_over(state: State, register: Register, operation: Shutdown) -> bool:
@@ -368,8 +379,8 @@ def _hand_over(state: State, register: Register, operation: Shutdown) -> bool:
         return False
     if state.durable.promoted != register.term:
         return False
-    since = (state.switchover or operation).since
-    if state.now - max(state.exited_at, since) > HANDOVER_LIMIT:
+    since = (state.operations.switchover or operation).since
+    if state.now - max(state.process.exited_at, since) > HANDOVER_LIMIT:
         return False
     if postgres.disk_timeline == 0:
         return True
@@ -392,7 +403,7 @@ def with_switchover(state: State, register: Register, target: Incarnation, end: 
     newest = max([register.term, *(t.term for t in register.terms)])
     term = 1 + max(newest, state.postgres.newest_history)
     why = f"switchover from {state.me.name} to {target.name}"
-    if state.switchover is None:
+    if state.operations.switchover is None:
         why += f", because {state.me.name} is shutting down"
     others = tuple(m for m in register.sync_set.members if m != target and _stays(state, m))
     spare = (r.incarnation for r in reserves(state, register) if _has_followed(r, register))

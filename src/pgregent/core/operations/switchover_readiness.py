@@ -3,8 +3,8 @@ nearly all WAL, and a checkpoint that leaves little for the shutdown to write.""
 
 from pgregent.core.effects import Checkpoint
 from pgregent.core.requests import request
-from pgregent.core.running_operations import SwitchingOver
 from pgregent.core.state import State
+from pgregent.core.state.operations import SwitchingOver
 from pgregent.core.synchronous_standbys import application_names
 
 MAX_LAG = 16 << 20

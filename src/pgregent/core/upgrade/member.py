@@ -21,8 +21,8 @@ from pgregent.core.effects import (
 from pgregent.core.events import Installed, Upgraded, UpgradeEnded
 from pgregent.core.requests import new_incarnation, request
 from pgregent.core.retries import may_attempt, note_failure, note_success
-from pgregent.core.running_operations import Restarting
 from pgregent.core.state import State
+from pgregent.core.state.operations import Restarting
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.record import UpgradeReport
@@ -31,7 +31,7 @@ from pgregent.core.types.register import NOBODY, Register, Upgrade
 
 def work(state: State, effect: UpgradeEffect) -> None:
     """Request a step in place of the running one, unless it runs already or has just failed."""
-    own = state.upgrade_work
+    own = state.operations.upgrade_work
     if own.effect != effect and may_attempt(state, effect):
         own.effect = effect
         state.out.append(effect)
@@ -87,7 +87,7 @@ def plan_revert(state: State) -> bool:
 
 def plan_copy(state: State, register: Register, upgrade: Upgrade) -> None:
     """Build this standby's new cluster. Its old server keeps running, and can take over."""
-    own = state.upgrade_work
+    own = state.operations.upgrade_work
     if own.report is not None and own.report.id == upgrade.id:
         return
     if state.postgres.state is PgState.STANDBY and state.durable.stage is Stage.NONE:
@@ -97,24 +97,24 @@ def plan_copy(state: State, register: Register, upgrade: Upgrade) -> None:
 
 def plan_removal_of_old_version(state: State, upgrade: Upgrade) -> None:
     """Remove the old cluster, once for each agent."""
-    if state.upgrade_work.removed != upgrade.id:
+    if state.operations.upgrade_work.removed != upgrade.id:
         work(state, RemoveOldVersion(upgrade))
 
 
 def handle_upgrade_result(state: State, answer: UpgradeEnded) -> None:
     """Handle the end of a step, unless another one has replaced it."""
-    own, effect = state.upgrade_work, answer.effect
+    own, effect = state.operations.upgrade_work, answer.effect
     if own.effect != effect:
         return
     own.effect = None
     if answer.postgres is not None and not state.running and state.pg is None:
         state.postgres = answer.postgres
-        state.effects_done += 1  # Earlier observations may show the directory half-way.
+        state.process.effects_done += 1  # Earlier observations may show the directory half-way.
     if answer.failure:
         _note_failure(state, effect, answer.failure)
         return
     note_success(state, effect)
-    own.failed, own.failures, operation = None, 0, state.upgrading
+    own.failed, own.failures, operation = None, 0, state.operations.upgrade
     match effect, answer.result:
         case PrepareUpgrade(), _ if operation is not None:
             operation.prepared = True
@@ -137,7 +137,7 @@ def handle_upgrade_result(state: State, answer: UpgradeEnded) -> None:
 
 
 def _note_failure(state: State, effect: UpgradeEffect, failure: str) -> None:
-    own = state.upgrade_work
+    own = state.operations.upgrade_work
     if (own.failed, own.failure) != (effect, failure):
         state.announce("failed", f"upgrade: {failure}")
     own.failures = own.failures + 1 if own.failed == effect else 1
@@ -145,14 +145,16 @@ def _note_failure(state: State, effect: UpgradeEffect, failure: str) -> None:
     note_failure(state, effect, failure)
     if isinstance(effect, CopyUpgrade):
         own.report = UpgradeReport(effect.upgrade.id, failure)
-    if isinstance(effect, PrepareUpgrade | DrainConsumers | RunUpgrade) and state.upgrading:
-        state.upgrading.failure = state.upgrading.failure or failure
+    if (
+        isinstance(effect, PrepareUpgrade | DrainConsumers | RunUpgrade)
+        and state.operations.upgrade
+    ):
+        state.operations.upgrade.failure = state.operations.upgrade.failure or failure
 
 
 def _note_installed(state: State, upgrade: Upgrade, usable: bool) -> None:
     durable = replace(state.durable, upgrade=0, upgraded=upgrade.id, relayed=NOBODY, relayed_in=0)
-    state.promotion = state.clone_ready = None
-    state.slots_at, state.needs_rewind = float("-inf"), 0
+    state.forget_data()
     state.durable = replace(durable, may_start=True)
     if not usable:
         why = f"this member has no data of PostgreSQL {upgrade.major}, and will be recloned"
@@ -166,10 +168,10 @@ def _note_installed(state: State, upgrade: Upgrade, usable: bool) -> None:
 def end_upgrading(state: State) -> None:
     """End the primary's operation. If that has stopped PostgreSQL, a restart takes its place: the
     standbys keep waiting, and the poolers stay paused."""
-    operation, state.upgrading = state.upgrading, None
+    operation, state.operations.upgrade = state.operations.upgrade, None
     register = state.register
     stays = state.is_primary and register is not None and not register.electing
-    if operation is not None and operation.stopped and stays and state.leaving is None:
-        state.restarting = Restarting(
+    if operation is not None and operation.stopped and stays and state.operations.leaving is None:
+        state.operations.restart = Restarting(
             state.now, pause=operation.pause, pause_limit=operation.pause_limit, stopped=True
         )

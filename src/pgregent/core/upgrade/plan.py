@@ -2,8 +2,8 @@
 
 from pgregent.core.effects import Stop
 from pgregent.core.operations.switchover import HANDOVER_LIMIT
-from pgregent.core.running_operations import Pause
 from pgregent.core.state import State
+from pgregent.core.state.operations import Pause
 from pgregent.core.types.register import ANALYZING, FINISHED, UPGRADING, Register, Upgrade
 from pgregent.core.upgrade.member import (
     end_upgrading,
@@ -21,11 +21,14 @@ def plan_upgrade(state: State, register: Register) -> bool:
     holds = _plan(state, register)
     if holds and not state.is_primary:
         # Its files may take long to repair, and the poolers belong to the new primary.
-        for operation in state.shutdowns:
+        for operation in state.operations.shutdowns:
             operation.pause = Pause()
-    if holds and state.leaving is not None:
+    if holds and state.operations.leaving is not None:
         # The next agent continues. After this time, a primary no longer hands over.
-        return state.now - max(state.leaving.since, state.exited_at) <= HANDOVER_LIMIT
+        return (
+            state.now - max(state.operations.leaving.since, state.process.exited_at)
+            <= HANDOVER_LIMIT
+        )
     return holds
 
 
@@ -33,7 +36,7 @@ def _plan(state: State, register: Register) -> bool:
     pending, committed = register.pending_upgrade, register.committed_upgrade
     if committed is not None and state.durable.upgraded != committed.id:
         return _plan_change_of_version(state, register, committed)
-    if (operation := state.upgrading) is not None:
+    if (operation := state.operations.upgrade) is not None:
         if isinstance(state.pg, Stop) and operation.holding and pending is None:
             return True  # Whether it is a restart shows when the server has stopped.
         ours = pending is not None and pending.id == operation.upgrade.id
@@ -42,7 +45,7 @@ def _plan(state: State, register: Register) -> bool:
     if state.durable.upgrade not in (0, pending.id if pending is not None else 0):
         return plan_revert(state)
     if pending is None and (state.postgres.streaming or state.is_primary):
-        state.upgrade_work.report = None
+        state.operations.upgrade_work.report = None
     if pending is not None and state.is_primary:
         return plan_pending(state, register, pending)
     if pending is not None and pending.phase == UPGRADING and pending.kept == state.me.name:
@@ -59,8 +62,8 @@ def _plan(state: State, register: Register) -> bool:
 def _plan_change_of_version(state: State, register: Register, upgrade: Upgrade) -> bool:
     if state.is_kept:
         plan_kept(state, register, upgrade)
-        return state.leaving is None
-    state.upgrade_work.rollback = None
+        return state.operations.leaving is None
+    state.operations.upgrade_work.rollback = None
     if upgrade.is_rollback and state.is_primary and awaits_new_version(state, upgrade):
         return True
     return plan_install(state, register, upgrade)

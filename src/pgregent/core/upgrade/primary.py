@@ -22,9 +22,9 @@ from pgregent.core.operations.switchover import why_dcs_unavailable
 from pgregent.core.poolers import ensure_paused, pause_refusal
 from pgregent.core.rejoin import MAX_TERMS
 from pgregent.core.requests import request, write_register
-from pgregent.core.running_operations import Pause, Upgrading
 from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.state import State
+from pgregent.core.state.operations import Pause, Upgrading
 from pgregent.core.synchronous_standbys import make_sync_set
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import (
@@ -63,13 +63,13 @@ def upgrade_refusal(state: State, kept: str = "") -> str:
         )
     if register is None or not state.is_primary:
         return f"{state.me.name} is not the primary"
-    if state.upgrading is not None or state.durable.upgrade or register.pending_upgrade:
+    if state.operations.upgrade is not None or state.durable.upgrade or register.pending_upgrade:
         return "an upgrade is already in progress"
     if register.upgrade is not None and register.upgrade.phase in (ANALYZING, UPGRADED):
         return "the last upgrade is not finished: run `pgregent upgrade --finish`"
     if state.settings.paused:
         return "the cluster is paused: run `pgregent resume`"
-    if not serving(state) or state.shutdowns or register.sync_set.strict:
+    if not serving(state) or state.operations.shutdowns or register.sync_set.strict:
         return f"not possible in this state: {state.why}"
     return why_dcs_unavailable(state) or (kept and keep_refusal(state, register, kept))
 
@@ -78,7 +78,7 @@ def handle_upgrade_request(
     state: State, asked: StartUpgrade | AbortUpgrade | FinishUpgrade
 ) -> None:
     """Begin, abort or finish an upgrade, if the request still applies."""
-    register, operation = state.register, state.upgrading
+    register, operation = state.register, state.operations.upgrade
     if register is None:
         return
     match asked:
@@ -93,7 +93,7 @@ def handle_upgrade_request(
                 *(register.term, register.round, register.system_id),
                 kept=kept,
             )
-            state.upgrading = Upgrading(
+            state.operations.upgrade = Upgrading(
                 state.now,
                 ends_sessions=ends_sessions,
                 pause_limit=PAUSE_LIMIT,
@@ -124,14 +124,16 @@ def store_beginning(state: State, register: Register, operation: Upgrading) -> b
 
 def plan_pending(state: State, register: Register, upgrade: Upgrade) -> bool:
     """Do the next step up to the commit; False while the primary goes on as usual."""
-    operation = state.upgrading
+    operation = state.operations.upgrade
     if operation is not None:
         _note_cut_off(state, operation)
     why = _why_cancelled(state, operation) if operation else "the primary's agent has restarted"
     if operation is None or why:
         _write(state, register, replace(upgrade, phase=CANCELLED, why=why), "was cancelled")
         # The commit may have been sent, so the old server must not start before this is stored.
-        holds = not state.running or isinstance(state.upgrade_work.effect, DrainConsumers)
+        holds = not state.running or isinstance(
+            state.operations.upgrade_work.effect, DrainConsumers
+        )
         if holds := holds or isinstance(state.pg, Stop):
             state.why = f"upgrade: cancelling: {why}"
         elif operation is not None:
@@ -155,15 +157,15 @@ def _note_cut_off(state: State, operation: Upgrading) -> None:
     """Without the DCS, the stopped primary can neither commit nor go back. If that lasts, the
     standbys stop waiting for it, and their election cancels the upgrade."""
     records = (state.recent_record(name) for name in state.peers)
-    alone = not state.dcs_ok and any(record is not None and record.dcs_ok for record in records)
-    waits = alone and not isinstance(state.upgrade_work.effect, RunUpgrade)
+    alone = not state.dcs.ok and any(record is not None and record.dcs_ok for record in records)
+    waits = alone and not isinstance(state.operations.upgrade_work.effect, RunUpgrade)
     operation.cut_off_since = min(operation.cut_off_since, state.now) if waits else float("inf")
 
 
 def _why_cancelled(state: State, operation: Upgrading) -> str:
     """The reason is kept, so that a cancellation is never taken back."""
     stops = operation.stopped or isinstance(state.pg, Stop)
-    if state.leaving is not None:
+    if state.operations.leaving is not None:
         why = "the primary is shutting down"
     elif not stops and state.postgres.state is not PgState.PRIMARY:
         why = "PostgreSQL on the primary has stopped, or does not respond"
@@ -273,7 +275,7 @@ def _committed(
 
 def plan_conclusion(state: State, register: Register, upgrade: Upgrade) -> None:
     """Have any primary of the new version gather statistics, and prepare the archive."""
-    own, effect = state.upgrade_work, ConcludeUpgrade(upgrade)
+    own, effect = state.operations.upgrade_work, ConcludeUpgrade(upgrade)
     gives_up = own.failed == effect and own.failures >= CONCLUDE_ATTEMPTS
     if not serving(state):
         return

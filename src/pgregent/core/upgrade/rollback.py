@@ -15,8 +15,8 @@ from pgregent.core.events import RollBackUpgrade
 from pgregent.core.operations.accepted_loss import with_loss_accepted
 from pgregent.core.operations.switchover import why_dcs_unavailable
 from pgregent.core.requests import request, write_register
-from pgregent.core.running_operations import RollingBack
 from pgregent.core.state import State
+from pgregent.core.state.operations import RollingBack
 from pgregent.core.timing import DRIFT, asynchronous_lease
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
@@ -40,7 +40,7 @@ def keep_refusal(state: State, register: Register, name: str) -> str:
 def report_when_complete(state: State, upgrade: Upgrade) -> None:
     """Tell the primary once this member, which is to be kept, has its last checkpoint."""
     if _has_all_commits(state, upgrade):
-        state.upgrade_work.report = UpgradeReport(upgrade.id)
+        state.operations.upgrade_work.report = UpgradeReport(upgrade.id)
 
 
 def _has_all_commits(state: State, upgrade: Upgrade) -> bool:
@@ -58,7 +58,7 @@ def rollback_refusal(state: State) -> str:
         return "the data directory is not the old cluster's, or postgresql.bin_dir has changed"
     if state.postgres.was_primary:
         return "the kept data directory was promoted manually"
-    if state.leaving is not None:
+    if state.operations.leaving is not None:
         return "the member is shutting down"
     if state.settings.paused:
         return "the cluster is paused: run `pgregent resume`"
@@ -68,14 +68,18 @@ def rollback_refusal(state: State) -> str:
 def begin_rollback(state: State, asked: RollBackUpgrade) -> None:
     """Begin the rollback, or announce why not."""
     upgrade = state.register.committed_upgrade if state.register is not None else None
-    if state.upgrade_work.rollback is None and upgrade is not None and upgrade.id == asked.id:
-        state.upgrade_work.rollback = RollingBack(state.now, asked)
-        state.upgrade_work.rollback_failure = ""
+    if (
+        state.operations.upgrade_work.rollback is None
+        and upgrade is not None
+        and upgrade.id == asked.id
+    ):
+        state.operations.upgrade_work.rollback = RollingBack(state.now, asked)
+        state.operations.upgrade_work.rollback_failure = ""
 
 
 def plan_kept(state: State, register: Register, upgrade: Upgrade) -> None:
     """Keep the server stopped, unless the operator rolls the upgrade back."""
-    own = state.upgrade_work
+    own = state.operations.upgrade_work
     if own.rollback is not None:
         if not (why := _plan_rollback(state, register, upgrade, own.rollback)):
             return
@@ -102,7 +106,8 @@ def _plan_rollback(
     if postgres.state is PgState.STOPPED and not operation.started:
         operation.started = request(state, Start(register.term, None, None))
     elif postgres.state is not PgState.STANDBY:
-        return f"the old version does not start: {state.start_error or 'see the PostgreSQL log'}"
+        cause = state.process.start_error or "see the PostgreSQL log"
+        return f"the old version does not start: {cause}"
     elif postgres.position is not None:
         if not _has_all_commits(state, upgrade):
             return "the kept data directory lacks commits from before the upgrade"
@@ -132,7 +137,7 @@ def _rolled_back(
 def awaits_new_version(state: State, upgrade: Upgrade) -> bool:
     """Whether the rollback's primary still waits for the new version's servers to stop.
     A silent member gets the time of a lease; beyond that, the operator has vouched for it."""
-    waited = state.now - max(state.register_seen_at, state.started_at)
+    waited = state.now - max(state.dcs.register_seen_at, state.started_at)
     settings = state.settings
     lease = settings.lease if settings.synchronous else asynchronous_lease(settings)
     for name in sorted(state.peers):

@@ -1,4 +1,4 @@
-"""The operations that run on a member. `State` has at most one of each kind."""
+"""The operations that run on a member. Each exists from its beginning to its end."""
 
 from dataclasses import dataclass, field
 
@@ -158,3 +158,49 @@ class AcceptingLoss:
     """Whether PostgreSQL is restarted first, to give up damaged WAL."""
     automatic: bool = False
     """Whether no operator has asked, since asynchronous mode allows this loss."""
+
+
+@dataclass(slots=True)
+class Outcomes:
+    """How the last operations ended, for those who wait for them. A failure is empty on success."""
+
+    switchovers: int = 0
+    """How many switchovers this agent has ended, whether another primary came of them or not."""
+    switchover_failure: str = ""
+    restart_failure: str = ""
+    accepted_loss_failure: str = ""
+
+
+@dataclass(slots=True)
+class Operations:
+    """At most one operation of each kind."""
+
+    leaving: Leaving | None = None
+    switchover: SwitchingOver | None = None
+    restart: Restarting | None = None
+    demotion: Shutdown | None = None
+    """This primary shuts down to become the leader of a standby cluster."""
+    upgrade: Upgrading | None = None
+    reinit: Reinitializing | None = None
+    accepted_loss: AcceptingLoss | None = None
+    removals: dict[str, float] = field(default_factory=dict[str, float])
+    """The members that are being removed, and when deleting their keys was last tried."""
+    upgrade_work: UpgradeWork = field(default_factory=UpgradeWork)
+    restore_work: RestoreWork = field(default_factory=RestoreWork)
+    last: Outcomes = field(default_factory=Outcomes)
+
+    @property
+    def shutdowns(self) -> list[Shutdown]:
+        """The running operations that shut PostgreSQL down."""
+        running = (self.leaving, self.switchover, self.restart, self.demotion, self.upgrade)
+        return [operation for operation in running if operation]
+
+    @property
+    def holding(self) -> bool:
+        """Whether the entry point is to hold new connections for a planned shutdown."""
+        return any(operation.holding for operation in self.shutdowns)
+
+    @property
+    def restart_is_starting(self) -> bool:
+        """Whether a restart has stopped PostgreSQL, and has yet to start it."""
+        return self.restart is not None and self.restart.stopped

@@ -1,0 +1,242 @@
+"""The state of one agent's core: everything that decisions are made from.
+
+Its parts are grouped by how long they last. Each is created when its subject begins, and dropped
+when that ends. The last paragraph of a core module's docstring names the parts that it changes.
+"""
+
+from dataclasses import dataclass, field, replace
+
+from pgregent.core.effects import (
+    Announce,
+    Effect,
+    PostgresEffect,
+)
+from pgregent.core.state.agent import (
+    AgentRun,
+    Heartbeats,
+    Network,
+    Poolers,
+    ReplayLag,
+    Retries,
+    Scripts,
+    WalMarks,
+)
+from pgregent.core.state.dcs import DcsView
+from pgregent.core.state.operations import (
+    Operations,
+)
+from pgregent.core.state.peer import Peer
+from pgregent.core.state.rejoining import Rejoining
+from pgregent.core.state.roles import Primary, Standby
+from pgregent.core.state.server import Process, ServerRun, ShortLease
+from pgregent.core.types.durable import Durable, Stage
+from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.record import Record, Suspicion
+from pgregent.core.types.register import Incarnation, Register
+from pgregent.core.types.settings import Settings
+
+BEATS_PER_RUN = 1 << 32
+DCS_RECORD_TTL = 1.5
+"""Seconds for which a member's record from the DCS counts as current."""
+
+
+@dataclass(slots=True)
+class State:
+    """One agent. `now` is the time of the event being handled (CLOCK_BOOTTIME in production)."""
+
+    settings: Settings
+    durable: Durable
+    started_at: float
+    now: float = 0.0
+    epoch: float = 0.0
+    why: str = "starting"
+    out: list[Effect] = field(default_factory=list[Effect])
+
+    # replaced as a whole
+    role: Primary | Standby = field(default_factory=Standby)
+    rejoining: Rejoining = field(default_factory=Rejoining)
+    server: ServerRun = field(default_factory=ServerRun)
+    postgres: Postgres = field(default_factory=Postgres)
+    pg: PostgresEffect | None = None
+    """The effect on PostgreSQL that is in progress."""
+
+    # kept as long as the agent runs
+    agent: AgentRun = field(default_factory=AgentRun)
+    process: Process = field(default_factory=Process)
+    operations: Operations = field(default_factory=Operations)
+    retries: Retries = field(default_factory=Retries)
+    scripts: Scripts = field(default_factory=Scripts)
+    heartbeats: Heartbeats = field(default_factory=Heartbeats)
+    dcs: DcsView = field(default_factory=DcsView)
+    peers: dict[str, Peer] = field(default_factory=dict[str, Peer])
+    network: Network = field(default_factory=Network)
+    wal: WalMarks = field(default_factory=WalMarks)
+    poolers: Poolers = field(default_factory=Poolers)
+    replay_lag: ReplayLag = field(default_factory=ReplayLag)
+    served_at: float = float("-inf")
+    """When a primary was last known to accept writes."""
+
+    def __post_init__(self) -> None:
+        self.update_role()
+
+    @classmethod
+    def at_start(cls, settings: Settings, durable: Durable, now: float, epoch: float) -> "State":
+        """The state of an agent that starts. Its heartbeat numbers are above those of earlier
+        agents, even if the clock was set back, so peers never take an old record for a new one."""
+        beat = max(int(epoch * 1000), durable.beats)
+        durable = replace(durable, beats=beat + BEATS_PER_RUN)
+        # An earlier agent may have had the server take WAL from another voter.
+        electing = durable.register is not None and durable.register.electing
+        server = ServerRun(requested_term=durable.told, catching_up=electing)
+        server.short_lease = ShortLease.inherited(durable, now)
+        state = cls(settings, durable, started_at=now, now=now, server=server)
+        state.heartbeats.beat = beat
+        if electing:
+            state.dcs.register_seen_at = now
+        return state
+
+    @property
+    def me(self) -> Incarnation:
+        """This member as the protocol counts it now."""
+        return self.durable.incarnation
+
+    @property
+    def register(self) -> Register | None:
+        """The newest register seen, which is on disk before anything follows from it."""
+        return self.durable.register
+
+    @property
+    def is_primary(self) -> bool:
+        """Whether the newest register names this very incarnation as the primary."""
+        register = self.durable.register
+        named = register is not None and register.primary == self.durable.incarnation
+        return named and not self.is_standby_leader
+
+    @property
+    def is_standby_leader(self) -> bool:
+        """Whether this member is the leader of a standby cluster."""
+        register = self.durable.register
+        return register is not None and register.follows and register.primary.name == self.me.name
+
+    @property
+    def is_down(self) -> bool:
+        """Whether this is a primary that asks another member to take over."""
+        return isinstance(self.role, Primary) and self.role.down
+
+    @property
+    def suspicion(self) -> Suspicion | None:
+        """Why this is a standby that believes that the primary has failed."""
+        return self.role.suspicion if isinstance(self.role, Standby) else None
+
+    def update_role(self) -> None:
+        """Begin a new role if the register no longer gives this member the one that it has."""
+        role, register = self.role, self.register
+        if register is None or not self.is_primary:
+            self.role = role if isinstance(role, Standby) else Standby()
+        elif isinstance(role, Standby) or (role.term, role.incarnation) != (register.term, self.me):
+            self.role = Primary(register.term, self.me)
+
+    def forget_data(self) -> None:
+        """Drop what described the data that a restore or an upgrade has replaced."""
+        self.role, self.rejoining = Standby(), Rejoining()
+        self.update_role()
+
+    def allow_start(self, may_start: bool) -> None:
+        """Record on disk whether the stopped server may be started while the cluster is paused."""
+        if self.durable.may_start != may_start:
+            self.durable = replace(self.durable, may_start=may_start)
+
+    @property
+    def reads_archive(self) -> bool:
+        """Whether this is a running standby that may get all its WAL from an archive."""
+        restores = self.is_standby_leader and self.postgres.has_restore_command
+        has_no_host = restores and not self.settings.follows_host
+        return (self.settings.nostream or has_no_host) and self.postgres.state is PgState.STANDBY
+
+    @property
+    def priority(self) -> int:
+        """The tie-breaker between members with the same end of WAL: 0, the lowest, if consumers of
+        logical slots would miss commits here."""
+        return 0 if self.postgres.lacks_slots else self.settings.priority
+
+    @property
+    def reinit_from_leader(self) -> bool:
+        """Whether the next clone has to be taken from the primary by pg_basebackup."""
+        requested = self.operations.reinit is not None and self.operations.reinit.from_leader
+        return requested or self.operations.restore_work.is_emptied
+
+    @property
+    def is_withdrawing(self) -> bool:
+        """Whether this member asks to be removed from the sync set and from elections."""
+        replaced = self.operations.reinit is not None and self.rejoining.clone_ready is not None
+        return self.operations.leaving is not None or replaced
+
+    @property
+    def stays_stopped(self) -> bool:
+        """Whether the server stays stopped: the cluster is paused, and somebody shut it down
+        cleanly. After a crash, or if the guard stopped it, it is started again."""
+        put_down = self.postgres.clean or self.postgres.state is PgState.ABSENT
+        return self.settings.paused and not self.durable.may_start and put_down
+
+    @property
+    def has_foreign_data(self) -> bool:
+        """Whether the data directory belongs to another cluster."""
+        register, own = self.register, self.postgres.system_id
+        if register is None or not register.system_id or not own:
+            return False
+        return own != register.system_id and self.durable.stage is Stage.NONE
+
+    @property
+    def is_kept(self) -> bool:
+        """Whether this member keeps the old version's data after an upgrade."""
+        return self.register is not None and self.register.kept_member == self.me.name
+
+    @property
+    def is_as_upgraded(self) -> bool:
+        """Whether the stopped server is as pg_upgrade has left the primary: it looks like a primary
+        that was shut down, but has written no WAL."""
+        upgrade = self.register.committed_upgrade if self.register is not None else None
+        at = (self.postgres.disk_timeline, self.postgres.checkpoint_lsn)
+        return upgrade is not None and at == (upgrade.term, upgrade.start_lsn)
+
+    @property
+    def observing_since(self) -> float:
+        """Since when this agent could have received a response from its server."""
+        return max(
+            self.started_at, self.process.exited_at, self.agent.awake_since, self.server.resumed_at
+        )
+
+    @property
+    def running(self) -> bool:
+        """Whether PostgreSQL answers here."""
+        return self.postgres.state in (PgState.STANDBY, PgState.PRIMARY)
+
+    def peer(self, name: str) -> Peer:
+        """The peer's entry; a new one if the peer was unknown."""
+        found = self.peers.get(name)
+        if found is None:
+            found = self.peers[name] = Peer()
+        return found
+
+    def recent_record(self, name: str, within: float | None = None) -> Record | None:
+        """The peer's record if it was heard within `within` seconds (default suspect_after)."""
+        peer = self.peers.get(name)
+        limit = self.settings.suspect_after if within is None else within
+        if peer is None or peer.record is None or peer.closed or self.now - peer.heard_at > limit:
+            return None
+        return peer.record
+
+    def recent_record_or_dcs(self, name: str) -> Record | None:
+        """The peer's record if it arrived recently, over the channel or through the DCS. The DCS
+        counts too, since a firewall may separate the agents."""
+        record = self.recent_record(name)
+        peer = self.peers.get(name)
+        if record is None and peer is not None:
+            fresh = self.now - peer.beat_changed_at <= DCS_RECORD_TTL
+            return peer.record if fresh else None
+        return record
+
+    def announce(self, event: str, why: str, *, outage: float = 0.0, how: str = "") -> None:
+        """Add an event for people: what was decided, and why in one sentence."""
+        term = self.register.term if self.register else 0
+        self.out.append(Announce(event, why, term, self.me.name, outage, how))

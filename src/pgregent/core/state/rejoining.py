@@ -1,0 +1,43 @@
+"""Why the data directory has to be rewound or cloned, and how far that has got."""
+
+from dataclasses import dataclass
+
+from pgregent.core.effects import (
+    PrepareClone,
+)
+from pgregent.core.types.register import Position
+
+
+@dataclass(frozen=True, slots=True)
+class CannotFollow:
+    """This member cannot follow the primary of `term`."""
+
+    term: int
+    clone_because: str = ""
+    """Why it takes a clone; empty if a rewind will do."""
+
+
+@dataclass(slots=True)
+class Rejoining:
+    """Lasts until a restore or an upgrade replaces the cluster's data. It is no part of the role:
+    a base backup keeps running if this member is promoted."""
+
+    cannot_follow: CannotFollow | None = None
+    diverged_at: int = 0
+    """In a standby cluster, the last result of `diverged_at`, kept while the server is stopped."""
+    voted_end: Position | None = None
+    """The end of WAL in this member's last vote. A rewind saves the WAL up to there."""
+    clone_in_progress: PrepareClone | None = None
+    """The base backup that is being taken next to the data directory."""
+    clone_ready: PrepareClone | None = None
+    """The base backup that is complete, and has not replaced the data directory yet."""
+    clone_from_primary: bool = False
+    """A base backup of a standby has failed: take the next one from the primary."""
+    clone_failure: str = ""
+    """Why the last clone failed and left the old data directory in use; empty if it did not."""
+    clone_unproven: bool = False
+    """Cloned, and not seen streaming since: cloning it again would not help."""
+    stuck_clones: int = 0
+    """How often this standby was cloned for lack of WAL since it last streamed."""
+    restarted_for_damage_at: int = -1
+    """The LSN of the damaged WAL record for which this standby was last restarted."""
