@@ -65,7 +65,7 @@ MUTANTS: tuple[Mutant, ...] = (
     # Synchronous standby sets and their changes
     Mutant(
         name="sync set applied before the CAS",
-        file="core/primary.py",
+        file="core/primary/serving.py",
         old="""\
     if state.dcs.cas is None:
         write_register(state, with_set_appended(""",
@@ -88,7 +88,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="older sync sets dropped before the barrier",
-        file="core/primary.py",
+        file="core/primary/serving.py",
         old="elif state.server.confirmed != sync_set and sync_set.strict:",
         new="elif state.server.confirmed != sync_set and len(register.rules) > 1:",
         why="Commits acknowledged under the old sync set may be on no member of the new one.",
@@ -106,7 +106,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="older sync sets dropped at the switchover",
-        file="core/operations/switchover.py",
+        file="core/operations/handover.py",
         old="rules=with_sync_set(register, make_sync_set(state, target, others)),",
         new="rules=(make_sync_set(state, target, others),),",
         why="After a switchover, a member without the old term's commits can win an election.",
@@ -129,7 +129,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="barrier without a checkpoint after empty names",
-        file="core/primary.py",
+        file="core/primary/serving.py",
         old="checkpoint = state.process.names_were_empty and not empty",
         new="checkpoint = False",
         why="The checkpointer has not loaded the names, so the barrier waits for no standby.",
@@ -169,7 +169,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="stale walsender left running",
-        file="core/primary.py",
+        file="core/primary/serving.py",
         old="all_walsenders=sync_set.k > 1",
         new="all_walsenders=False",
         why="The walsender waits for an older, smaller k, and releases the barrier too.",
@@ -241,7 +241,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="vote with a manually promoted timeline",
-        file="core/standby.py",
+        file="core/standby/when_to_clone.py",
         old="""\
     elif postgres.state is PgState.STOPPED and postgres.was_primary:
         timeline = 0 if state.is_as_upgraded else postgres.disk_timeline
@@ -323,7 +323,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="member that shuts down stays a candidate",
-        file="core/operations/switchover.py",
+        file="core/operations/shutdown.py",
         old="    renew_eligibility(state)\n",
         new="",
         why="The member is elected after its host is gone, and the next election needs its vote.",
@@ -341,7 +341,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="starting standby keeps an earlier primary",
-        file="core/standby.py",
+        file="core/standby/plan.py",
         old="earlier = starts and 0 < state.server.requested_term < register.term",
         new="earlier = False",
         why="The standby waits forever for WAL from a primary that is gone.",
@@ -359,7 +359,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="restart requests a failover",
-        file="core/primary.py",
+        file="core/primary/restart.py",
         old="if not at_once and waited < FAILOVER_WAIT and",
         new="if waited < FAILOVER_WAIT and",
         why="A restart becomes a failover.",
@@ -368,7 +368,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="seal lifted on a timeout",
-        file="core/standby.py",
+        file="core/standby/plan.py",
         old="""\
         seal_and_vote(state, register)
         try_elect_winner(state, register)
@@ -400,7 +400,7 @@ to abort its promotion"
     ),
     Mutant(
         name="requested promotion forgotten by a new agent",
-        file="core/primary.py",
+        file="core/primary/promotion.py",
         old="state.durable = replace(durable, promoting=register.term)",
         new="pass",
         why="The member votes or follows with a server that is about to promote.",
@@ -409,7 +409,7 @@ to abort its promotion"
     ),
     Mutant(
         name="superseded promotion left to complete",
-        file="core/standby.py",
+        file="core/standby/plan.py",
         old="""\
 this promotion; stopping PostgreSQL"
             request(state, Stop(immediate=True), preempt=True)""",
@@ -431,7 +431,7 @@ this promotion; stopping PostgreSQL"
     ),
     Mutant(
         name="elections canceled without limit",
-        file="core/primary.py",
+        file="core/primary/during_election.py",
         old="return role.reclaim_armed or role.reclaim_round == register.round",
         new="return True",
         why="A primary that gets no acknowledgments is never replaced.",
@@ -440,7 +440,7 @@ this promotion; stopping PostgreSQL"
     ),
     Mutant(
         name="election canceled without a fresh reply",
-        file="core/primary.py",
+        file="core/primary/during_election.py",
         old="elif postgres.answered_at > state.dcs.register_seen_at or is_suspended(state):",
         new="else:",
         why="The primary's server may have frozen since its last reply.",
@@ -449,7 +449,7 @@ this promotion; stopping PostgreSQL"
     ),
     Mutant(
         name="switchover to a candidate that lacks WAL",
-        file="core/operations/switchover.py",
+        file="core/operations/handover.py",
         old="if target.replay_lsn > postgres.checkpoint_lsn:",
         new="if target.replay_lsn > 0:",
         why="The new primary serves without the last acknowledged commits.",
@@ -459,7 +459,7 @@ this promotion; stopping PostgreSQL"
     # The register
     Mutant(
         name="lost CAS settled by a read",
-        file="core/primary.py",
+        file="core/primary/restart.py",
         old="""\
     if state.server.written_seq != register.seq:
         state.why = "confirming in the DCS that this member is still the primary before it starts"
@@ -616,7 +616,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="older sync sets dropped before the guard has its deadline",
-        file="core/primary.py",
+        file="core/primary/serving.py",
         old="    elif len(register.rules) > 1 and not _deadline_is_confirmed(state, sync_set):",
         new="    elif False:",
         why="Another member can be elected, and nothing stops this server if its agent dies.",
@@ -625,7 +625,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="superseded primary left to its deadline",
-        file="core/standby.py",
+        file="core/standby/plan.py",
         old="""\
             request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if state.durable.promoting:
@@ -640,7 +640,7 @@ state.dcs.read_at = state.now
     # The entry point
     Mutant(
         name="gate opened before the barrier",
-        file="core/primary.py",
+        file="core/primary/serving.py",
         old="    elif state.server.applied != sync_set:\n",
         new="""\
     elif state.server.closed_to_clients:
@@ -856,7 +856,7 @@ state.dcs.read_at = state.now
     # Written by a reviewer who had not seen the tests
     Mutant(
         name="only an agent's first switchover remembered",
-        file="core/operations/switchover.py",
+        file="core/operations/handover.py",
         old="if state.durable.handing != register.seq:",
         new="if not state.durable.handing:",
         why="A primary restores a lost register, although its second switchover succeeded.",
@@ -954,7 +954,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="deadline sent to the guard counted as confirmed",
-        file="core/primary.py",
+        file="core/primary/serving.py",
         old="return sync_set.k == 0 or kept is not None",
         new="return sync_set.k == 0 or state.process.deadline is not None",
         why="Another member can be elected, and nothing stops this server.",
@@ -1000,7 +1000,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="no catch-up from a dead PostgreSQL's WAL",
-        file="core/primary.py",
+        file="core/primary/restart.py",
         old="voters = (state.me,) if register.sync_set.asynchronous else ()",
         new="voters = ()",
         why="Clients wait for crash recovery, although a standby could get all commits at once.",
@@ -1018,7 +1018,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="no start without the primary's address",
-        file="core/standby.py",
+        file="core/standby/starting.py",
         old="state.now - state.started_at >= NEW_PRIMARY_WAIT:",
         new="False:",
         why="The only member that is left cannot be made the primary.",
@@ -1027,7 +1027,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="usable directory discarded before its replacement is in place",
-        file="core/standby.py",
+        file="core/standby/replacing_data.py",
         old="    if how is Rejoin.CLONE and keeps:\n",
         new="    if False:\n",
         why="If the primary fails just then, two complete copies are left and neither serves.",
@@ -1290,7 +1290,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="damaged WAL given up without a primary",
-        file="core/standby.py",
+        file="core/standby/when_to_clone.py",
         old="    if not failed or not (spared or register.follows):",
         new="    if not failed:",
         why="A standby's vote no longer counts, so the intact copy cannot take over.",

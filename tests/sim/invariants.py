@@ -4,8 +4,8 @@ from typing import TYPE_CHECKING
 
 from pgregent.core.effects import Announce
 from pgregent.core.heartbeat import serving
-from pgregent.core.rejoin import is_accepted_loss
 from pgregent.core.state import State
+from pgregent.core.timelines import is_accepted_loss
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import ANALYZING, FINISHED, Incarnation, Register, Upgrade
 from tests.sim.fake_postgres import Server

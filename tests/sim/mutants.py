@@ -6,13 +6,17 @@ from typing import Any
 
 import pytest
 
-from pgregent.core import cluster_view, heartbeat, primary, standby, step, synchronous_standbys
+from pgregent.core import cluster_view, heartbeat, step, synchronous_standbys
 from pgregent.core.effects import ApplySyncSet, Follow
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import Sealed
 from pgregent.core.failover import election, voting
-from pgregent.core.operations import switchover
+from pgregent.core.operations import handover
+from pgregent.core.primary import during_election, promotion, restart, serving
+from pgregent.core.primary import plan as primary
 from pgregent.core.requests import request
+from pgregent.core.standby import following, replacing_data, starting, when_to_clone
+from pgregent.core.standby import plan as standby
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary, Standby
 from pgregent.core.types.durable import Durable, Stage
@@ -61,7 +65,7 @@ def rule_replaced(patch: Patch) -> None:
         register = whole(*args)
         return dataclasses.replace(register, rules=register.rules[-1:])
 
-    patch.setattr(primary, "with_set_appended", appended)
+    patch.setattr(serving, "with_set_appended", appended)
 
 
 def term_blind(patch: Patch) -> None:
@@ -106,7 +110,7 @@ def no_barrier(patch: Patch) -> None:
     def commit_barrier(state: State, rule: SyncSet, term: int) -> None:
         state.server.confirmed = rule
 
-    patch.setattr(primary, "commit_barrier", commit_barrier)
+    patch.setattr(serving, "commit_barrier", commit_barrier)
 
 
 def no_checkpoint(patch: Patch) -> None:
@@ -129,8 +133,8 @@ def stale_grants(patch: Patch) -> None:
         return True
 
     patch.setattr("pgregent.core.lease.guard_deadline", forever)
-    patch.setattr(primary, "lease_end", forever)
-    for module in (primary, heartbeat):
+    patch.setattr(restart, "lease_end", forever)
+    for module in (promotion, serving, heartbeat):
         patch.setattr(module, "has_lease", always)
 
 
@@ -143,19 +147,21 @@ def rejoin_before_the_barrier(patch: Patch) -> None:
     def always(state: State, register: Register) -> bool:
         return True
 
-    patch.setattr(standby, "fork_is_final", no_election)
-    patch.setattr(standby, "primary_serves", always)
+    for module in (following, replacing_data, when_to_clone):
+        patch.setattr(module, "fork_is_final", no_election)
+    for module in (replacing_data, starting, when_to_clone):
+        patch.setattr(module, "primary_serves", always)
 
 
 def handover_unproved(patch: Patch) -> None:
     """The new primary's WAL is not checked."""
-    whole = switchover.candidate
+    whole = handover.candidate
 
     def candidate(state: State) -> Any:
         heir = whole(state)
         return heir and dataclasses.replace(heir, replay_lsn=10**12)
 
-    patch.setattr(switchover, "candidate", candidate)
+    patch.setattr(handover, "candidate", candidate)
 
 
 def unsynced_seal(patch: Patch) -> None:
@@ -195,7 +201,7 @@ def restore_command_left_on(patch: Patch) -> None:
 
 def rule_before_cas(patch: Patch) -> None:
     """New names are put into force while the register does not list them yet."""
-    write = primary.write_register
+    write = serving.write_register
 
     def apply_and_write(state: State, register: Register) -> None:
         before = state.register
@@ -203,7 +209,7 @@ def rule_before_cas(patch: Patch) -> None:
             state.out.append(ApplySyncSet(register.sync_set, checkpoint=False))
         write(state, register)
 
-    patch.setattr(primary, "write_register", apply_and_write)
+    patch.setattr(serving, "write_register", apply_and_write)
 
 
 def barrier_on_an_old_connection(patch: Patch) -> None:
@@ -238,7 +244,7 @@ def rewound_counts(patch: Patch) -> None:
         yield from rewind(self, source)
         self.node.disk.needed_lsn = 0
 
-    patch.setattr(standby, "new_incarnation", remake)
+    patch.setattr(replacing_data, "new_incarnation", remake)
     patch.setattr(Port, "rewind", at_once)
 
 
@@ -268,7 +274,7 @@ def open_before_the_barrier(patch: Patch) -> None:
         if register.electing or state.server.opened:
             return
         if state.postgres.state is PgState.PRIMARY and state.pg is None:
-            primary._open(state, role, register)  # pyright: ignore[reportPrivateUsage]
+            serving._open(state, role, register)  # pyright: ignore[reportPrivateUsage]
 
     patch.setattr(step, "plan_primary", plan)
 
@@ -287,14 +293,14 @@ def ineligible_leader_skipped(patch: Patch) -> None:
 
 def lost_cas_settled_by_a_read(patch: Patch) -> None:
     """A primary that starts again believes a read, though its own switchover may still land."""
-    whole = primary._restart  # pyright: ignore[reportPrivateUsage]
+    whole = restart.restart_server
 
-    def restart(state: State, role: Primary, register: Register) -> None:
+    def restart_server(state: State, role: Primary, register: Register) -> None:
         if state.now - state.dcs.read_at < 1.0:
             state.server.written_seq = register.seq
         whole(state, role, register)
 
-    patch.setattr(primary, "_restart", restart)
+    patch.setattr(primary, "restart_server", restart_server)
 
 
 def seal_lifted_on_a_timeout(patch: Patch) -> None:
@@ -320,7 +326,7 @@ def vote_while_promoting(patch: Patch) -> None:
         whole(state, register)
 
     patch.setattr(standby, "seal_and_vote", vote)
-    patch.setattr(primary, "seal_and_vote", vote)
+    patch.setattr(during_election, "seal_and_vote", vote)
 
 
 def recreated_counts(patch: Patch) -> None:
@@ -380,7 +386,7 @@ def past_the_fork_counts(patch: Patch) -> None:
         return found
 
     patch.setattr(synchronous_standbys, "streaming_members", streaming)
-    patch.setattr(primary, "streaming_members", streaming)
+    patch.setattr(serving, "streaming_members", streaming)
 
 
 def shorter_log_counts(patch: Patch) -> None:
@@ -390,7 +396,7 @@ def shorter_log_counts(patch: Patch) -> None:
         return False
 
     patch.setattr(election, "has_lost_wal", never)
-    for module in (primary, voting):
+    for module in (during_election, promotion, restart, voting):
         patch.setattr(module, "reset_if_wal_lost", never)
 
 

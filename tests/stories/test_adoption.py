@@ -22,8 +22,8 @@ from pgregent.core.migration.adoption import (
 )
 from pgregent.core.migration.release import Release, Stopped, release
 from pgregent.core.migration.standby_adoption import adopt_standby
-from pgregent.core.rejoin import Rejoin, rejoin
 from pgregent.core.state.dcs import RegisterLoss
+from pgregent.core.timelines import Rejoin, rejoin
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.record import Vote
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet

@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from pgregent.core import explain
-from pgregent.core import standby as standby_role
 from pgregent.core.backoff import Backoff, next_attempt_at
 from pgregent.core.errors import Unavailable
 from pgregent.core.heartbeat import record_of
+from pgregent.core.standby import when_to_clone
 from pgregent.core.types.observation import Postgres, Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING, FAILOVER_LAG, STANDBY_STUCK
 from tests.sim.port import Port
@@ -92,7 +92,7 @@ def test_a_standby_that_cannot_log_in_is_neither_restarted_nor_cloned() -> None:
 
 
 def test_clones_that_do_not_help_back_off(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(standby_role, "RECLONING", Backoff(8.0, 100.0))
+    monkeypatch.setattr(when_to_clone, "RECLONING", Backoff(8.0, 100.0))
     story = Story(clients=False)
     agent, kind = story["n2"].agent, type(story["n2"].server)
     assert agent is not None

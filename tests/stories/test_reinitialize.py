@@ -9,7 +9,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.events import Reinitialize, Restart, Tick
 from pgregent.core.operations.reinitialize import reinitialize_refusal
 from pgregent.core.operations.restart import restart_refusal
-from pgregent.core.standby import STUCK_RESTART
+from pgregent.core.standby.when_to_clone import STUCK_RESTART
 from pgregent.core.step import step
 from pgregent.core.types.observation import PgState, Postgres
 from tests.sim.fake_link import Link

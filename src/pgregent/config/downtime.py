@@ -8,7 +8,8 @@ from pgregent.config.schema import Pgregent
 from pgregent.config.timers import timing_settings
 from pgregent.core.failover.election import STUCK_LIMIT
 from pgregent.core.health import FAULT_LIMIT
-from pgregent.core.primary import FAILOVER_WAIT, UNANSWERED_LIMIT
+from pgregent.core.primary.plan import UNANSWERED_LIMIT
+from pgregent.core.primary.restart import FAILOVER_WAIT
 from pgregent.core.state.server import MIN_SHORT_LEASE
 from pgregent.core.timing import GUARD_TIME, replaced_after
 

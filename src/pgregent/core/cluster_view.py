@@ -8,12 +8,12 @@ from pgregent.core.events import CasAnswer, PeerClosed, Probed
 from pgregent.core.failover.asynchronous import note_reported_wal_ends
 from pgregent.core.failover.damping import note_heartbeat
 from pgregent.core.operations.removal import forget_removed
-from pgregent.core.rejoin import MAX_TERMS
 from pgregent.core.short_lease import note_promise
 from pgregent.core.state import State
 from pgregent.core.state.dcs import RegisterLoss
 from pgregent.core.state.peer import Peer
 from pgregent.core.state.roles import Standby
+from pgregent.core.timelines import MAX_TERMS
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record

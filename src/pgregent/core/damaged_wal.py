@@ -9,10 +9,10 @@ WAL behind the damage only if a primary serves, or if the operator accepts the l
 from dataclasses import replace
 
 from pgregent.core.effects import RepairWal, Stop
-from pgregent.core.rejoin import fork_from
 from pgregent.core.requests import new_incarnation, request
 from pgregent.core.state import State
 from pgregent.core.state.server import WalRepair
+from pgregent.core.timelines import fork_from
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT
 from pgregent.core.types.record import Record

@@ -3,7 +3,6 @@
 from dataclasses import replace
 
 from pgregent.core.cascading import verify_timeline
-from pgregent.core.clone import handle_clone_result
 from pgregent.core.effects import (
     AdmitClients,
     ApplySyncSet,
@@ -30,6 +29,7 @@ from pgregent.core.failover.election import vote_is_eligible
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.restore import note_set_aside
 from pgregent.core.retries import START, action_name, note_failure, note_success
+from pgregent.core.standby.base_backup import handle_clone_result
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.state.server import ServerRun, ShortLease

@@ -20,7 +20,9 @@ from pgregent.core.health import needs_restart, why_unfit
 from pgregent.core.retries import may_attempt
 from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.state import State
-from pgregent.core.synchronous_standbys import synchronous_standby_names
+from pgregent.core.synchronous_standbys import (
+    synchronous_standby_names,
+)
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import NOBODY, Incarnation, Register, SyncSet
@@ -149,3 +151,19 @@ def restart_if_sessions_fail(state: State) -> bool:
         state.process.restarted_for_fault_at = state.now
         state.announce("restart", state.why)
     return True
+
+
+DCS_FRESH = 3.0
+"""Seconds for which the DCS counts as reachable after a read that showed the newest register. The
+agent reads it every second."""
+
+
+def why_dcs_unavailable(state: State) -> str:
+    """Why the DCS does not count as reachable; empty if it does. Without the DCS, no member can
+    become the primary, and a stopped primary cannot start again."""
+    if state.dcs.lost:
+        return "the DCS lost data, so no member can become the primary"
+    if not state.dcs.ok or state.now - state.dcs.read_at > DCS_FRESH:
+        why = state.dcs.error or f"no response for {state.now - state.dcs.read_at:.0f} s"
+        return f"the DCS is unavailable ({why}), so no member can become the primary"
+    return ""

@@ -20,16 +20,13 @@ from pgregent.core.failover.standby_leader import (
     leader_candidates,
     replace_leader,
 )
+from pgregent.core.operations.handover import HANDOVER_LIMIT, stop_to_hand_over
 from pgregent.core.operations.reinitialize import plan_reinitialize
 from pgregent.core.operations.restart import plan_restart
-from pgregent.core.operations.switchover import (
-    HANDOVER_LIMIT,
-    end_switchover,
-    stop_to_hand_over,
-    why_dcs_unavailable,
-)
-from pgregent.core.requests import request, write_register
-from pgregent.core.standby import reclone_if_promoted_manually, run_standby
+from pgregent.core.operations.switchover import end_switchover
+from pgregent.core.requests import request, why_dcs_unavailable, write_register
+from pgregent.core.standby.plan import run_standby
+from pgregent.core.standby.when_to_clone import reclone_if_promoted_manually
 from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
 from pgregent.core.state.roles import Standby

@@ -80,21 +80,17 @@ from pgregent.core.operations.reinitialize import begin_reinitialize, plan_reini
 from pgregent.core.operations.removal import begin_removal, plan_removal
 from pgregent.core.operations.restart import begin_restart, plan_restart
 from pgregent.core.operations.restore import begin_cut_over, plan_cut_over
-from pgregent.core.operations.switchover import (
-    begin_leaving,
-    begin_switchover,
-    plan_leaving,
-    plan_switchover,
-)
+from pgregent.core.operations.shutdown import begin_leaving, plan_leaving
+from pgregent.core.operations.switchover import begin_switchover, plan_switchover
 from pgregent.core.pace import is_routine, is_settled
 from pgregent.core.poolers import forget_silent_poolers, handle_pooler_report
-from pgregent.core.primary import plan_primary
+from pgregent.core.primary.plan import plan_primary
 from pgregent.core.problems import note_problems
 from pgregent.core.read_only_lag import measure_replay_lag
 from pgregent.core.retries import explain_retries, review_retries
 from pgregent.core.scripts import handle_script_result, review_script
 from pgregent.core.short_lease import handle_suspend_confirmed, renew_short_lease
-from pgregent.core.standby import plan_standby
+from pgregent.core.standby.plan import plan_standby
 from pgregent.core.standby_cluster import STAYS_STOPPED, plan_demotion, plan_standby_cluster
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary, Standby

@@ -45,3 +45,17 @@ def why_upstream_unavailable(state: State, register: Register) -> str:
     if source != REMOTE and (record is None or record.state is not PgState.STANDBY):
         return f"a clone or rewind must wait until PostgreSQL runs on {source.name}"
     return ""
+
+
+def primary_serves(state: State, register: Register) -> bool:
+    """Whether the register's primary says, and said recently, that it serves in its term."""
+    record = state.recent_record(register.primary.name)
+    if record is None or record.incarnation != register.primary or not record.serving:
+        return False
+    return record.register is not None and record.register.term == register.term
+
+
+LOST_STATE = (
+    "this member was the primary, but has lost its state directory or WAL: restore them, or "
+    "start a synchronous standby"
+)

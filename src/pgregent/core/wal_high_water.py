@@ -11,9 +11,9 @@ before. A position within a record proves nothing, since recovery discards that 
 
 from dataclasses import replace
 
-from pgregent.core.rejoin import timeline_at
 from pgregent.core.requests import new_incarnation
 from pgregent.core.state import State
+from pgregent.core.timelines import timeline_at
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Position

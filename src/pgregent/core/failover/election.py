@@ -7,7 +7,6 @@ from pgregent.core.agent_restart import suspicion_timeouts
 from pgregent.core.failover.damping import is_damped, was_only_silent
 from pgregent.core.health import WAL_GAP, last_wal_from_primary, slow_limit, why_unfit
 from pgregent.core.isolation import explains_silence
-from pgregent.core.rejoin import MAX_TERMS, extends
 from pgregent.core.scripts import pre_promote_failure
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import (
@@ -17,6 +16,7 @@ from pgregent.core.synchronous_standbys import (
     satisfies_all,
     with_sync_set,
 )
+from pgregent.core.timelines import MAX_TERMS, extends
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record, Suspicion, Vote

@@ -11,7 +11,7 @@ host is adopted as the primary. A second run continues where the first one stopp
 from dataclasses import dataclass, replace
 
 from pgregent.core.errors import Refused
-from pgregent.core.rejoin import MAX_TERMS, fork_is_final
+from pgregent.core.timelines import MAX_TERMS, fork_is_final
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
 

@@ -17,9 +17,8 @@ that is alive and reaches the DCS cancels:
 The new register drops the older sync sets, which nobody here can satisfy. In their place it lists
 sync sets that only this member satisfies, since another one may have even fewer commits. It also
 skips a term, which marks the loss: a member that comes back with the lost commits may have their
-only copy, so it is cloned, which keeps its old data directory, and not rewound (core/rejoin.py). A
-new field could not be that mark: agents of the early 0.1.0 builds drop fields that they do not
-know.
+only copy, so it is cloned, which keeps its old data directory, and not rewound. A new field could
+not be that mark: agents of the early 0.1.0 builds drop fields that they do not know.
 
 In asynchronous mode, a standby with damaged WAL takes the same steps by itself if nobody else can
 take over, the old primary has certainly stopped, and the loss is within maximum_lag_on_failover.
@@ -38,12 +37,11 @@ from pgregent.core.failover.election import (
     with_election,
     with_winner,
 )
-from pgregent.core.operations.switchover import why_dcs_unavailable
-from pgregent.core.rejoin import accepted_loss
-from pgregent.core.requests import write_register
+from pgregent.core.requests import why_dcs_unavailable, write_register
 from pgregent.core.state import State
 from pgregent.core.state.operations import AcceptingLoss
 from pgregent.core.synchronous_standbys import make_sync_set
+from pgregent.core.timelines import accepted_loss
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record, Vote
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet

@@ -1,17 +1,17 @@
 """Reclones a standby on request (`pgregent reinit`)."""
 
-from pgregent.core.clone import ensure_clone
 from pgregent.core.effects import Clone, Rewind, Stop
 from pgregent.core.operations.restart import end_restart
-from pgregent.core.operations.switchover import is_still_in_sync_set
+from pgregent.core.operations.shutdown import is_still_in_sync_set
 from pgregent.core.requests import request
 from pgregent.core.retries import reset_pauses
-from pgregent.core.standby import can_be_spared, primary_serves
+from pgregent.core.standby.base_backup import ensure_clone
+from pgregent.core.standby.replacing_data import can_be_spared
 from pgregent.core.state import State
 from pgregent.core.state.operations import Reinitializing
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
-from pgregent.core.upstream import why_upstream_unavailable
+from pgregent.core.upstream import primary_serves, why_upstream_unavailable
 
 
 def reinitialize_refusal(state: State) -> str:

@@ -12,7 +12,7 @@ from pgregent.core.effects import RemoveMember
 from pgregent.core.events import Remove
 from pgregent.core.heartbeat import serving
 from pgregent.core.operations.accepted_loss import ALIVE_WITHIN
-from pgregent.core.operations.switchover import why_dcs_unavailable
+from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import streaming_members
 from pgregent.core.types.register import Register

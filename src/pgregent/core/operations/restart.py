@@ -6,9 +6,9 @@ any stop, it first confirms in the DCS that it is still the primary.
 
 from pgregent.core.effects import Checkpoint, Clone, Rewind, Stop
 from pgregent.core.events import Restart
-from pgregent.core.operations.switchover import may_stop, why_dcs_unavailable
+from pgregent.core.operations.handover import may_stop
 from pgregent.core.poolers import pause_refusal
-from pgregent.core.requests import request
+from pgregent.core.requests import request, why_dcs_unavailable
 from pgregent.core.retries import reset_pauses
 from pgregent.core.state import State
 from pgregent.core.state.operations import Restarting

@@ -23,9 +23,8 @@ from pgregent.core.failover.damping import reset_damping
 from pgregent.core.lease import has_deadline_passed
 from pgregent.core.operations.accepted_loss import missing_members
 from pgregent.core.operations.restart import end_restart
-from pgregent.core.operations.switchover import end_switchover, why_dcs_unavailable
-from pgregent.core.requests import new_incarnation, request, write_register
-from pgregent.core.standby import primary_serves
+from pgregent.core.operations.switchover import end_switchover
+from pgregent.core.requests import new_incarnation, request, why_dcs_unavailable, write_register
 from pgregent.core.state import State
 from pgregent.core.state.operations import CuttingOver
 from pgregent.core.synchronous_standbys import make_sync_set
@@ -33,6 +32,7 @@ from pgregent.core.timing import surely_expired
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import ANALYZING, Incarnation, Register, Restore, SyncSet, Term
+from pgregent.core.upstream import primary_serves
 
 REQUEST_TIMEOUT = 30.0
 """Seconds for which a member tries to store the cut-over."""

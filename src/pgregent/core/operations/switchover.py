@@ -1,195 +1,38 @@
-"""Switchover and shutdown: a primary hands over to a standby; a standby leaves the sync set."""
+"""A switchover on request: what refuses or cancels it, and its steps up to the handover."""
 
-from dataclasses import replace
-
-from pgregent.core.effects import Checkpoint, Clone, Exit, Initdb, Rewind, Stop
+from pgregent.core.effects import Checkpoint, Stop
 from pgregent.core.events import Switchover
-from pgregent.core.failover.election import renew_eligibility
-from pgregent.core.failover.replay_lag import is_behind
-from pgregent.core.failover.slot_preference import missing_slots, slots_refusal
+from pgregent.core.failover.slot_preference import slots_refusal
 from pgregent.core.failover.standby_leader import leader_candidates
-from pgregent.core.heartbeat import serving
-from pgregent.core.lease import has_deadline_passed, has_lease
+from pgregent.core.operations.handover import (
+    candidate,
+    hand_over,
+    may_stop,
+    possible_candidates,
+    stop_to_hand_over,
+)
 from pgregent.core.operations.switchover_readiness import (
     is_overdue,
     lag_to_wait_for,
     plan_checkpoint,
     replay_lsns,
 )
-from pgregent.core.poolers import ensure_paused, is_pausing, pause_refusal
-from pgregent.core.primary import plan_primary
-from pgregent.core.rejoin import MAX_TERMS
-from pgregent.core.requests import request, write_register
-from pgregent.core.scripts import ensure_before_stop, has_before_stop_begun
+from pgregent.core.poolers import is_pausing, pause_refusal
+from pgregent.core.primary.plan import plan_primary
+from pgregent.core.requests import why_dcs_unavailable
+from pgregent.core.scripts import has_before_stop_begun
 from pgregent.core.state import State
-from pgregent.core.state.operations import Leaving, Pause, Shutdown, SwitchingOver
+from pgregent.core.state.operations import SwitchingOver
 from pgregent.core.state.roles import Primary
 from pgregent.core.synchronous_standbys import (
     is_outranked,
-    make_sync_set,
-    reserves,
     streaming_members,
-    with_sync_set,
 )
 from pgregent.core.types.observation import PgState
-from pgregent.core.types.record import Record
-from pgregent.core.types.register import Incarnation, Register, Term
+from pgregent.core.types.register import Register
 
-LEAVE_LIMIT = 5.0
-"""Seconds that a standby waits for the primary to take it out of the sync set."""
-SHUTDOWN_RECORD_SIZE = 1024
-"""An upper bound, in bytes, for the shutdown checkpoint's record and page headers."""
-DCS_FRESH = 3.0
-"""Seconds for which the DCS counts as reachable after a read that showed the newest register. The
-agent reads it every second."""
 JOIN_LIMIT = 5.0
 """Seconds that a switchover waits for its candidate to join the sync set."""
-PRIORITY_WAIT = 1.0
-"""Seconds after its shutdown that a primary waits for the standby with the highest priority."""
-HANDOVER_LIMIT = 5.0
-"""Seconds after its shutdown that a primary tries to hand over; then the others elect."""
-
-
-def begin_leaving(state: State, *, cluster: bool) -> None:
-    """Begin to stop this member. A switchover that runs may have made the checkpoint already, and
-    any operation may have paused the poolers."""
-    if state.operations.leaving is None:
-        checkpointed = (
-            state.operations.switchover is not None and state.operations.switchover.checkpointed
-        )
-        pause = next(
-            (op.pause for op in state.operations.shutdowns if is_pausing(state, op)), Pause()
-        )
-        state.operations.leaving = Leaving(state.now, checkpointed, pause=pause, cluster=cluster)
-    state.operations.leaving.cluster, state.agent.restart_since = cluster, float("inf")
-    renew_eligibility(state)
-
-
-def plan_leaving(state: State, leaving: Leaving) -> None:
-    """Do the next step of stopping this member."""
-    register = state.register
-    idle = state.pg is None or isinstance(state.pg, Clone | Rewind | Initdb)
-    if state.postgres.state in (PgState.STOPPED, PgState.ABSENT) and idle:
-        hands_over = state.is_primary and not state.stays_stopped
-        if hands_over and register is not None and _hand_over(state, register, leaving):
-            return
-        state.why = "shutting down: PostgreSQL is stopped"
-        state.agent.exiting = True
-        state.out.append(Exit())
-        return
-    since = max(leaving.since, state.postgres.answered_at)
-    silent = state.postgres.state is PgState.UNKNOWN and state.now - since > LEAVE_LIMIT
-    suspended = state.is_primary and has_deadline_passed(state) and not has_lease(state)
-    if silent or (suspended and state.now - leaving.since > LEAVE_LIMIT):
-        state.why = "shutting down: PostgreSQL does not respond, stopping it immediately"
-        request(state, Stop(immediate=True), preempt=True)
-        return
-    if register is None or leaving.cluster or not state.is_primary:
-        if register is not None and is_still_in_sync_set(state, register, leaving.since):
-            state.why = "shutting down: waiting to be removed from the synchronous standbys"
-            return
-        if register is not None and _is_voter(state, register, leaving):
-            state.why = "shutting down: waiting for the election, which may need this member's vote"
-            return
-        state.why = "shutting down: stopping PostgreSQL"
-        request(state, Stop(immediate=False), preempt=True)
-        return
-    alone = candidate(state) is None
-    if (alone or leaving.checkpointed) and not may_stop(state, leaving):
-        state.why = "shutting down: pausing the poolers"
-    elif alone:
-        state.why = "shutting down: no standby can take over, stopping PostgreSQL"
-        request(state, Stop(immediate=False), preempt=True)
-    else:
-        stop_to_hand_over(state, leaving, "shutting down")
-
-
-def _is_voter(state: State, register: Register, leaving: Leaving) -> bool:
-    """Whether an election that is under way may need this member's vote."""
-    votes = register.electing and state.server.vote is not None and not leaving.cluster
-    return votes and state.now - leaving.since < LEAVE_LIMIT
-
-
-def _cluster_stops(state: State) -> bool:
-    return state.operations.leaving is not None and state.operations.leaving.cluster
-
-
-def is_still_in_sync_set(state: State, register: Register, since: float) -> bool:
-    """Whether the primary is about to take this member, which withdraws since `since`, out of the
-    sync set."""
-    record = state.recent_record(register.primary.name)
-    if _cluster_stops(state) or record is None or record.leaving or not register.rules:
-        return False
-    kept = len(register.sync_set.members) <= state.settings.minimum_k
-    counted = not kept and any(state.me in sync_set.members for sync_set in register.rules)
-    return counted and state.now - since < LEAVE_LIMIT
-
-
-def candidate(state: State, asked: Switchover | None = None) -> Record | None:
-    """The standby to switch over to: of those that reach the DCS and keep up, the one with the
-    highest priority, then the most WAL. In a switchover it has to be the requested one, if any, and
-    have the logical slots; at a shutdown the slots are only preferred."""
-    asked = asked or (state.operations.switchover.request if state.operations.switchover else None)
-    able = _possible_candidates(state)
-    if asked is not None:
-        named = (r for r in able if asked.candidate in ("", r.incarnation.name))
-        able = [r for r in named if r.dcs_ok and not missing_slots(state, r)]
-    return max(able, key=lambda record: _candidate_rank(state, record, able), default=None)
-
-
-def _possible_candidates(state: State) -> list[Record]:
-    """The standbys that could take over: eligible, staying, and in the sync set. In asynchronous
-    mode they may stream from another standby instead."""
-    register = state.register
-    if register is None or not register.rules:
-        return []
-    members = register.sync_set.members
-    records = (state.recent_record(name) for name in sorted(state.peers))
-    return [
-        record
-        for record in records
-        if record is not None
-        and (record.incarnation in members or _is_async_cascading(state, register, record))
-        and record.eligible
-        and record.state is PgState.STANDBY
-        and not record.leaving
-    ]
-
-
-def _is_async_cascading(state: State, register: Register, record: Record) -> bool:
-    streams = record.streaming and record.upstream_timeline == register.term
-    return streams and not state.settings.synchronous
-
-
-def _candidate_rank(state: State, record: Record, able: list[Record]) -> tuple[int, ...]:
-    """Rank a candidate. Under load the reported LSNs differ by chance, so priority comes first."""
-    waits = state.running or state.now - state.process.exited_at < PRIORITY_WAIT
-    keeps_up = waits or record.replay_lsn > state.postgres.checkpoint_lsn
-    missing = len(missing_slots(state, record))
-    fit = record.dcs_ok, -missing, record.priority > 0, not is_behind(record, able), keeps_up
-    return *fit, record.priority if keeps_up else 0, _wal_end(record)
-
-
-def _wal_end(record: Record) -> int:
-    return record.position.lsn if record.position is not None else 0
-
-
-def may_stop(state: State, operation: Shutdown) -> bool:
-    """Whether the poolers are paused, or their clients cannot use this server anyway; and whether
-    before_stop has ended."""
-    paused = isinstance(state.pg, Stop) or not serving(state) or ensure_paused(state, operation)
-    return paused and ensure_before_stop(state)
-
-
-def stop_to_hand_over(state: State, operation: Shutdown, doing: str) -> None:
-    """Shut the primary down after a checkpoint; the entry point holds new sessions meanwhile."""
-    if not operation.checkpointed:
-        state.why = f"{doing}: running a checkpoint to shorten the shutdown"
-        request(state, Checkpoint())
-    else:
-        state.why = f"{doing}: holding new connections at the entry point and stopping PostgreSQL"
-        operation.holding = True
-        request(state, Stop(immediate=False), preempt=True)
 
 
 def switchover_refusal(state: State, asked: Switchover) -> str:
@@ -220,7 +63,7 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
     named = state.recent_record(asked.candidate)
     if _has_to_join(state, register, asked.candidate):
         return slots_refusal(state, [named] if named else [])
-    possible = _possible_candidates(state)
+    possible = possible_candidates(state)
     able = [record.incarnation.name for record in possible]
     members = [m.name for m in register.sync_set.members]
     if asked.candidate and asked.candidate not in members + able:
@@ -270,17 +113,6 @@ def _lead_refusal(state: State, register: Register, asked: Switchover) -> str:
     return ""
 
 
-def why_dcs_unavailable(state: State) -> str:
-    """Why the DCS does not count as reachable; empty if it does. Without the DCS, no member can
-    become the primary, and a stopped primary cannot start again."""
-    if state.dcs.lost:
-        return "the DCS lost data, so no member can become the primary"
-    if not state.dcs.ok or state.now - state.dcs.read_at > DCS_FRESH:
-        why = state.dcs.error or f"no response for {state.now - state.dcs.read_at:.0f} s"
-        return f"the DCS is unavailable ({why}), so no member can become the primary"
-    return ""
-
-
 def begin_switchover(state: State, asked: Switchover) -> None:
     """Begin the switchover, or announce why not."""
     if refusal := switchover_refusal(state, asked):
@@ -324,7 +156,7 @@ def plan_switchover(state: State, register: Register, switchover: SwitchingOver)
             return _stop_when_ready(state, role, register, switchover, target.incarnation.name)
         case PgState.UNKNOWN if isinstance(state.pg, Checkpoint | Stop):
             return True
-        case PgState.STOPPED if _hand_over(state, register, switchover):
+        case PgState.STOPPED if hand_over(state, register, switchover):
             return True
         case PgState.PRIMARY:
             return end_switchover(state, "the candidate can no longer take over")
@@ -370,63 +202,3 @@ def _note_end(state: State, why: str) -> None:
     """Note that a switchover ended, and why it failed: whoever asked for it waits for that."""
     state.operations.last.switchovers += 1
     state.operations.last.switchover_failure = why
-
-
-def _hand_over(state: State, register: Register, operation: Shutdown) -> bool:
-    """Hand over once the candidate has the shutdown checkpoint; False if that is not possible."""
-    postgres = state.postgres
-    if _cluster_stops(state) or register.electing:
-        return False
-    if state.durable.promoted != register.term:
-        return False
-    since = (state.operations.switchover or operation).since
-    if state.now - max(state.process.exited_at, since) > HANDOVER_LIMIT:
-        return False
-    if postgres.disk_timeline == 0:
-        return True
-    target = candidate(state)
-    complete = postgres.clean and postgres.checkpoint_lsn
-    if not complete or postgres.disk_timeline != register.term or target is None:
-        return False
-    state.why = f"waiting for {target.incarnation.name} to replay the shutdown checkpoint"
-    if target.replay_lsn > postgres.checkpoint_lsn:
-        if state.durable.handing != register.seq:
-            # The write may take effect without an answer.
-            state.durable = replace(state.durable, handing=register.seq)
-        switched = with_switchover(state, register, target.incarnation, postgres.checkpoint_lsn)
-        write_register(state, switched)
-    return True
-
-
-def with_switchover(state: State, register: Register, target: Incarnation, end: int) -> Register:
-    """The register with `target` as the primary. The old sync sets stay until its first barrier."""
-    newest = max([register.term, *(t.term for t in register.terms)])
-    term = 1 + max(newest, state.postgres.newest_history)
-    why = f"switchover from {state.me.name} to {target.name}"
-    if state.operations.switchover is None:
-        why += f", because {state.me.name} is shutting down"
-    others = tuple(m for m in register.sync_set.members if m != target and _stays(state, m))
-    spare = (r.incarnation for r in reserves(state, register) if _has_followed(r, register))
-    others += tuple(m for m in spare if m != target)
-    # The shutdown checkpoint is the last record; the candidate's promotion will tell its exact end.
-    entry = Term(term, target, register.term, end + SHUTDOWN_RECORD_SIZE, why, state.epoch)
-    return replace(
-        register,
-        seq=register.seq + 1,
-        term=term,
-        primary=target,
-        rules=with_sync_set(register, make_sync_set(state, target, others)),
-        terms=(*register.terms, entry)[-MAX_TERMS:],
-        why=why,
-    )
-
-
-def _has_followed(record: Record, register: Register) -> bool:
-    """Whether this standby has its WAL of this term from the primary itself."""
-    in_term = record.position is not None and record.position.timeline == register.term
-    return in_term and record.upstream == register.primary.name and not record.relayed
-
-
-def _stays(state: State, member: Incarnation) -> bool:
-    record = state.recent_record(member.name)
-    return record is not None and record.incarnation == member and not record.leaving

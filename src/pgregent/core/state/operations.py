@@ -201,6 +201,11 @@ class Operations:
         return any(operation.holding for operation in self.shutdowns)
 
     @property
+    def cluster_stops(self) -> bool:
+        """Whether the agent was asked to end with the whole cluster."""
+        return self.leaving is not None and self.leaving.cluster
+
+    @property
     def restart_is_starting(self) -> bool:
         """Whether a restart has stopped PostgreSQL, and has yet to start it."""
         return self.restart is not None and self.restart.stopped

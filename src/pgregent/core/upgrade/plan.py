@@ -1,7 +1,7 @@
 """Chooses a member's next step in a major upgrade, from the register and its own files."""
 
 from pgregent.core.effects import Stop
-from pgregent.core.operations.switchover import HANDOVER_LIMIT
+from pgregent.core.operations.handover import HANDOVER_LIMIT
 from pgregent.core.state import State
 from pgregent.core.state.operations import Pause
 from pgregent.core.types.register import ANALYZING, FINISHED, UPGRADING, Register, Upgrade

@@ -18,14 +18,13 @@ from pgregent.core.effects import (
 )
 from pgregent.core.events import AbortUpgrade, FinishUpgrade, StartUpgrade, Upgraded
 from pgregent.core.heartbeat import serving
-from pgregent.core.operations.switchover import why_dcs_unavailable
 from pgregent.core.poolers import ensure_paused, pause_refusal
-from pgregent.core.rejoin import MAX_TERMS
-from pgregent.core.requests import request, write_register
+from pgregent.core.requests import request, why_dcs_unavailable, write_register
 from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.state import State
 from pgregent.core.state.operations import Pause, Upgrading
 from pgregent.core.synchronous_standbys import make_sync_set
+from pgregent.core.timelines import MAX_TERMS
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import (
     ANALYZING,

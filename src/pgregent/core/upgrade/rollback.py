@@ -13,8 +13,7 @@ from dataclasses import replace
 from pgregent.core.effects import Start, Stop
 from pgregent.core.events import RollBackUpgrade
 from pgregent.core.operations.accepted_loss import with_loss_accepted
-from pgregent.core.operations.switchover import why_dcs_unavailable
-from pgregent.core.requests import request, write_register
+from pgregent.core.requests import request, why_dcs_unavailable, write_register
 from pgregent.core.state import State
 from pgregent.core.state.operations import RollingBack
 from pgregent.core.timing import DRIFT, asynchronous_lease

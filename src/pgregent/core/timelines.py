@@ -1,4 +1,4 @@
-"""How a server rejoins the cluster: it follows the primary, is rewound, or is cloned."""
+"""Compares ends of WAL by the register's terms: which is a prefix of which, and where they fork."""
 
 from enum import Enum
 

@@ -1,0 +1,157 @@
+"""A primary shuts down cleanly, and names the standby that has replayed all its WAL as the next."""
+
+from dataclasses import replace
+
+from pgregent.core.effects import Checkpoint, Stop
+from pgregent.core.events import Switchover
+from pgregent.core.failover.replay_lag import is_behind
+from pgregent.core.failover.slot_preference import missing_slots
+from pgregent.core.heartbeat import serving
+from pgregent.core.poolers import ensure_paused
+from pgregent.core.requests import request, write_register
+from pgregent.core.scripts import ensure_before_stop
+from pgregent.core.state import State
+from pgregent.core.state.operations import Shutdown
+from pgregent.core.synchronous_standbys import (
+    make_sync_set,
+    reserves,
+    with_sync_set,
+)
+from pgregent.core.timelines import MAX_TERMS
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation, Register, Term
+
+SHUTDOWN_RECORD_SIZE = 1024
+"""An upper bound, in bytes, for the shutdown checkpoint's record and page headers."""
+PRIORITY_WAIT = 1.0
+"""Seconds after its shutdown that a primary waits for the standby with the highest priority."""
+HANDOVER_LIMIT = 5.0
+"""Seconds after its shutdown that a primary tries to hand over; then the others elect."""
+
+
+def candidate(state: State, asked: Switchover | None = None) -> Record | None:
+    """The standby to switch over to: of those that reach the DCS and keep up, the one with the
+    highest priority, then the most WAL. In a switchover it has to be the requested one, if any, and
+    have the logical slots; at a shutdown the slots are only preferred."""
+    asked = asked or (state.operations.switchover.request if state.operations.switchover else None)
+    able = possible_candidates(state)
+    if asked is not None:
+        named = (r for r in able if asked.candidate in ("", r.incarnation.name))
+        able = [r for r in named if r.dcs_ok and not missing_slots(state, r)]
+    return max(able, key=lambda record: _candidate_rank(state, record, able), default=None)
+
+
+def possible_candidates(state: State) -> list[Record]:
+    """The standbys that could take over: eligible, staying, and in the sync set. In asynchronous
+    mode they may stream from another standby instead."""
+    register = state.register
+    if register is None or not register.rules:
+        return []
+    members = register.sync_set.members
+    records = (state.recent_record(name) for name in sorted(state.peers))
+    return [
+        record
+        for record in records
+        if record is not None
+        and (record.incarnation in members or _is_async_cascading(state, register, record))
+        and record.eligible
+        and record.state is PgState.STANDBY
+        and not record.leaving
+    ]
+
+
+def _is_async_cascading(state: State, register: Register, record: Record) -> bool:
+    streams = record.streaming and record.upstream_timeline == register.term
+    return streams and not state.settings.synchronous
+
+
+def _candidate_rank(state: State, record: Record, able: list[Record]) -> tuple[int, ...]:
+    """Rank a candidate. Under load the reported LSNs differ by chance, so priority comes first."""
+    waits = state.running or state.now - state.process.exited_at < PRIORITY_WAIT
+    keeps_up = waits or record.replay_lsn > state.postgres.checkpoint_lsn
+    missing = len(missing_slots(state, record))
+    fit = record.dcs_ok, -missing, record.priority > 0, not is_behind(record, able), keeps_up
+    return *fit, record.priority if keeps_up else 0, _wal_end(record)
+
+
+def _wal_end(record: Record) -> int:
+    return record.position.lsn if record.position is not None else 0
+
+
+def may_stop(state: State, operation: Shutdown) -> bool:
+    """Whether the poolers are paused, or their clients cannot use this server anyway; and whether
+    before_stop has ended."""
+    paused = isinstance(state.pg, Stop) or not serving(state) or ensure_paused(state, operation)
+    return paused and ensure_before_stop(state)
+
+
+def stop_to_hand_over(state: State, operation: Shutdown, doing: str) -> None:
+    """Shut the primary down after a checkpoint; the entry point holds new sessions meanwhile."""
+    if not operation.checkpointed:
+        state.why = f"{doing}: running a checkpoint to shorten the shutdown"
+        request(state, Checkpoint())
+    else:
+        state.why = f"{doing}: holding new connections at the entry point and stopping PostgreSQL"
+        operation.holding = True
+        request(state, Stop(immediate=False), preempt=True)
+
+
+def hand_over(state: State, register: Register, operation: Shutdown) -> bool:
+    """Hand over once the candidate has the shutdown checkpoint; False if that is not possible."""
+    postgres = state.postgres
+    if state.operations.cluster_stops or register.electing:
+        return False
+    if state.durable.promoted != register.term:
+        return False
+    since = (state.operations.switchover or operation).since
+    if state.now - max(state.process.exited_at, since) > HANDOVER_LIMIT:
+        return False
+    if postgres.disk_timeline == 0:
+        return True
+    target = candidate(state)
+    complete = postgres.clean and postgres.checkpoint_lsn
+    if not complete or postgres.disk_timeline != register.term or target is None:
+        return False
+    state.why = f"waiting for {target.incarnation.name} to replay the shutdown checkpoint"
+    if target.replay_lsn > postgres.checkpoint_lsn:
+        if state.durable.handing != register.seq:
+            # The write may take effect without an answer.
+            state.durable = replace(state.durable, handing=register.seq)
+        switched = with_switchover(state, register, target.incarnation, postgres.checkpoint_lsn)
+        write_register(state, switched)
+    return True
+
+
+def with_switchover(state: State, register: Register, target: Incarnation, end: int) -> Register:
+    """The register with `target` as the primary. The old sync sets stay until its first barrier."""
+    newest = max([register.term, *(t.term for t in register.terms)])
+    term = 1 + max(newest, state.postgres.newest_history)
+    why = f"switchover from {state.me.name} to {target.name}"
+    if state.operations.switchover is None:
+        why += f", because {state.me.name} is shutting down"
+    others = tuple(m for m in register.sync_set.members if m != target and _stays(state, m))
+    spare = (r.incarnation for r in reserves(state, register) if _has_followed(r, register))
+    others += tuple(m for m in spare if m != target)
+    # The shutdown checkpoint is the last record; the candidate's promotion will tell its exact end.
+    entry = Term(term, target, register.term, end + SHUTDOWN_RECORD_SIZE, why, state.epoch)
+    return replace(
+        register,
+        seq=register.seq + 1,
+        term=term,
+        primary=target,
+        rules=with_sync_set(register, make_sync_set(state, target, others)),
+        terms=(*register.terms, entry)[-MAX_TERMS:],
+        why=why,
+    )
+
+
+def _has_followed(record: Record, register: Register) -> bool:
+    """Whether this standby has its WAL of this term from the primary itself."""
+    in_term = record.position is not None and record.position.timeline == register.term
+    return in_term and record.upstream == register.primary.name and not record.relayed
+
+
+def _stays(state: State, member: Incarnation) -> bool:
+    record = state.recent_record(member.name)
+    return record is not None and record.incarnation == member and not record.leaving

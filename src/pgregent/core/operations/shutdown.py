@@ -1,0 +1,91 @@
+"""Stops a member: a primary hands over first, and a standby leaves the sync set."""
+
+from pgregent.core.effects import Clone, Exit, Initdb, Rewind, Stop
+from pgregent.core.failover.election import renew_eligibility
+from pgregent.core.lease import has_deadline_passed, has_lease
+from pgregent.core.operations.handover import (
+    candidate,
+    hand_over,
+    may_stop,
+    stop_to_hand_over,
+)
+from pgregent.core.poolers import is_pausing
+from pgregent.core.requests import request
+from pgregent.core.state import State
+from pgregent.core.state.operations import Leaving, Pause
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Register
+
+LEAVE_LIMIT = 5.0
+"""Seconds that a standby waits for the primary to take it out of the sync set."""
+
+
+def begin_leaving(state: State, *, cluster: bool) -> None:
+    """Begin to stop this member. A switchover that runs may have made the checkpoint already, and
+    any operation may have paused the poolers."""
+    if state.operations.leaving is None:
+        checkpointed = (
+            state.operations.switchover is not None and state.operations.switchover.checkpointed
+        )
+        pause = next(
+            (op.pause for op in state.operations.shutdowns if is_pausing(state, op)), Pause()
+        )
+        state.operations.leaving = Leaving(state.now, checkpointed, pause=pause, cluster=cluster)
+    state.operations.leaving.cluster, state.agent.restart_since = cluster, float("inf")
+    renew_eligibility(state)
+
+
+def plan_leaving(state: State, leaving: Leaving) -> None:
+    """Do the next step of stopping this member."""
+    register = state.register
+    idle = state.pg is None or isinstance(state.pg, Clone | Rewind | Initdb)
+    if state.postgres.state in (PgState.STOPPED, PgState.ABSENT) and idle:
+        hands_over = state.is_primary and not state.stays_stopped
+        if hands_over and register is not None and hand_over(state, register, leaving):
+            return
+        state.why = "shutting down: PostgreSQL is stopped"
+        state.agent.exiting = True
+        state.out.append(Exit())
+        return
+    since = max(leaving.since, state.postgres.answered_at)
+    silent = state.postgres.state is PgState.UNKNOWN and state.now - since > LEAVE_LIMIT
+    suspended = state.is_primary and has_deadline_passed(state) and not has_lease(state)
+    if silent or (suspended and state.now - leaving.since > LEAVE_LIMIT):
+        state.why = "shutting down: PostgreSQL does not respond, stopping it immediately"
+        request(state, Stop(immediate=True), preempt=True)
+        return
+    if register is None or leaving.cluster or not state.is_primary:
+        if register is not None and is_still_in_sync_set(state, register, leaving.since):
+            state.why = "shutting down: waiting to be removed from the synchronous standbys"
+            return
+        if register is not None and _is_voter(state, register, leaving):
+            state.why = "shutting down: waiting for the election, which may need this member's vote"
+            return
+        state.why = "shutting down: stopping PostgreSQL"
+        request(state, Stop(immediate=False), preempt=True)
+        return
+    alone = candidate(state) is None
+    if (alone or leaving.checkpointed) and not may_stop(state, leaving):
+        state.why = "shutting down: pausing the poolers"
+    elif alone:
+        state.why = "shutting down: no standby can take over, stopping PostgreSQL"
+        request(state, Stop(immediate=False), preempt=True)
+    else:
+        stop_to_hand_over(state, leaving, "shutting down")
+
+
+def _is_voter(state: State, register: Register, leaving: Leaving) -> bool:
+    """Whether an election that is under way may need this member's vote."""
+    votes = register.electing and state.server.vote is not None and not leaving.cluster
+    return votes and state.now - leaving.since < LEAVE_LIMIT
+
+
+def is_still_in_sync_set(state: State, register: Register, since: float) -> bool:
+    """Whether the primary is about to take this member, which withdraws since `since`, out of the
+    sync set."""
+    record = state.recent_record(register.primary.name)
+    if state.operations.cluster_stops or record is None or record.leaving or not register.rules:
+        return False
+    kept = len(register.sync_set.members) <= state.settings.minimum_k
+    counted = not kept and any(state.me in sync_set.members for sync_set in register.rules)
+    return counted and state.now - since < LEAVE_LIMIT

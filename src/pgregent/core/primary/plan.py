@@ -1,0 +1,103 @@
+"""Chooses a primary's next step from the state of its server."""
+
+from pgregent.core.damaged_wal import GIVE_WAY_AFTER, repair_wal
+from pgregent.core.effects import (
+    Stop,
+)
+from pgregent.core.health import (
+    has_healthy_candidate,
+    is_still_committing,
+    lasting_fault,
+    slow_limit,
+)
+from pgregent.core.in_place_restore import is_restored, why_not_served
+from pgregent.core.primary.during_election import plan_during_election
+from pgregent.core.primary.giving_way import request_failover
+from pgregent.core.primary.promotion import promote
+from pgregent.core.primary.restart import (
+    restart_if_wal_complete,
+    restart_server,
+    wal_end_while_starting,
+)
+from pgregent.core.primary.serving import serve
+from pgregent.core.requests import (
+    new_incarnation,
+    request,
+    restart_if_sessions_fail,
+)
+from pgregent.core.state import State
+from pgregent.core.state.roles import Primary
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Register
+
+UNANSWERED_LIMIT = 5.0
+"""Seconds without an answer to a new connection after which a primary gives up its server."""
+
+
+def plan_primary(state: State, role: Primary, register: Register) -> None:
+    """Become the primary, serve, or ask another member to take over."""
+    if is_restored(state, register):
+        role.down, state.why = True, why_not_served(state, register)
+        if register.electing:
+            # The standbys go on with the cluster, and must not take this WAL for the primary's.
+            state.durable = new_incarnation(state.durable, Stage.CLONE)
+        return
+    if register.electing:
+        plan_during_election(state, role, register)
+        return
+    state.server.vote = None
+    postgres = state.postgres
+    match postgres.state:
+        case PgState.PRIMARY if postgres.position and postgres.position.timeline != register.term:
+            timeline = role.fenced_on = postgres.position.timeline
+            state.why = (
+                f"PostgreSQL runs on timeline {timeline} instead of {register.term}; stopping it"
+            )
+            state.announce("fenced", state.why)
+            request(state, Stop(immediate=True))
+        case PgState.PRIMARY if _handle_fault(state, role, register):
+            pass
+        case PgState.PRIMARY:
+            serve(state, role, register)
+        case PgState.STANDBY if postgres.damaged_wal:
+            if repair_wal(state, register) > GIVE_WAY_AFTER:
+                request_failover(state, role, register)
+        case PgState.STANDBY:
+            promote(state, role, register)
+        case PgState.STOPPED:
+            restart_server(state, role, register)
+        case PgState.ABSENT:
+            state.why = "the data directory is missing: requesting a failover"
+            request_failover(state, role, register)
+        case PgState.STARTING if (end := wal_end_while_starting(state, register)) is not None:
+            restart_if_wal_complete(state, role, end)
+        case PgState.STARTING:
+            state.why = "waiting for PostgreSQL to finish recovery"
+        case PgState.UNKNOWN:
+            _stop_if_unresponsive(state)
+
+
+def _stop_if_unresponsive(state: State) -> None:
+    silent = state.now - max(state.postgres.answered_at, state.observing_since)
+    state.why = "waiting for PostgreSQL to respond"
+    limit = UNANSWERED_LIMIT if state.server.opened else state.settings.primary_start_timeout
+    if is_still_committing(state):
+        limit = max(limit, slow_limit(state.postgres.problems))
+    if silent > limit and state.pg is None and not state.settings.paused:
+        state.why = (
+            f"PostgreSQL has not responded to a new connection for {silent:.0f} s; stopping it"
+        )
+        request(state, Stop(immediate=True), preempt=True)
+
+
+def _handle_fault(state: State, role: Primary, register: Register) -> bool:
+    """Ask for a failover, or restart, if the server has a lasting fault; returns whether it did.
+    Nothing is announced or saved for a hanging disk, which would block the agent too."""
+    fault = lasting_fault(state)
+    if fault is None or state.settings.paused:
+        return False
+    if has_healthy_candidate(state, register, fault):
+        role.down, state.why = True, fault.text
+        return True
+    return state.dcs.ok and restart_if_sessions_fail(state)

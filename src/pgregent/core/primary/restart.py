@@ -1,0 +1,132 @@
+"""A stopped primary starts again if nobody has replaced it, and it has lost no WAL."""
+
+from dataclasses import replace
+
+from pgregent.core.effects import (
+    ReadWalEnd,
+    Start,
+    Stop,
+)
+from pgregent.core.failover.election import (
+    vote_is_eligible,
+    with_election,
+)
+from pgregent.core.failover.voting import (
+    DCS_VOTE_WAIT,
+)
+from pgregent.core.lease import lease_end
+from pgregent.core.primary.giving_way import others_could_take_over, request_failover
+from pgregent.core.requests import (
+    request,
+    write_register,
+)
+from pgregent.core.state import State
+from pgregent.core.state.roles import Primary
+from pgregent.core.synchronous_standbys import (
+    satisfies_all,
+)
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Position, Register
+from pgregent.core.wal_high_water import reset_if_wal_lost
+
+FAILOVER_WAIT = 3.0
+"""Seconds that the standbys have to take over from a dead primary before it starts again."""
+LONG_RECOVERY = 2.0
+"""Seconds. If a primary's start as a standby, to check its WAL, took longer, an election follows,
+which is faster than another start."""
+_READING = (
+    "checking in the DCS that this member is still the primary, and how much WAL the standbys have"
+)
+
+
+def resume_as_primary(state: State, role: Primary, register: Register) -> None:
+    """Continue as the primary of this term, whose WAL is complete. That takes another start and
+    recovery; if the first recovery was slow, start an election instead."""
+    long = not role.wal_verified and state.now - role.wal_check_started_at > LONG_RECOVERY
+    able = vote_is_eligible(state)[0] and satisfies_all(register, frozenset({state.me}))
+    if long and able and not state.settings.paused:
+        state.why = (
+            "local WAL is complete; starting an election, which is faster than a second recovery"
+        )
+        write_register(state, with_election(register, state.why))
+        return
+    role.wal_verified = True
+    state.why = "local WAL is complete: restarting as the primary"
+    request(state, Stop(immediate=False))
+
+
+def wal_end_while_starting(state: State, register: Register) -> Position | None:
+    """This primary's end of WAL, if it was started as a standby and accepts no connections."""
+    postgres, promoted = state.postgres, state.durable.promoted == register.term
+    return postgres.position if postgres.state is PgState.STARTING and promoted else None
+
+
+def restart_if_wal_complete(state: State, role: Primary, end: Position) -> None:
+    """Restart as the primary a server that was started as a standby to check its WAL. As a standby
+    it accepts no connections: it waits for the end of transactions that died with the primary."""
+    if not reset_if_wal_lost(state, end):
+        role.wal_verified = True
+        state.why = "local WAL is complete: restarting as the primary"
+        request(state, Stop(immediate=False))
+
+
+def restart_server(state: State, role: Primary, register: Register) -> None:
+    if state.durable.stage is not Stage.NONE:
+        state.why = "the data directory is unusable: requesting a failover"
+        request_failover(state, role, register)
+        return
+    at_once = state.operations.restart_is_starting or state.settings.paused or role.wal_verified
+    waited = state.now - state.process.exited_at
+    # In asynchronous mode a standby can take what it lacks from this member's disk.
+    voters = (state.me,) if register.sync_set.asynchronous else ()
+    if not at_once and waited < FAILOVER_WAIT and others_could_take_over(state, register, *voters):
+        state.why = "PostgreSQL is down: waiting for a standby to take over"
+        role.down = True
+        return
+    role.down = False
+    if state.postgres.disk_timeline == 0 or state.pg is not None:
+        state.why = "checking the data directory (pg_controldata)"
+        return
+    if state.durable.promoted != register.term:
+        state.why = "starting PostgreSQL as a standby, to promote it"
+        request(state, Start(register.term, None, None))
+        return
+    if not state.dcs.ok:
+        state.why = _READING
+        return
+    if not (role.wal_verified or state.process.has_served) and state.me.id in state.wal.high_water:
+        _check_wal_complete(state, role, register)
+        return
+    if _awaits_standbys(state, register):
+        state.why = _READING
+        return
+    if state.server.written_seq != register.seq:
+        state.why = "confirming in the DCS that this member is still the primary before it starts"
+        write_register(state, replace(register, seq=register.seq + 1))
+        return
+    state.why = "no standby has taken over: starting PostgreSQL as the primary again"
+    role.restarted = True
+    request(state, Start(register.term, register.sync_set, None, lease_end(state)))
+
+
+def _awaits_standbys(state: State, register: Register) -> bool:
+    """Whether a new agent still waits to learn how much WAL the standbys have. What they last put
+    into the DCS may be older than a snapshot from which this machine was restored."""
+    unheard = any(state.peer(m.name).heard_at < state.started_at for m in register.sync_set.members)
+    return unheard and not state.process.has_served and state.now - state.started_at < DCS_VOTE_WAIT
+
+
+def _check_wal_complete(state: State, role: Primary, register: Register) -> None:
+    """Compare this stopped primary's WAL with the standbys': the machine may have been restored
+    from a snapshot. After a failed start, the end of WAL is read from disk."""
+    started = state.process.started_at > float("-inf") or state.process.start_failures
+    if state.postgres.position is not None:
+        role.wal_verified = not reset_if_wal_lost(state, state.postgres.position)
+    elif started and not state.server.wal_end_unreadable:
+        state.why = "checking that local WAL is complete"
+        request(state, ReadWalEnd(register.round))
+    else:
+        state.why = "starting PostgreSQL as a standby first, to check that local WAL is complete"
+        if request(state, Start(register.term, None, None)):
+            role.wal_check_started_at = state.now

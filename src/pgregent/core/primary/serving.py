@@ -1,0 +1,163 @@
+"""A running primary applies its sync set, confirms it by a barrier, and accepts writes."""
+
+from dataclasses import replace
+
+from pgregent.core.effects import (
+    AdmitClients,
+    ApplySyncSet,
+    Checkpoint,
+)
+from pgregent.core.lease import has_lease
+from pgregent.core.primary.giving_way import others_could_take_over
+from pgregent.core.requests import (
+    commit_barrier,
+    probe,
+    request,
+    write_register,
+)
+from pgregent.core.slots import maintain_slots
+from pgregent.core.state import State
+from pgregent.core.state.roles import Primary
+from pgregent.core.suspension import has_short_lease_expired
+from pgregent.core.synchronous_standbys import (
+    desired_sync_set,
+    streaming_members,
+    synchronous_standby_names,
+    with_old_sets_dropped,
+    with_set_appended,
+)
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.register import ANALYZING, Register, SyncSet
+
+
+def serve(state: State, role: Primary, register: Register) -> None:
+    role.down = _cannot_open(state, register)
+    sync_set = register.sync_set
+    if state.durable.promoted != register.term or state.durable.stage is not Stage.NONE:
+        # The promotion's answer was lost, or somebody promoted it manually just when the register
+        # named it: this WAL is the term's.
+        state.durable = replace(
+            state.durable, promoted=register.term, promoting=0, stage=Stage.NONE
+        )
+        state.process.promotions_failed = 0
+    changing = len(register.rules) > 1
+    if sync_set.asynchronous and changing and not _deadline_is_confirmed(state, sync_set):
+        # From here on, others rely on the guard.
+        state.why = "waiting for the guard to confirm the lease"
+    elif state.server.applied != sync_set:
+        state.why = f"setting synchronous_standby_names, so that {sync_set.effect}"
+        apply_sync_set(state, register)
+    elif state.server.confirmed != sync_set and sync_set.strict:
+        # A barrier would wait for a standby. None is needed: this primary has all that it
+        # acknowledged.
+        state.server.confirmed = sync_set
+    elif state.server.confirmed != sync_set:
+        state.why = f"waiting for a test commit (barrier) to confirm that {sync_set.effect}"
+        commit_barrier(state, sync_set, register.term)
+    elif len(register.rules) > 1 and not _deadline_is_confirmed(state, sync_set):
+        state.why = "waiting for the guard to confirm the lease"
+    elif len(register.rules) > 1:
+        state.why = f"the change of synchronous standbys is complete: {sync_set.effect}"
+        write_register(state, _with_fork_point(role, with_old_sets_dropped(register, state.why)))
+    elif state.server.closed_to_clients:
+        state.why = "all local commits are replicated: opening PostgreSQL to clients"
+        request(state, AdmitClients())
+    elif not state.server.opened:
+        _open(state, role, register)
+    else:
+        state.why = f"primary of term {register.term}; {sync_set.effect}"
+        if not has_lease(state):
+            state.why = (
+                "the lease has expired: PostgreSQL is suspended until the DCS or the standbys "
+                "respond"
+            )
+        elif has_short_lease_expired(state):
+            state.why = (
+                "the short lease has expired: PostgreSQL is suspended until all standbys respond, "
+                "or the DCS accepts a write"
+            )
+    for member in sync_set.members:
+        if state.peer(member.name).closed:
+            probe(state, member.name)
+    _update_sync_set(state, role, register)
+    maintain_slots(state, role)
+
+
+def _deadline_is_confirmed(state: State, sync_set: SyncSet) -> bool:
+    """Whether the guard stops this primary in time, once only `sync_set` is listed. The members of
+    an asynchronous sync set rely on its lease, which may be shorter than the one before."""
+    kept = state.server.confirmed_deadline
+    if sync_set.asynchronous:
+        return kept is not None and kept <= state.now + sync_set.lease
+    return sync_set.k == 0 or kept is not None
+
+
+def _cannot_open(state: State, register: Register) -> bool:
+    """Whether this primary was promoted but cannot begin to serve, and another member could:
+    without the DCS it cannot drop the sync sets of its predecessors."""
+    since = max(state.dcs.register_seen_at, state.process.started_at, state.started_at)
+    late = state.now - since >= state.settings.startup_grace
+    if state.server.opened or not late or state.settings.paused or state.dcs.ok:
+        return False
+    heard = (state.recent_record(name) for name in state.peers)
+    others = any(r is not None and r.dcs_ok and r.eligible for r in heard)
+    return others and others_could_take_over(state, register, state.me)
+
+
+def apply_sync_set(state: State, register: Register) -> None:
+    sync_set = register.sync_set
+    empty = not synchronous_standby_names(sync_set)
+    checkpoint = state.process.names_were_empty and not empty
+    # An older sync set of k = 0 may have been dropped while a walsender slept through it all.
+    effect = ApplySyncSet(sync_set, checkpoint, all_walsenders=sync_set.k > 1)
+    request(state, effect, preempt=isinstance(state.pg, ApplySyncSet | Checkpoint))
+
+
+def _with_fork_point(role: Primary, register: Register) -> Register:
+    """The register with the point recorded where this term's timeline really forked."""
+    promotion = role.promotion
+    if promotion is None:
+        return register
+    terms = tuple(
+        replace(t, start=promotion.start, parent=promotion.parent)
+        if t.term == promotion.timeline
+        else t
+        for t in register.terms
+    )
+    return replace(register, terms=terms)
+
+
+def _open(state: State, role: Primary, register: Register) -> None:
+    state.server.opened, state.process.start_failures, role.wal_verified = True, 0, False
+    state.process.has_served, role.fenced_on = True, -1
+    outage = max(0.0, state.now - state.served_at) if state.served_at > 0 else 0.0
+    why = f"accepting writes as the primary of term {register.term}"
+    upgrade = register.committed_upgrade
+    # A restore is followed by two writes: the old cluster's end, and the one before a start.
+    is_new = register.restore is not None and register.seq == register.restore.id + 2
+    if role.restarted and not (is_new or (upgrade is not None and upgrade.phase == ANALYZING)):
+        why = "restarted as the primary, because no standby had taken over"
+    state.why = f"primary of term {register.term}; {register.sync_set.effect}"
+    if state.process.is_own:
+        state.announce("primary", why, outage=outage)
+    else:
+        why = f"a new agent took over the running primary of term {register.term}"
+        state.announce("resume", why)
+
+
+def _update_sync_set(state: State, role: Primary, register: Register) -> None:
+    if state.operations.leaving is not None:
+        return
+    wanted, why = desired_sync_set(state)
+    if wanted == register.sync_set:
+        role.announced_sync_set = None
+        return
+    streaming = streaming_members(state)
+    met = sum(m in streaming for m in register.sync_set.members) >= register.sync_set.k
+    if len(register.rules) > 1 and met:
+        return
+    if state.dcs.cas is None:
+        write_register(state, with_set_appended(register, wanted, f"{why}; now {wanted.effect}"))
+        if state.dcs.cas is not None and role.announced_sync_set != wanted:
+            role.announced_sync_set = wanted
+            state.announce("rule", f"{why}; now {wanted.effect}")

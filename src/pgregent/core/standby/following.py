@@ -1,0 +1,127 @@
+"""Has a running standby stream from its upstream, once its WAL is known to be a prefix of that."""
+
+from pgregent.core.cascading import (
+    application_name,
+    choose_upstream,
+    ensure_timeline_verified,
+)
+from pgregent.core.effects import Checkpoint, Follow, Stop
+from pgregent.core.failover.voting import (
+    end_catching_up,
+    needs_parameter_restart,
+)
+from pgregent.core.requests import address, request
+from pgregent.core.slots import maintain_slots
+from pgregent.core.standby.when_to_clone import (
+    clone_if_stuck,
+    repair_or_clone,
+    stop_if_past_fork,
+)
+from pgregent.core.state import State
+from pgregent.core.state.roles import Standby
+from pgregent.core.timelines import Rejoin, fork_from, fork_is_final, rejoin
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Incarnation, Register
+from pgregent.core.upstream import (
+    LOST_STATE,
+    NO_UPSTREAM,
+    has_upstream,
+)
+
+
+def follow(state: State, role: Standby, register: Register) -> None:
+    end_catching_up(state, register)
+    if state.postgres.damaged_wal:
+        repair_or_clone(state, register)
+        return
+    if not register.follows and not _may_follow_primary(state, register):
+        return
+    if needs_parameter_restart(state):
+        state.why = (
+            "WAL replay has paused because parameters are lower than the primary's; restarting "
+            "PostgreSQL"
+        )
+        request(state, Stop(immediate=False))
+        return
+    if not has_upstream(state):
+        state.why = NO_UPSTREAM
+        return
+    source, name = choose_upstream(state, role, register), application_name(state, register)
+    if not _is_configured_for(state, source, register.term, name):
+        if ensure_timeline_verified(state, register, source):
+            what = "primary" if source == register.primary else "cascading upstream"
+            state.why = f"connecting to {what} {source.name} (term {register.term})"
+            if register.follows:
+                state.why = f"connecting to {source.name}"
+            effect = Follow(source, register.term, name)
+            request(state, effect, preempt=isinstance(state.pg, Checkpoint))
+        return
+    state.why = f"streaming from {source.name}"
+    if not register.follows:
+        state.why = f"streaming from {source.name} in term {register.term}"
+    if state.settings.nostream:
+        state.why = "replaying WAL from the archive (tagged nostream)"
+    elif not state.postgres.streaming:
+        error = state.postgres.upstream_error
+        state.why = f"waiting to stream from {source.name}" + (f": {error}" if error else "")
+    if state.postgres.replay_paused:
+        state.why += (
+            "; replay paused (manually, or because parameters are lower than the primary's)"
+        )
+    if state.running:
+        maintain_slots(state, role)
+    if not register.follows:
+        clone_if_stuck(state, role, register)
+    elif state.rejoining.clone_in_progress is not None:
+        state.why += f"; taking a base backup of {state.rejoining.clone_in_progress.source.name}"
+
+
+def _may_follow_primary(state: State, register: Register) -> bool:
+    """Whether local WAL is known to be a prefix of the primary's. Stops the server if it has to be
+    rewound."""
+    position = state.postgres.position
+    if position is None:
+        state.why = "finding the end of WAL"
+        return False
+    if register.primary.name == state.me.name:
+        state.why = LOST_STATE
+        return False
+    if state.peer(register.primary.name).record is None:
+        state.why = f"waiting to learn the address of the primary {register.primary.name}"
+        return False
+    needed = rejoin(register, position)
+    is_early = _history_may_be_wrong(state, register) or _wal_may_be_damaged(state, register)
+    if needed is Rejoin.FOLLOW and is_early:
+        state.why = f"waiting for the promotion of {register.primary.name}"
+        return False
+    if needed is Rejoin.FOLLOW:
+        return True
+    stop_if_past_fork(state, register, needed)
+    return False
+
+
+def _history_may_be_wrong(state: State, register: Register) -> bool:
+    """Whether the new primary may have yet to correct its history file, since it skips a timeline.
+    A walreceiver fetches that file at once, even without a slot, and never again."""
+    record = state.peer(register.primary.name).record
+    end = record.position if record is not None else None
+    promoted = fork_is_final(register) or (end is not None and end.timeline == register.term)
+    return not promoted and fork_from(register, register.term - 1) is None
+
+
+def _wal_may_be_damaged(state: State, register: Register) -> bool:
+    """Whether this standby could stream WAL that the elected member has yet to replay. It would
+    overwrite its own intact copy of that segment. Usually it has no slot there until then."""
+    name, settings = register.primary.name, state.settings
+    record = state.peer(name).record
+    if record is None or record.state is not PgState.STANDBY or record.position is None:
+        return False
+    can_stream = not settings.use_slots or settings.replicate_from == name
+    return can_stream and record.replay_lsn < record.position.lsn
+
+
+def _is_configured_for(state: State, source: Incarnation, term: int, name: str) -> bool:
+    """Whether the server was configured to stream from `source` in this term, under this name."""
+    server = state.server
+    where = (server.upstream, server.upstream_term, server.upstream_address)
+    return where == (source, term, address(state, source)) and server.application_name == name

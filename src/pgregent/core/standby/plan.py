@@ -1,0 +1,108 @@
+"""Chooses a standby's next step from the state of its server. Standby clusters use it too."""
+
+from pgregent.core.cascading import (
+    choose_upstream,
+)
+from pgregent.core.effects import Start, Stop
+from pgregent.core.failover.detection import watch_primary
+from pgregent.core.failover.voting import (
+    seal_and_vote,
+    stop_if_silent,
+    try_elect_winner,
+)
+from pgregent.core.requests import address, request, restart_if_sessions_fail
+from pgregent.core.standby.following import follow
+from pgregent.core.standby.replacing_data import replace_data, try_restore_backup
+from pgregent.core.standby.starting import start_standby
+from pgregent.core.standby.when_to_clone import (
+    STUCK_RESTART,
+    reclone_if_promoted_manually,
+    reclone_if_source_replaced,
+    stop_for_clone,
+    stop_if_diverged,
+    stop_if_wal_is_gone,
+)
+from pgregent.core.state import State
+from pgregent.core.state.roles import Standby
+from pgregent.core.timelines import Rejoin
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Register
+from pgregent.core.upstream import (
+    has_upstream,
+)
+
+
+def plan_standby(state: State, role: Standby, register: Register) -> None:
+    """Follow the primary of the newest register, or take part in its election."""
+    state.rejoining.diverged_at = 0
+    if reclone_if_source_replaced(state, register):
+        return
+    reclone_if_promoted_manually(state, register)
+    if stop_for_clone(state):
+        return
+    if register.electing:
+        seal_and_vote(state, register)
+        try_elect_winner(state, register)
+        return
+    state.server.vote = None
+    watch_primary(state, role, register)
+    run_standby(state, role, register)
+
+
+def run_standby(state: State, role: Standby, register: Register) -> None:
+    """Keep the server running as a standby of its upstream; rewind or clone it where needed."""
+    stop_if_stranded = stop_if_diverged if register.follows else stop_if_wal_is_gone
+    if stop_for_clone(state) or stop_if_stranded(state, register):
+        return
+    match state.postgres.state:
+        case PgState.PRIMARY:
+            state.why = (
+                f"{register.primary.name} is the primary of term {register.term}; stopping this "
+                "old primary"
+            )
+            if register.follows:
+                state.why = "a standby cluster has no primary"
+            request(state, Stop(immediate=True), preempt=True)
+        case PgState.STANDBY if state.durable.promoting:
+            state.why = "another member became primary during this promotion; stopping PostgreSQL"
+            request(state, Stop(immediate=True), preempt=True)
+        case PgState.STANDBY if restart_if_sessions_fail(state):
+            pass
+        case PgState.STANDBY:
+            follow(state, role, register)
+        case PgState.STARTING if state.postgres.position is not None:
+            # It accepts no connections before WAL of a primary comes.
+            follow(state, role, register)
+        case PgState.STOPPED | PgState.STARTING if _waits_for_former_upstream(
+            state, role, register
+        ):
+            state.why = "PostgreSQL is waiting for WAL from a former primary; restarting it"
+            if register.follows:
+                state.why = "PostgreSQL is waiting for WAL from a former leader; restarting it"
+            request(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
+        case PgState.STOPPED:
+            start_standby(state, role, register)
+        case PgState.ABSENT if try_restore_backup(state, register):
+            pass
+        case PgState.ABSENT:
+            replace_data(state, register, Rejoin.CLONE, "the data directory is empty")
+        case PgState.STARTING if register.follows or state.durable.stage is not Stage.REWOUND:
+            state.why = "waiting for PostgreSQL to finish recovery"
+        case PgState.STARTING | PgState.UNKNOWN:
+            stop_if_silent(state, state.settings.primary_start_timeout)
+
+
+def _waits_for_former_upstream(state: State, role: Standby, register: Register) -> bool:
+    """Whether the server, which does not accept connections yet, was configured for an earlier term
+    or leader. It may accept connections only once more WAL comes, and until then its agent cannot
+    redirect it."""
+    starts = isinstance(state.pg, Start) or state.postgres.state is PgState.STARTING
+    earlier = starts and 0 < state.server.requested_term < register.term
+    lately = state.now - state.dcs.register_seen_at < STUCK_RESTART
+    if register.follows:
+        upstream = choose_upstream(state, role, register)
+        good = (("", 0), address(state, upstream), address(state, register.primary))
+        earlier = starts and has_upstream(state) and state.server.upstream_address not in good
+        lately = state.now - state.dcs.seq_seen_at < STUCK_RESTART
+    return earlier and not lately and not state.settings.paused

@@ -1,0 +1,107 @@
+"""Carries out a rewind or a clone, once no commit can depend on the WAL that it destroys."""
+
+from dataclasses import replace
+
+from pgregent.core.effects import Clone, Rewind
+from pgregent.core.requests import new_incarnation, request
+from pgregent.core.standby.base_backup import awaits_donor, clone_donor, ensure_clone
+from pgregent.core.state import State
+from pgregent.core.timelines import Rejoin, fork_from, fork_is_final
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Register
+from pgregent.core.upstream import (
+    REMOTE,
+    clone_upstream,
+    primary_serves,
+    why_upstream_unavailable,
+)
+
+
+def can_be_spared(state: State, register: Register) -> bool:
+    """Whether an election can do without this member's data. Sync sets that name the member need
+    it, unless the primary can change them, for which both must reach the DCS."""
+    named = any(state.me == r.writer or state.me in r.members for r in register.rules)
+    record = state.recent_record(register.primary.name)
+    changes = state.dcs.ok and record is not None and record.dcs_ok
+    return fork_is_final(register) and (changes or not named)
+
+
+def try_restore_backup(state: State, register: Register) -> bool:
+    """Restore a backup if the primary has been away for a while; returns whether that has begun.
+    With a primary, a backup is also compared with its history, and gets all WAL."""
+    if not state.settings.can_restore_without_primary or register.follows or not register.system_id:
+        return False
+    name = register.primary.name
+    waited = state.now - max(
+        state.started_at, state.dcs.register_seen_at, state.peer(name).heard_at
+    )
+    away = state.recent_record_or_dcs(name) is None and not state.dcs.lost
+    if not away or waited < state.settings.startup_grace or not can_be_spared(state, register):
+        return False
+    effect = Clone(register.primary, register.term, backup_of=register.system_id)
+    if state.operations.leaving is None and request(state, effect):
+        # The stage stays: if this fails, the operator may put a data directory there manually.
+        state.durable, state.rejoining.clone_failure = (
+            new_incarnation(state.durable, state.durable.stage),
+            "",
+        )
+        state.why = "the data directory is empty, and there is no primary: restoring a backup"
+        state.announce("rejoin", state.why, how=Rejoin.CLONE.value)
+    return state.pg == effect
+
+
+def replace_data(state: State, register: Register, how: Rejoin, because: str) -> None:
+    """Rewind or clone, once that cannot destroy WAL that an older sync set relies on."""
+    if isinstance(state.pg, Clone):
+        return
+    source, term = clone_upstream(state, register), register.term
+    if register.follows:
+        away = why_upstream_unavailable(state, register)
+        state.why, ready = away or because, not away
+    else:
+        state.why = f"{because}; will {how.value} once {source.name} accepts writes in term {term}"
+        ready = can_be_spared(state, register) and primary_serves(state, register)
+        ready = ready and not (how is Rejoin.CLONE and awaits_donor(state))
+    if not ready or state.operations.leaving is not None or state.pg is not None:
+        return
+    before = state.durable
+    keeps = before.stage is Stage.NONE and state.postgres.state is not PgState.ABSENT
+    if how is Rejoin.CLONE and keeps and not ensure_clone(state, register):
+        state.why = f"{because}; taking a base backup of {source.name}"
+        return
+    if how is Rejoin.REWIND:
+        effect = _rewind(state, register)
+        stage, donor = Stage.REWIND, effect.source
+    else:
+        stage, donor = Stage.CLONE, clone_donor(state, register)
+        effect = Clone(source, term, donor, state.reinit_from_leader)
+    state.durable = new_incarnation(before, stage)
+    if how is Rejoin.CLONE and keeps:
+        # One rename replaces a usable directory by a complete clone. Whichever of the two
+        # is there after a failure can be started, and may be all that is left of the cluster.
+        state.durable = replace(state.durable, stage=Stage.NONE, promoted=before.promoted)
+    if not request(state, effect):
+        state.durable, state.why = before, because
+        return
+    state.operations.reinit, state.rejoining.diverged_at, state.rejoining.clone_failure = (
+        None,
+        0,
+        "",
+    )
+    action = "rewinding" if how is Rejoin.REWIND else "cloning"
+    state.why = f"{because}; {action} from {donor.name}"
+    state.announce("rejoin", state.why, how=how.value)
+
+
+def _rewind(state: State, register: Register) -> Rewind:
+    """The rewind, which needs a primary as its source. It keeps the WAL that may be the only copy
+    of acknowledged commits, and WAL that this member has reported in its vote."""
+    if register.follows:
+        return Rewind(REMOTE, 0, state.rejoining.diverged_at)
+    left = fork_from(register, state.postgres.disk_timeline)
+    lost_from = left.start if left is not None and left.lossy else 0
+    voted = state.rejoining.voted_end
+    if voted and (fork := fork_from(register, voted.timeline)) and voted.lsn > fork.start:
+        lost_from = lost_from or fork.start
+    return Rewind(register.primary, register.term, lost_from)

@@ -1,0 +1,247 @@
+"""Decides that a standby has to be cloned or rewound.
+
+While the server runs, the functions here record the cause and stop it. Once it is stopped,
+`new_data_needed` gives the verdict, and replacing_data.py carries it out. Other modules ask for a
+clone by setting `Durable.stage` to CLONE: after a failed rewind, a timeline that no primary wrote
+(cascading.py), a lost race to create the cluster, or a missed upgrade. `pgregent reinit` is in
+operations/reinitialize.py.
+"""
+
+from dataclasses import replace
+
+from pgregent.core.backoff import Backoff, next_attempt_at
+from pgregent.core.cascading import (
+    avoid_stuck_cascade,
+)
+from pgregent.core.damaged_wal import give_up_damaged_wal, repair_wal
+from pgregent.core.divergence import diverged_at
+from pgregent.core.effects import Start, Stop
+from pgregent.core.failover.voting import (
+    is_silent,
+)
+from pgregent.core.requests import request
+from pgregent.core.standby.base_backup import ensure_clone
+from pgregent.core.standby.replacing_data import can_be_spared
+from pgregent.core.state import State
+from pgregent.core.state.rejoining import CannotFollow
+from pgregent.core.state.roles import Standby
+from pgregent.core.timelines import Rejoin, fork_is_final
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import NEEDS_CLONE, PgState
+from pgregent.core.types.register import Register
+from pgregent.core.upstream import (
+    primary_serves,
+    why_upstream_unavailable,
+)
+
+START_ATTEMPTS = 5
+"""Failed starts after which a data directory is set aside, and replaced by a clone."""
+STUCK_RESTART = 5.0
+STUCK_LIMIT = 60.0
+"""Seconds without streaming or progress after which a standby is restarted (once per term), and
+after which it is recloned."""
+RECLONING = Backoff(STUCK_LIMIT, 3600.0)
+"""That limit grows with each clone after which the standby is stuck again."""
+REPAIR_LIMIT = 20.0
+"""Seconds for which a standby tries to repair damaged WAL while a primary serves."""
+ONLY_COPY = "local WAL may be the only copy of commits whose loss the operator accepted"
+LACKS_WAL = "the upstream has removed WAL that this standby needs"
+DAMAGED_WAL = "local WAL is damaged, and could not be repaired"
+
+
+def stop_for_clone(state: State) -> bool:
+    if state.durable.stage is not Stage.CLONE or state.postgres.state is not PgState.STANDBY:
+        return False
+    state.why = "the data directory must be recloned; stopping PostgreSQL"
+    request(state, Stop(immediate=False), preempt=True)
+    return True
+
+
+def stop_if_diverged(state: State, register: Register) -> bool:
+    """Stop a standby cluster's server that cannot follow the upstream cluster, once it can be
+    rewound or a clone is complete. Until then it serves, and can be promoted."""
+    postgres, stage = state.postgres, state.durable.stage
+    starts = postgres.state is PgState.STARTING
+    if not (starts or postgres.state is PgState.STANDBY):
+        return False
+    never_opens = starts and is_silent(state, state.settings.primary_start_timeout)
+    lsn = NEEDS_CLONE if never_opens and stage is Stage.REWOUND else diverged_at(postgres)
+    if not lsn and state.server.streaming_steadily and not state.operations.reinit:
+        state.rejoining.clone_ready = None  # It streams again, so its clone would become outdated.
+    if not lsn or state.settings.paused or why_upstream_unavailable(state, register):
+        return False
+    if _leader_has_diverged_too(state, register, lsn):
+        return False
+    how, because = _rejoin_method(state, lsn)
+    if how is Rejoin.CLONE and stage is Stage.NONE and not ensure_clone(state, register):
+        return False
+    state.rejoining.diverged_at, state.why = lsn, f"{because}; stopping PostgreSQL"
+    request(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
+    return True
+
+
+def stop_if_wal_is_gone(state: State, register: Register) -> bool:
+    """Stop a starting server that waits for WAL which neither its upstream nor the archive has, so
+    that it is cloned."""
+    starts = state.postgres.state is PgState.STARTING
+    if not starts or diverged_at(state.postgres) != NEEDS_CLONE or state.settings.paused:
+        return False
+    if not (primary_serves(state, register) and can_be_spared(state, register)):
+        return False
+    state.why = f"{LACKS_WAL}; stopping PostgreSQL"
+    state.rejoining.cannot_follow = CannotFollow(register.term, LACKS_WAL)
+    request(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
+    return True
+
+
+def _leader_has_diverged_too(state: State, register: Register, lsn: int) -> bool:
+    """The leader is rewound first. Else this member would get the history files of the abandoned
+    timelines from it again, and might need WAL that the leader lacks after its own rewind."""
+    record, own = state.recent_record(register.primary.name), state.postgres.position
+    if state.is_standby_leader or lsn == NEEDS_CLONE:
+        return False
+    if own is None or record is None or record.position is None:
+        return True
+    # The upstream cluster continues neither this member's timeline nor this site's last one.
+    ended = record.position.timeline in (own.timeline, register.last_term)
+    return ended and record.position.lsn > lsn
+
+
+def _rejoin_method(state: State, lsn: int) -> tuple[Rejoin, str]:
+    """What a standby cluster's member needs that cannot follow (see `diverged_at`), and why."""
+    if lsn == NEEDS_CLONE:
+        return Rejoin.CLONE, LACKS_WAL
+    how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
+    return how, "local WAL has diverged from the upstream cluster"
+
+
+def reclone_if_promoted_manually(state: State, register: Register) -> None:
+    """Have this member cloned if somebody promoted it manually. It must not vote with that WAL: its
+    timeline may have the number of another primary's term."""
+    postgres, durable = state.postgres, state.durable
+    timeline = 0
+    if postgres.state is PgState.PRIMARY and postgres.position is not None:
+        timeline = postgres.position.timeline
+    elif postgres.state is PgState.STOPPED and postgres.was_primary:
+        timeline = 0 if state.is_as_upgraded else postgres.disk_timeline
+    own = {durable.promoting, durable.promoted}
+    own |= {t.term for t in register.terms if t.writer == state.me}
+    if timeline and timeline not in own and durable.stage is Stage.NONE:
+        why = f"this member was promoted manually to timeline {timeline}, and will be recloned"
+        state.announce("refused", why)
+        state.durable, state.server.vote = replace(durable, stage=Stage.CLONE), None
+
+
+def reclone_if_source_replaced(state: State, register: Register) -> bool:
+    """Have this member cloned if it was rewound from a primary that another one has replaced since,
+    and has not started yet: it would need WAL that only the old primary has."""
+    if state.durable.stage is not Stage.REWOUND or register.term == state.durable.rewound:
+        return False
+    if state.postgres.state in (PgState.UNKNOWN, PgState.STANDBY):
+        return False
+    state.why = "the primary changed during pg_rewind; this member will be recloned"
+    state.durable = replace(state.durable, stage=Stage.CLONE)
+    request(state, Stop(immediate=True), preempt=True)
+    return True
+
+
+def repair_or_clone(state: State, register: Register) -> None:
+    """Repair damaged WAL. If that fails, restart, so that the standby streams or restores that WAL
+    again. If it is still damaged then, clone."""
+    failed = repair_wal(state, register) > REPAIR_LIMIT
+    spared = primary_serves(state, register) and can_be_spared(state, register)
+    if not failed or not (spared or register.follows):
+        return
+    if state.rejoining.restarted_for_damage_at != state.postgres.replay_lsn:
+        give_up_damaged_wal(state)
+    elif not register.follows:
+        state.why = f"{DAMAGED_WAL}; taking a base backup of {register.primary.name}"
+        if ensure_clone(state, register):
+            state.rejoining.cannot_follow = CannotFollow(register.term, DAMAGED_WAL)
+            request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop))
+
+
+def stop_if_past_fork(state: State, register: Register, needed: Rejoin) -> None:
+    """Stop a server whose WAL goes on behind the primary's fork, once it can be rewound."""
+    state.why = f"local WAL has diverged from term {register.term}: waiting to run pg_rewind"
+    if state.settings.paused:
+        state.why += ", once the cluster is resumed"
+    elif state.recent_record(register.primary.name) is None:
+        state.why += f"; the agent of {register.primary.name} is unreachable"
+    elif fork_is_final(register) and primary_serves(state, register):
+        because = ONLY_COPY if needed is Rejoin.CLONE else ""
+        state.rejoining.cannot_follow = CannotFollow(register.term, because)
+        request(state, Stop(immediate=False))
+
+
+def clone_if_stuck(state: State, role: Standby, register: Register) -> None:
+    """Restart, and later clone, a stuck standby: the primary may not have its WAL any more."""
+    postgres = state.postgres
+    end = postgres.position.lsn if postgres.position else 0
+    lsn = max(postgres.replay_lsn, end)
+    # PostgreSQL asks for more only when it has replayed what it has, which may take long. A clone
+    # would not end a delay, a pause or a conflict, and damaged WAL is handled before this.
+    replays = postgres.replay_lsn < end or lsn != state.server.stuck_lsn
+    if state.server.streaming_steadily:
+        state.rejoining.stuck_clones = 0
+    moves = replays or state.server.streaming_steadily or state.settings.nostream
+    if moves or state.settings.paused or not primary_serves(state, register):
+        state.server.stuck_lsn, state.server.stuck_since = lsn, state.now
+        return
+    if postgres.streaming:
+        return  # The next observation shows whether it streams indeed.
+    if avoid_stuck_cascade(state, role, register):
+        return
+    if postgres.upstream_error:
+        state.server.stuck_since = state.now  # Neither a restart nor a clone would let it log in.
+    waited, limit = (
+        state.now - state.server.stuck_since,
+        RECLONING.pause(state.rejoining.stuck_clones + 1),
+    )
+    if waited > STUCK_RESTART and state.process.started_at < state.dcs.register_seen_at:
+        # Its recovery may wait for a timeline of a promotion that came to nothing.
+        state.why = f"{state.why}; restarting PostgreSQL"
+        request(state, Stop(immediate=False))
+    elif waited > limit and can_be_spared(state, register):
+        state.why = f"no WAL from {register.primary.name} for {limit:.0f} s; recloning"
+        if ensure_clone(state, register):
+            state.rejoining.cannot_follow = CannotFollow(register.term, LACKS_WAL)
+            if request(state, Stop(immediate=False)):
+                state.rejoining.stuck_clones += 1
+    elif state.rejoining.stuck_clones and STUCK_RESTART < waited <= limit:
+        state.why += "; the last clone did not help" + next_attempt_at(state.epoch + limit - waited)
+
+
+def keep_data_without_upstream(state: State, register: Register) -> None:
+    """Let a stopped member start with the data that it has while nobody can replace that. It can
+    then lead a standby cluster, or the operator can accept a loss here."""
+    rejoining = state.rejoining
+    if state.durable.stage is not Stage.NONE:
+        return
+    if rejoining.diverged_at and why_upstream_unavailable(state, register):
+        rejoining.diverged_at = 0
+    if state.recent_record_or_dcs(register.primary.name) is None:
+        rejoining.cannot_follow = None
+
+
+def new_data_needed(state: State, register: Register) -> tuple[Rejoin, str] | None:
+    """Whether the stopped server has to be rewound or cloned, and why; None: it can be started."""
+    stage, fails = state.durable.stage, state.process.start_failures >= START_ATTEMPTS
+    found = state.rejoining.cannot_follow
+    diverged = found if found is not None and found.term == register.term else None
+    if state.operations.reinit:
+        return Rejoin.CLONE, "reinitialization was requested"
+    if stage in (Stage.CLONE, Stage.REWIND) or (stage is Stage.REWOUND and fails):
+        return Rejoin.CLONE, "the data directory is unusable"
+    if state.rejoining.diverged_at:
+        return _rejoin_method(state, state.rejoining.diverged_at)
+    if diverged and diverged.clone_because:
+        return Rejoin.CLONE, diverged.clone_because
+    if stage is Stage.REWOUND:
+        return None
+    if diverged:
+        how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
+        return how, "local WAL has diverged from the primary"
+    if fails and not state.rejoining.clone_unproven:
+        return Rejoin.CLONE, "PostgreSQL repeatedly fails to start"
+    return None
