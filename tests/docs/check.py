@@ -1,12 +1,13 @@
 """Finds broken links and wrong commands in the manual: `python -m tests.docs.check`.
 
 Every link and its anchor lead somewhere, every page under docs/ can be reached from README.md, and
-every command and option of pgregent that a page shows exists.
+every command and option of pgregent that a page shows exists. What README.md tells a new operator
+to read stays within its limit of words.
 """
 
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import unquote
@@ -18,6 +19,9 @@ from markdown_it.token import Token
 from pgregent.cli.main import main as pgregent
 
 ROOT = Path(__file__).parents[2]
+MOST_WORDS_BEFORE_PRODUCTION = 6_000
+"""For README.md, and the pages and sections that it links to under BEFORE_PRODUCTION."""
+BEFORE_PRODUCTION = "before-production"
 _MARKDOWN = MarkdownIt("commonmark").enable("table")
 _USE = re.compile(r"(?<![\w.-])(?<!etc/)pgregent(?= )")
 _OPTION = re.compile(r"(?<![\w-])--?[A-Za-z][\w-]*")
@@ -25,25 +29,32 @@ _OPTION = re.compile(r"(?<![\w-])--?[A-Za-z][\w-]*")
 
 @dataclass(slots=True)
 class Page:
-    """What a page has: anchors, links and code, the last two with their lines."""
+    """What a page has: anchors with their lines and levels, and links and code with their lines."""
 
-    anchors: set[str] = field(default_factory=set[str])
+    lines: list[str]
+    anchors: dict[str, tuple[int, int]] = field(default_factory=dict[str, tuple[int, int]])
     links: list[tuple[int, str]] = field(default_factory=list[tuple[int, str]])
     code: list[tuple[int, str]] = field(default_factory=list[tuple[int, str]])
+
+    def section(self, anchor: str) -> range:
+        """The numbers of a section's lines, with its subsections; for "", those of the page."""
+        first, level = self.anchors[anchor] if anchor else (1, 0)
+        later = (line for line, other in self.anchors.values() if line > first and other <= level)
+        return range(first, next(later, len(self.lines) + 1))
 
 
 def read(text: str) -> Page:
     """Take a page in Markdown apart."""
-    page, line, heading = Page(), 1, False
+    page, line, level = Page(text.split("\n")), 1, 0
     for token in _MARKDOWN.parse(text):
         line = token.map[0] + 1 if token.map else line
         if token.type in ("fence", "code_block"):
             page.code += _commands(token.content, line + (token.type == "fence"))
         elif token.type == "inline":
             _read_inline(page, token, line)
-            if heading:
-                page.anchors.add(_anchor(token, page.anchors))
-        heading = token.type == "heading_open"
+            if level:
+                page.anchors[_anchor(token, page.anchors)] = line, level
+        level = int(token.tag[1]) if token.type == "heading_open" else 0
     return page
 
 
@@ -63,7 +74,7 @@ def _read_inline(page: Page, token: Token, line: int) -> None:
             page.links.append((line, str(target)))
 
 
-def _anchor(heading: Token, taken: set[str]) -> str:
+def _anchor(heading: Token, taken: Collection[str]) -> str:
     """As GitHub makes it of the heading's text."""
     text = "".join(part.content for part in heading.children or ())
     anchor = re.sub(r"[^\w\- ]", "", text.lower()).replace(" ", "-")
@@ -73,7 +84,7 @@ def _anchor(heading: Token, taken: set[str]) -> str:
 
 def mistakes(root: Path) -> Iterator[str]:
     """One line for each mistake in the manual of the repository `root`."""
-    files = [root / "README.md", *root.glob("docs/**/*.md"), *root.glob("tests/**/README*.md")]
+    files = [*root.glob("*.md"), *root.glob("docs/**/*.md"), *root.glob("tests/**/README*.md")]
     pages = {file.resolve(): read(file.read_text(encoding="utf-8")) for file in sorted(files)}
     reached = _reached((root / "README.md").resolve(), pages)
     for file, page in pages.items():
@@ -85,6 +96,29 @@ def mistakes(root: Path) -> Iterator[str]:
             yield from (f"{name}:{line}: {why}" for why in wrong_uses(text))
         if name.parts[0] == "docs" and file not in reached:
             yield f"{name}: no page that README.md leads to has a link to it"
+    yield from _too_long((root / "README.md").resolve(), pages)
+
+
+def _too_long(readme: Path, pages: dict[Path, Page]) -> Iterator[str]:
+    """Words are counted as by `wc -w`."""
+    if BEFORE_PRODUCTION not in pages[readme].anchors:
+        yield f"README.md: there is no section #{BEFORE_PRODUCTION}"
+        return
+    listing = pages[readme].section(BEFORE_PRODUCTION)
+    links = [link for line, link in pages[readme].links if line in listing]
+    targets = [_target(readme, link) for link in links if not _broken(readme, link, pages)]
+    lines = {
+        (file, line)
+        for file, anchor in [(readme, ""), *targets]
+        if file in pages
+        for line in pages[file].section(anchor)
+    }
+    words = sum(len(pages[file].lines[line - 1].split()) for file, line in lines)
+    if words > MOST_WORDS_BEFORE_PRODUCTION:
+        yield (
+            f"README.md: a new operator has to read {words} words, and the limit is "
+            f"{MOST_WORDS_BEFORE_PRODUCTION}"
+        )
 
 
 def _target(file: Path, link: str) -> tuple[Path, str]:

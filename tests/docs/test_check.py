@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.check import mistakes
+from tests.docs.check import MOST_WORDS_BEFORE_PRODUCTION, mistakes
 
-README = "# Demo\n\nSee [the page](docs/page.md#two-words).\n"
+README = "# Demo\n\n## Before production\n\nSee [the page](docs/page.md#two-words).\n"
 PAGE = """\
 # A page
 
@@ -57,5 +57,19 @@ def test_each_mistake_is_named_with_its_line(
 
 
 def test_a_page_that_no_link_leads_to(tmp_path: Path) -> None:
-    (mistake,) = found(tmp_path, PAGE, readme="# Demo\n")
+    (mistake,) = found(tmp_path, PAGE, readme="## Before production\n")
     assert mistake == "docs/page.md: no page that README.md leads to has a link to it"
+
+
+@pytest.mark.parametrize(("heading", "counts"), [("### Within", True), ("## Beside", False)])
+def test_only_the_listed_sections_count_as_required_reading(
+    tmp_path: Path, heading: str, counts: bool
+) -> None:
+    page = f"{PAGE}\n{heading}\n\n{'word ' * MOST_WORDS_BEFORE_PRODUCTION}\n"
+    places = [mistake.partition(":")[0] for mistake in found(tmp_path, page)]
+    assert places == ["README.md"] * counts
+
+
+def test_the_readme_has_to_list_the_required_reading(tmp_path: Path) -> None:
+    (mistake,) = found(tmp_path, PAGE, readme="[page](docs/page.md)\n")
+    assert "#before-production" in mistake

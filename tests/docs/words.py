@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-CHECKED = ("README.md", "docs/**/*", "src/pgregent/**/*", "deploy/**/*")
+CHECKED = ("*.md", "docs/**/*", "src/pgregent/**/*", "deploy/**/*")
 SUFFIXES = {".md", ".py", ".js", ".html", ".svg", ".yml", ".yaml", ".service"}
 
 RETIRED = {
