@@ -62,7 +62,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--scale", type=_positive, default=workloads.SCALE, help="pgbench's scale")
     add("--json", type=Path, default=results.FILE, help="where the results are stored")
     add("--resume", action="store_true", help="add only the rounds that the stored results lack")
-    add("--report", action="store_true", help="only write the stored results into the manual")
+    add("--report", action="store_true", help="print the stored results, and update the manual")
     return parser
 
 
@@ -74,7 +74,9 @@ def main() -> None:
     if not options.json.parent.is_dir():
         parser.exit(2, f"directory {options.json.parent} does not exist\n")
     if options.report:
-        fill(PAGE, "targets", table.text(results.read(options.json)))
+        stored = results.read(options.json)
+        fill(PAGE, "targets", table.excerpt(stored))
+        emit(table.text(stored))
         return
     # Exit as on Ctrl-C, so that every cluster is stopped.
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))

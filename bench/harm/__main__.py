@@ -50,7 +50,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     add("--json", type=Path, default=results.FILE, help="another file for the results")
     add("--logs", type=Path, help="keep all logs in this directory, not only those of failures")
     add("--bin-dir", type=Path, help="PostgreSQL's programs")
-    add("--report", action="store_true", help="only write the stored results into the manual")
+    add("--report", action="store_true", help="only print the results, and update the manual")
     options = parser.parse_args(arguments)
     if options.jobs < 1:
         parser.error(f"--jobs is {options.jobs}: it must be at least 1")
@@ -92,8 +92,8 @@ def main() -> None:
         _measure(options)
     found = results.read(options.json)
     if options.report or options.json == results.FILE:
-        fill(PAGE, "harm", table.text(found))
-    print(table.verdict(found), end="")
+        fill(PAGE, "harm", table.excerpt(found))
+    print(table.text(found), end="")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,5 @@
-"""The results as Markdown: a table for each mode, and the cells that miss the target."""
+"""The results as Markdown: a table for each mode, and the cells that miss the target. The manual
+gets an excerpt."""
 
 from itertools import product
 from statistics import median
@@ -19,6 +20,11 @@ from bench.tables import markdown
 
 _TITLES = {PGREGENT: "pgregent", PATRONI: "Patroni"}
 _PLACES = tuple(product(MODES, MEMBERS, FAULTS))
+_EXCERPT = (
+    *((name, 3) for name in ("primary-2", "primary-15", "primary-60", "everything-60")),
+    *(("flapping", 3), ("dead", 3), ("standby-5", 2)),
+)
+"""Fault and members of the manual's rows. They show each kind of harm that pgregent does."""
 
 
 def summary(cell: Cell | None) -> str:
@@ -34,7 +40,7 @@ def summary(cell: Cell | None) -> str:
 
 
 def text(results: Results) -> str:
-    """Return the part of the page that a run writes."""
+    """Return everything that was measured."""
     modes = [mode for mode in MODES if any(c.entrant.mode == mode for c in results.cells)]
     parts = [
         _setups(results),
@@ -42,6 +48,21 @@ def text(results: Results) -> str:
         verdict(results),
         _failures(results),
     ]
+    return "".join(f"{part}\n" for part in parts if part)
+
+
+def excerpt(results: Results) -> str:
+    """Return the part of the page that a run writes: some rows, and the verdict on all cells."""
+    faults = {fault.name: fault for fault in FAULTS}
+    header = ["3 members", *(f"{_TITLES[name]}, {mode}" for mode in MODES for name in COMPETITORS)]
+    rows = [
+        [
+            faults[name].title + ("" if members == 3 else f" ({members} members)"),
+            *(cell for mode in MODES for cell in _cells(results, mode, members, faults[name])),
+        ]
+        for name, members in _EXCERPT
+    ]
+    parts = [_setups(results), markdown(header, rows), verdict(results), _failures(results)]
     return "".join(f"{part}\n" for part in parts if part)
 
 
@@ -79,14 +100,17 @@ def _label(mode: str, members: int, fault: Fault) -> str:
 
 def _table(results: Results, mode: str) -> str:
     header = [mode, *(f"{_TITLES[name]}, {n} members" for n in MEMBERS for name in COMPETITORS)]
-    rows: list[list[str]] = []
-    for fault in FAULTS:
-        row = [fault.title]
-        for members in MEMBERS:
-            own, patronis = map(summary, _pair(results, mode, members, fault))
-            row += [f"**{own}**" if _misses(results, mode, members, fault) else own, patronis]
-        rows.append(row)
+    rows = [
+        [fault.title, *(cell for n in MEMBERS for cell in _cells(results, mode, n, fault))]
+        for fault in FAULTS
+    ]
     return markdown(header, rows)
+
+
+def _cells(results: Results, mode: str, members: int, fault: Fault) -> list[str]:
+    """Return pgregent's cell, bold if it misses the target, and Patroni's."""
+    own, patronis = map(summary, _pair(results, mode, members, fault))
+    return [f"**{own}**" if _misses(results, mode, members, fault) else own, patronis]
 
 
 def _setups(results: Results) -> str:

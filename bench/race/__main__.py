@@ -16,7 +16,7 @@ from bench.race.picture import draw
 from bench.race.plan import COMPETITORS, Plan
 from bench.race.rounds import FAULTS
 from bench.race.run import run
-from bench.race.table import mode_name, text
+from bench.race.table import excerpt, mode_name, text
 from bench.workloads import EMPTY, NAMES, SCALE, Workload
 from tests.page import PAGE, fill
 
@@ -39,7 +39,7 @@ def parse(arguments: Sequence[str]) -> tuple[argparse.Namespace, Plan]:
     add("--scale", default=str(SCALE), help="pgbench's scale of a database in use: %(default)s")
     add("--slices", default="3", help="comparisons of the commit rate per round: %(default)s")
     add("--add", action="store_true", help="add to the stored results instead of replacing them")
-    add("--report", action="store_true", help="only rewrite the table and chart")
+    add("--report", action="store_true", help="only print the results, and update the manual")
     options = parser.parse_args(arguments)
     if (options.report or options.add) and not results.FILE.exists():
         parser.exit(2, f"{results.FILE} does not exist: `make race` writes it\n")
@@ -91,10 +91,11 @@ def _exit_on_signal(number: int, _frame: object) -> None:
 
 
 def report(file: Path, page: Path, picture: Path) -> None:
-    """Write the table into the page, and draw the chart."""
+    """Print all tables, write an excerpt into the page, and draw the chart."""
     found = results.read(file)
     picture.write_text(draw(found))
-    fill(page, "race", text(found, picture.name))
+    fill(page, "race", excerpt(found, picture.name))
+    print(text(found), end="")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,5 @@
-"""The results as a Markdown table for each workload. The best figures of each mode are bold."""
+"""The results as a Markdown table for each workload. The best figures of each mode are bold.
+The manual gets an excerpt."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -14,6 +15,7 @@ from bench.workloads import EMPTY
 
 _COLUMNS = (*(fault.name for fault in FAULTS), "redundant again", "late commits", "lost rows")
 _COST_COLUMNS = ("memory, MB", "CPU, %", "commits, %")
+_EXCERPT_OMITS = ("late commits", "commits, %")
 _UNFENCED = (
     "† Without fencing: a frozen primary was still acknowledging commits, beside the new primary,"
     f" {THAWED_S:g} s after it was thawed."
@@ -35,13 +37,9 @@ def mode_name(synchronous: bool) -> str:
     return "synchronous" if synchronous else "asynchronous"
 
 
-def text(results: Results, picture: str) -> str:
-    """Return the part of the page that a race writes."""
-    raced = {each.workload for each in (*results.rounds, *results.failures)}
-    parts = [f"![Write downtime of each tool]({picture})\n"]
-    parts += [_table(results, workload) for workload in WORKLOADS if workload in raced]
-    if any("†" in part for part in parts):
-        parts.append(f"{_UNFENCED}\n")
+def text(results: Results) -> str:
+    """Return everything that was measured."""
+    parts = _with_footnote([_table(results, workload) for workload in _raced(results)])
     parts += [
         f"**{f.competitor}, {mode_name(f.synchronous)}, {WORKLOADS[f.workload]}, failed:**"
         f" {f.why}\n"
@@ -50,10 +48,29 @@ def text(results: Results, picture: str) -> str:
     return "\n".join([*parts, ""])
 
 
-def _table(results: Results, workload: str) -> str:
+def excerpt(results: Results, picture: str) -> str:
+    """Return the part of the page that a race writes: the lightest workload, as in the chart."""
+    tables = [_table(results, workload, _EXCERPT_OMITS) for workload in _raced(results)[:1]]
+    parts = [f"![Write downtime of each tool]({picture})\n", *_with_footnote(tables)]
+    if failed := dict.fromkeys(f.competitor for f in results.failures):
+        parts.append(f"Some rounds of {' and '.join(failed)} failed, and are not included.\n")
+    return "\n".join([*parts, ""])
+
+
+def _raced(results: Results) -> list[str]:
+    raced = {each.workload for each in (*results.rounds, *results.failures)}
+    return [workload for workload in WORKLOADS if workload in raced]
+
+
+def _with_footnote(tables: list[str]) -> list[str]:
+    return [*tables, f"{_UNFENCED}\n"] if any("†" in table for table in tables) else tables
+
+
+def _table(results: Results, workload: str, omitted: Sequence[str] = ()) -> str:
     """Return a row for every competitor that began the workload, even without measurements, and
     name the cells that were won without fencing."""
-    columns = (*_COLUMNS, *(_COST_COLUMNS if workload == EMPTY else ()))
+    measured = (*_COLUMNS, *(_COST_COLUMNS if workload == EMPTY else ()))
+    columns = [name for name in measured if name not in omitted]
     entries = (*results.rounds, *results.failures)
     begun = {(e.competitor, e.synchronous) for e in entries if e.workload == workload}
     rows: list[list[str]] = []

@@ -1,4 +1,5 @@
-"""The results as Markdown: each case beside its floor and its target, and the phases."""
+"""The results as Markdown: each case beside its floor and its target, and the phases. The manual
+gets an excerpt."""
 
 from collections.abc import Callable, Sequence
 from statistics import median
@@ -13,20 +14,55 @@ from pgregent.agent.downtime import PHASES
 
 _TITLES = {EMPTY: "empty", IN_USE: "in use", BULK_LOAD: "in use, with a bulk load"}
 _DOWNTIME = ("rounds", "median", "worst", "floor", "target", "result", "lost rows")
+_MISSED = "**missed**"
 
 Cells = Callable[[Results, str, Case], list[str]]
 _PHASE_TITLES = tuple("elected" if phase == "appointed" else phase for phase in PHASES)
 
 
 def text(results: Results) -> str:
-    """Return the part of the page that `make bench` writes."""
+    """Return everything that was measured."""
     paragraphs = [
-        f"Measured on {results.date} at pgbench scale {results.scale}: {results.machine}.\n",
+        _setup(results),
         _table(results, "write downtime, ms", _DOWNTIME, _downtime),
         *_notes(results),
         _table(results, "median of each phase, ms", _PHASE_TITLES, _phases),
     ]
     return "\n".join(paragraphs) + "\n"
+
+
+def excerpt(results: Results) -> str:
+    """Return the part of the page that `make bench` writes: a column for each workload."""
+    rows = [
+        [
+            case.title,
+            *(_short_downtime(results, workload, case) for workload in _TITLES),
+            str(sum(r.measured.lost for r in results.rounds if r.case == case.name)),
+        ]
+        for case in CASES
+        if any(r.case == case.name for r in results.rounds)
+    ]
+    paragraphs = [
+        _setup(results),
+        markdown(["ms, median–worst (floor)", *_TITLES.values(), "lost rows"], rows),
+        *filter(None, [_rates(results, IN_USE)]),
+    ]
+    if failed := [f"`{f.case}`, {_TITLES[f.workload]}" for f in results.failures]:
+        paragraphs.append(f"Rounds that failed, and are not included: {'; '.join(failed)}.\n")
+    return "\n".join(paragraphs) + "\n"
+
+
+def _setup(results: Results) -> str:
+    return f"Measured on {results.date} at pgbench scale {results.scale}: {results.machine}.\n"
+
+
+def _short_downtime(results: Results, workload: str, case: Case) -> str:
+    if not results.of(workload, case.name):
+        return "-"
+    _, middle, worst, floor, _, verdict, _ = _downtime(results, workload, case)
+    return (
+        f"**{middle}**–{worst} ({floor})" if verdict == _MISSED else f"{middle}–{worst} ({floor})"
+    )
 
 
 def _table(results: Results, title: str, header: Sequence[str], cells: Cells) -> str:
@@ -47,7 +83,7 @@ def _downtime(results: Results, workload: str, case: Case) -> list[str]:
     middle, comparison = median(_times(rounds)), ["-"] * 3
     if floors := _times(results.of(workload, case.floor)):
         target = case.target_ms(workload, median(floors))
-        verdict = "met" if middle <= target else "**missed**"
+        verdict = "met" if middle <= target else _MISSED
         comparison = [f"{median(floors):,.0f}", f"{target:,.0f}", verdict]
     lost = sum(each.lost for each in rounds)
     return [

@@ -12,7 +12,7 @@ from bench.harm.faults import BY_NAME, FAULTS
 from bench.harm.history import Commit, History, Reign
 from bench.harm.results import Cell, Entrant, Harm, Results, changing, read
 from bench.harm.run import Run
-from bench.harm.table import text
+from bench.harm.table import excerpt, text
 from bench.harm.target import misses
 
 OWN, PATRONIS = Entrant("pgregent", "asynchronous", 3), Entrant("patroni", "asynchronous", 3)
@@ -81,7 +81,8 @@ def test_the_page_lists_misses_and_failures_and_counts_no_unknown_cell_as_met() 
         replace(make_cell(OWN, "lossy"), failure="no standby"),
     ]
 
-    page = text(Results({"pgregent": "1.0", "patroni": "4.1"}, cells))
+    results = Results({"pgregent": "1.0", "patroni": "4.1"}, cells)
+    page, short = text(results), excerpt(results)
 
     assert "| primary cut off, 5 s | - | - | **0.8 L15 F1** | 0 |" in page
     assert "| primary loses power | - | - | 0 | failed |" in page
@@ -90,6 +91,8 @@ def test_the_page_lists_misses_and_failures_and_counts_no_unknown_cell_as_met() 
     assert "- asynchronous, 3 members, 5 % packet loss, 30 s: failed\n" in page
     assert "**Patroni, asynchronous, 3 members, primary loses power, failed:** no primary" in page
     assert "median load of 2.0 and at most 9.0" in page
+    assert "| primary loses power | - | - | 0 | failed |" in short
+    assert "primary cut off, 5 s: lost rows 15 against 0" in short, "a miss outside its rows"
 
 
 def test_concurrent_runs_keep_each_others_cells_and_replace_their_own(tmp_path: Path) -> None:

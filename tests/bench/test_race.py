@@ -15,7 +15,7 @@ from bench.race.plan import Entrant, Heat
 from bench.race.results import Failure, Results, read
 from bench.race.rounds import FAULTS, NODE_FROZEN, Fault, Round, count_late
 from bench.race.run import Race
-from bench.race.table import text
+from bench.race.table import excerpt, text
 from bench.workloads import BULK_LOAD, EMPTY, Workload
 from pgregent.drill.history import Attempt
 
@@ -57,9 +57,10 @@ def test_the_page_and_the_picture_come_from_stored_results(stored: Path) -> None
     assert f"]({picture.name})" in written
     assert [title for title, *_ in table].count(QUICK) == 2, "synchronous and asynchronous"
     assert (rows[QUICK][:2], rows[SLOW][:2]) == (["1", "**0.25**"], ["1", "25"])
-    assert rows[QUICK][-1] == "97 ± 2"
     assert set(rows[BROKEN][1:]) == {"-"}
-    assert f"{BROKEN}, synchronous, empty database, failed:** its monitor does not start" in written
+    assert BROKEN in written.rpartition("|")[2], "the failure is noted below the table"
+    everything = text(read(stored))
+    assert "| 97 ± 2 |" in everything and "its monitor does not start" in everything
     drawn = ElementTree.parse(picture).getroot()
     words = {found.text for found in drawn.iter(f"{SVG}text")}
     assert {QUICK, SLOW, "a 1", BROKEN, "not measured"} <= words
@@ -74,7 +75,7 @@ def test_the_table_says_who_wins_by_not_fencing() -> None:
             replace(each, workload=BULK_LOAD, unfenced=title == QUICK)
             for each in make_rounds(title, False, outage_s)
         ]
-    written = text(results, "race.svg")
+    written = excerpt(results, "race.svg")
     assert f"| {QUICK} | 1 | **0.25** | **0.25** † | **0.25** † | **0.25** |" in written
     assert f'{QUICK} wins "node killed" in asynchronous mode by not fencing.' in written
     assert "| bulk load |" in written and "| floor | 1 | 0.10 |" in written

@@ -9,7 +9,7 @@ from bench.measurement import Measurement
 from bench.targets.cases import CASES
 from bench.targets.results import Failure, Results, Round, read
 from bench.targets.run import schedule
-from bench.targets.table import text
+from bench.targets.table import excerpt, text
 from bench.workloads import BULK_LOAD, EMPTY, IN_USE
 
 CASE = {case.name: case for case in CASES}
@@ -54,6 +54,9 @@ def test_each_case_is_compared_with_its_own_floor(tmp_path: Path) -> None:
     assert "| node killed, synchronous | 7 | - | - | - | 80 | - | - |" in page
     assert "In use, pgbench reached a median of 640 of 1,000 transactions/s" in page
     assert "`clean shutdown` failed (in use):** no promotion" in page
+    short = excerpt(results)
+    assert "| node killed, synchronous | **210**–1,200 (100) | 210–1,200 (200) | - | 6 |" in short
+    assert "`clean shutdown`" in short
 
 
 def test_floors_and_cases_take_turns_and_stored_rounds_are_not_repeated() -> None:

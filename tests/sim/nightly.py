@@ -11,7 +11,7 @@ from typing import Any
 from pgregent.core.errors import Refused
 from tests.page import PAGE, fill
 from tests.sim.pool import play_on_all_cores
-from tests.sim.tally import Tally, core_hash, version_note
+from tests.sim.tally import Tally, core_hash
 
 TALLY = PAGE.parent / "proof" / "simulation.json"
 SAVE_EVERY = 10.0
@@ -83,18 +83,17 @@ class StoredTally:
 
 
 def report(page: Path = PAGE, path: Path = TALLY) -> None:
-    """Write the stored totals into the page, with a note if the core has changed since."""
-    core = json.loads(path.read_text())["core"] if path.exists() else ""
-    fill(page, "simulation", _summary(StoredTally(path, core)))
+    """Write the stored totals into the page, unless the core has changed since."""
+    fill(page, "simulation", _summary(StoredTally(path)))
 
 
 def _summary(proof: StoredTally) -> str:
     tally = proof.tally
     if not tally.schedules:
-        return "No runs have been recorded yet.\n"
+        return "No totals have been recorded for this version.\n"
     faults, bad = sum(tally.fault_counts.values()), len(tally.failures)
     result = f"{bad} {'run' if bad == 1 else 'runs'} failed" if bad else "No run failed"
     return (
         f"{tally.schedules:,} runs had {faults:,} faults, {tally.terms:,} terms and "
-        f"{tally.acked:,} acknowledged commits. {result}.\n{version_note(proof.core)}"
+        f"{tally.acked:,} acknowledged commits. {result}.\n"
     )

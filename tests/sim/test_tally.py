@@ -89,7 +89,7 @@ def test_totals_continue_from_the_stored_file(tmp_path: Path) -> None:
     assert (other.first, other.next, other.tally) == (4, 4, Tally())
 
 
-def test_the_page_shows_stored_totals_and_marks_an_earlier_core(tmp_path: Path) -> None:
+def test_the_page_shows_the_totals_of_this_core_only(tmp_path: Path) -> None:
     path, page = tmp_path / "tally.json", tmp_path / "page.md"
     page.write_text("before\n<!-- simulation -->\nold\n<!-- end of simulation -->\nafter\n")
     proof = StoredTally(path)
@@ -100,13 +100,14 @@ def test_the_page_shows_stored_totals_and_marks_an_earlier_core(tmp_path: Path) 
     report(page, path)
     text = page.read_text()
     assert "1,200 runs" in text and "5,600 faults" in text and "3,400 acknowledged" in text
-    assert "1 run failed" in text and "earlier version" not in text
+    assert "1 run failed" in text
     assert "old" not in text and text.startswith("before") and text.endswith("after\n")
     path.write_text(path.read_text().replace(core_hash(), "another"))
     report(page, path)
-    assert "1,200 runs" in page.read_text() and "earlier version" in page.read_text()
+    without_totals = page.read_text()
+    assert "1,200" not in without_totals
     report(page, tmp_path / "missing.json")
-    assert "No runs have been recorded" in page.read_text()
+    assert page.read_text() == without_totals
 
 
 @pytest.mark.parametrize("text", ["", "{}", "[1]", '{"seeds": [1]}'])
