@@ -30,10 +30,10 @@ def test_the_page_has_the_metrics_that_agents_serve() -> None:
     assert set(METRIC.findall(PAGE)) == served()
 
 
-def test_each_metric_is_explained() -> None:
+def test_each_metric_is_in_a_table() -> None:
     rows = PAGE.partition("## Metrics")[2].splitlines()
-    explained = {name for row in rows if row.startswith("| `") for name in METRIC.findall(row)}
-    assert explained == served()
+    listed = {name for row in rows if row.startswith("|") for name in METRIC.findall(row)}
+    assert listed == served()
 
 
 def announced() -> Iterator[str]:

@@ -1,5 +1,6 @@
 """docs/configuration.md says what the schema says."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -23,11 +24,16 @@ def test_every_key_is_described_and_named_once() -> None:
     assert len(names) == len(set(names))
 
 
-def test_every_key_has_a_line() -> None:
+def entry(key: str) -> str:
+    """A pattern for the key at the start of a line, or in the sentence of keys without effect."""
+    return rf"(?m)(^- |^These keys.*)`{re.escape(key)}`"
+
+
+def test_every_key_is_listed_once() -> None:
     lines = tables()["keys"].replace(".ROLE.", ".superuser.")
     same = ("postgresql.authentication.replication.", "postgresql.authentication.rewind.")
     keys = {row.key for row in rows() if not row.key.startswith(same)}
-    assert {key for key in keys if lines.count(f"\n| `{key}`") != 1} == set()
+    assert {key for key in keys if len(re.findall(entry(key), lines)) != 1} == set()
 
 
 def test_parts_take_the_place_of_what_is_between_their_marks() -> None:

@@ -24,20 +24,21 @@ REFUSED = sorted(
 )
 
 
-def named(heading: str) -> list[str]:
-    """The keys in the first column of the table below that heading."""
+def named(heading: str, column: int = 0) -> list[str]:
+    """The keys in that column of the table below that heading."""
     _, _, section = PAGE.read_text().partition(f"## {heading}\n")
-    cells = re.findall(r"^\| (`.+?) \|", section.partition("\n## ")[0], re.MULTILINE)
+    lines = re.findall(r"^\| (.+) \|$", section.partition("\n## ")[0], re.MULTILINE)
+    cells = [line.split(" | ")[column] for line in lines]
     keys = [key for cell in cells for key in re.findall("`([^`]+)`", cell)]
     return [one for key in keys for one in dict.fromkeys(key.replace("ROLE", r) for r in ROLES)]
 
 
 def test_all_refused_keys_are_named_once() -> None:
-    assert sorted(named("Keys that are refused")) == REFUSED
+    assert sorted(named("Keys that are refused", 1)) == REFUSED
 
 
 def test_all_ignored_keys_are_named_once() -> None:
-    assert sorted(named("Keys without effect")) == sorted(IGNORED_KEYS)
+    assert sorted(named("Keys without effect", 1)) == sorted(IGNORED_KEYS)
 
 
 def test_the_keys_that_differ_are_accepted_and_have_an_effect() -> None:

@@ -1,6 +1,5 @@
-"""Generates the tables of docs/commands.md: `python -m tests.docs.command_tables`."""
+"""Generates the list in docs/commands.md: `python -m tests.docs.command_tables`."""
 
-import inspect
 import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -31,28 +30,27 @@ def commands(
 
 def tables() -> Mapping[str, str]:
     """Return each generated part of the page, by the name of the markers that enclose it."""
-    overview = ["| command | what it does |", "|---|---|"]
-    for name, context in commands():
-        anchor = name.replace(" ", "-")
-        short = context.command.get_short_help_str(limit=200)
-        overview.append(f"| [`{name}`](#{anchor}) | {short} |")
-    details = (_details(name, context) for name, context in commands())
-    return {"commands": "\n".join(overview), "options": "\n\n".join(details)}
+    return {"commands": "\n\n".join(_entry(name, context) for name, context in commands())}
 
 
-def _details(name: str, context: click.Context) -> str:
+def _entry(name: str, context: click.Context) -> str:
+    """Return a command's heading, purpose, arguments and options. The rest is left to `--help`."""
     command = context.command
-    usage = " ".join((context.command_path, *command.collect_usage_pieces(context)))
-    parts = [f"### {name}", f"`{usage}`", inspect.cleandoc(command.help or "")]
-    options = [p for p in command.params if isinstance(p, click.Option)]
-    records = [o.get_help_record(context) for o in options if not _SHARED.intersection(o.opts)]
-    if lines := [f"| `{_cell(r[0])}` | {_cell(r[1])} |" for r in records if r is not None]:
-        parts.append("\n".join(("| option | meaning |", "|---|---|", *lines)))
-    return "\n\n".join(parts)
+    options = [
+        _option(p)
+        for p in command.params
+        if isinstance(p, click.Option) and not p.hidden and not _SHARED.intersection(p.opts)
+    ]
+    arguments = [piece for piece in command.collect_usage_pieces(context) if piece != "[OPTIONS]"]
+    usage = " ".join((context.command_path, *options, *arguments))
+    return f"### {name}\n\n{command.get_short_help_str(limit=200)}\n\n    {usage}"
 
 
-def _cell(text: str) -> str:
-    return " ".join(text.split()).replace("|", r"\|")
+def _option(option: click.Option) -> str:
+    name = max(option.opts, key=len)
+    if not option.is_flag:
+        name += f" {option.metavar or (option.name or '').upper()}"
+    return name if option.required else f"[{name}]"
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Generates the tables of docs/configuration.md: `python -m tests.docs.config_tables`."""
+"""Generates the keys of docs/configuration.md: `python -m tests.docs.config_tables`."""
 
 import re
 import sys
@@ -9,13 +9,13 @@ from pathlib import Path
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
-from pgregent.config.downtime import downtime_table, estimate_downtime
-from pgregent.config.dynamic import Dcs
-from pgregent.config.schema import AgentConfig, Pgregent
+from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.base import NO_EFFECT, needs_restart, section_in, spellings
-from pgregent.config.types import DescribedValidator
+from pgregent.config.types import FLAG, DescribedValidator
 
 _ROLE = re.compile(r"\.(superuser|replication|rewind)\.")
+_CHOICES = re.compile(r"[a-z-]+(, [a-z-]+)+")
+"""The page omits ranges of numbers: the error for a wrong value has them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,37 +32,32 @@ class Row:
 
 
 def rows(
-    model: type[BaseModel] = AgentConfig,
-    prefix: str = "",
-    optional: str = "",
-    *,
-    restart: bool = True,
+    model: type[BaseModel] = AgentConfig, prefix: str = "", *, restart: bool = True
 ) -> Iterator[Row]:
-    """Yield every key in schema order. `optional` names the enclosing section that may be omitted.
-    `restart` is False inside a section that is reloaded as a whole."""
+    """Yield every key in schema order. `restart` is False inside a section that is reloaded as a
+    whole."""
     for name, info in model.model_fields.items():
         names = spellings(name, info)
         key = f"{prefix}{names[0]}"
         section = section_in(info)
         if section is not None:
-            inner = key if info.default is None else optional
             waits = restart and needs_restart(info)
-            yield from rows(section, f"{key}.", inner, restart=waits)
+            yield from rows(section, f"{key}.", restart=waits)
             continue
         validator = next((m for m in info.metadata if isinstance(m, DescribedValidator)), None)
         yield Row(
             key=key,
             aliases=names[1:],
-            default=_default(info, optional),
+            default=_default(info),
             values=validator.expects if validator else "",
             meaning=info.description or "",
             restart=restart and needs_restart(info),
         )
 
 
-def _default(info: FieldInfo, optional: str) -> str:
+def _default(info: FieldInfo) -> str:
     if info.is_required():
-        return f"required in `{optional}`" if optional else "required"
+        return "required"
     match info.default:
         case bool() as flag:
             return "true" if flag else "false"
@@ -74,26 +69,34 @@ def _default(info: FieldInfo, optional: str) -> str:
             return str(value)
 
 
-def key_tables() -> str:
-    """Return the keys as Markdown: a table per section, and one for the keys without effect."""
-    sections: dict[str, dict[str, str]] = {}
+def key_lists() -> str:
+    """Return the keys as Markdown: a list per section, and the names of the keys without effect."""
+    sections: dict[str, dict[str, Row]] = {}
     no_effect: list[str] = []
     for row in rows():
-        key = _ROLE.sub(".ROLE.", row.key)
-        names = " or ".join(f"`{name}`" for name in (key, *row.aliases))
+        key = _ROLE.sub(".ROLE.", row.key)  # The three roles have the same keys.
         if row.meaning.startswith(NO_EFFECT):
-            no_effect.append(f"| {names} | {row.meaning.removeprefix(f'{NO_EFFECT}: ')} |")
-            continue
-        restart = "restart" if row.restart else ""
-        line = f"| {names} | {row.default} | {row.values} | {restart} | {row.meaning} |"
-        # The three roles have the same keys.
-        sections.setdefault(_section_of(key), {}).setdefault(key, line)
-    head = "| key | default | values | change | meaning |\n|---|---|---|---|---|"
-    parts = [
-        "\n".join((f"### {title}\n", head, *lines.values())) for title, lines in sections.items()
-    ]
-    parts.append("\n".join(("### Keys without effect\n", "| key | why |", "|---|---|", *no_effect)))
-    return "\n\n".join(parts)
+            no_effect.append(f"`{key}`")
+        else:
+            sections.setdefault(_section_of(key), {}).setdefault(key, row)
+    parts = [_section(title, keys) for title, keys in sections.items()]
+    ignored = f"These keys of Patroni get a warning that says why: {', '.join(no_effect)}."
+    return "\n\n".join((*parts, "### Keys without effect", ignored))
+
+
+def _section(title: str, keys: Mapping[str, Row]) -> str:
+    all_restart = len(keys) > 1 and all(row.restart for row in keys.values())
+    lines = [f"### {title}\n", *(["Changes need a restart of the agent.\n"] if all_restart else [])]
+    for key, row in keys.items():
+        names = " or ".join(f"`{name}`" for name in (key, *row.aliases))
+        choices = (
+            row.values if _CHOICES.fullmatch(row.values) and row.values != FLAG.expects else ""
+        )
+        facts = [row.default, choices and f"one of {choices}"]
+        known = "; ".join(filter(None, facts))
+        mark = "†" if row.restart and not all_restart else ""
+        lines.append(f"- {names}{mark}{known and f' ({known})'}: {row.meaning}")
+    return "\n".join(lines)
 
 
 def _section_of(key: str) -> str:
@@ -106,14 +109,7 @@ def _section_of(key: str) -> str:
 
 def tables() -> Mapping[str, str]:
     """Return the generated parts of the page, keyed by the name in their marker comments."""
-    synchronous = downtime_table(estimate_downtime(Pgregent(), Dcs(synchronous_mode="on")))
-    asynchronous = downtime_table(estimate_downtime(Pgregent(), Dcs()))
-    note = (
-        "With `synchronous_mode: off`, a failover can lose the latest commits. To prevent split "
-        "brain,\nit waits until the old primary's PostgreSQL has stopped or its lease has expired:"
-    )
-    found = f"{synchronous}\n\n{note}\n\n{asynchronous}"
-    return {"keys": key_tables(), "outages": found}
+    return {"keys": key_lists()}
 
 
 def fill_page(page: str, parts: Mapping[str, str]) -> str:

@@ -1,6 +1,5 @@
 """Estimates the write downtime of each kind of fault from the settings."""
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pgregent.config.dynamic import Dcs
@@ -167,10 +166,3 @@ def _standby_lost(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
             own.suspect_after + SYNC_SET_CHANGE_S,
         ),
     )
-
-
-def downtime_table(rows: Sequence[Downtime]) -> str:
-    """Return the formulas as a Markdown table. Measured times belong in docs/benchmarks.md."""
-    lines = ["| fault | write downtime |", "|---|---|"]
-    lines += [f"| {r.fault} | {'none: ' if r.seconds == 0 else ''}{r.formula} |" for r in rows]
-    return "\n".join(lines)
