@@ -18,17 +18,16 @@ RUN apt-get update -y && \
 ENV LANG=C.UTF-8 PATH="/opt/pgregent-venv/bin:$PATH"
 
 # The dependencies have their own layer, so that a change of the source does not install them again.
-COPY pyproject.toml /opt/pgregent/
+COPY requirements.lock /opt/pgregent/
+COPY deploy/lock.py /opt/pgregent/deploy/
 RUN python3 -m venv /opt/pgregent-venv && \
-    python3 -c "import sys, tomllib; p = tomllib.load(sys.stdin.buffer)['project']; \
-print(*p['dependencies'], *p['optional-dependencies']['zookeeper'], sep='\n')" \
-        < /opt/pgregent/pyproject.toml > /opt/pgregent/requirements.txt && \
-    pip install --no-cache-dir -r /opt/pgregent/requirements.txt
+    /opt/pgregent-venv/bin/python /opt/pgregent/deploy/lock.py install build --no-cache-dir && \
+    /opt/pgregent-venv/bin/python /opt/pgregent/deploy/lock.py install runtime --no-cache-dir
 
-COPY README.md LICENSE /opt/pgregent/
+COPY pyproject.toml README.md LICENSE /opt/pgregent/
 COPY src /opt/pgregent/src
 # Patroni's command names must not hide an installed Patroni.
-RUN pip install --no-cache-dir --no-deps /opt/pgregent && \
+RUN pip install --no-cache-dir --no-deps --no-build-isolation /opt/pgregent && \
     for name in patroni patronictl; do \
         if command -v $name; then echo "BASE has $name: remove Patroni first" >&2; exit 1; fi; \
         printf '#!/bin/sh\nexec %s -P -m pgregent.cli.patroni_names.%s "$@"\n' \

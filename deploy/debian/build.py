@@ -50,13 +50,11 @@ def write(path: Path, text: str) -> None:
 def install_libraries(folder: Path) -> None:
     """Make `folder` a virtual environment of Debian's Python, with pgregent and its libraries."""
     site = folder / "lib" / PYTHON.name / "site-packages"
-    pip = (sys.executable, "-m", "pip", "--python", PYTHON, "install", "--quiet", "--no-compile")
-    pip += ("--root-user-action=ignore", "--no-warn-conflicts", "--require-hashes")
-    # pure-sasl has no wheel, and pip would build it with whichever setuptools is the newest.
+    install = (sys.executable, ROOT / "deploy/lock.py", "install", "--python", PYTHON)
+    options = ("--quiet", "--no-compile", "--root-user-action=ignore", "--no-warn-conflicts")
     with tempfile.TemporaryDirectory() as tools:
-        run(*pip, "--target", tools, "-r", HERE / "build-requirements.txt")
-        pip += ("--no-build-isolation", "--use-pep517")
-        run(*pip, "--target", site, "-r", HERE / "requirements.txt", PYTHONPATH=tools)
+        run(*install, "build", *options, "--target", tools)
+        run(*install, "runtime", *options, "--target", site, PYTHONPATH=tools)
     shutil.rmtree(site / "bin", ignore_errors=True)
     ignored = shutil.ignore_patterns("__pycache__")
     shutil.copytree(ROOT / "src/pgregent", site / "pgregent", ignore=ignored)

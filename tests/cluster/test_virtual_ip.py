@@ -15,6 +15,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
+from deploy import lock
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
 from tests.cluster.processes import wait_for
@@ -79,8 +80,7 @@ def test_the_address_outlives_its_host(tmp_path: Path) -> None:
 def copy_libraries(environment: Path) -> None:
     """From the tests' environment, which is much faster than pip."""
     [site] = environment.glob("lib/*/site-packages")
-    locked = (ROOT / "deploy/debian/requirements.txt").read_text()
-    for name in re.findall(r"(?m)^(\S+)==(?!.*win32)", locked):
+    for name in re.findall(r"(?m)^(\S+)==(?!.*win32)", lock.sections()["runtime"]):
         library = distribution(name)
         for top in {file.parts[0] for file in library.files or ()} - {"..", "__pycache__"}:
             source = Path(str(library.locate_file(top)))

@@ -1,30 +1,61 @@
-"""The locked libraries of the Debian package agree with pyproject.toml. `make lock` renews them."""
+"""requirements.lock agrees with pyproject.toml, and is what the tests run with."""
 
 import re
-import tomllib
-from pathlib import Path
+from collections.abc import Iterable, Iterator
+from importlib import metadata
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-ROOT = Path(__file__).resolve().parents[2]
-PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
-_ENTRY = re.compile(r"([\w.-]+)==(\S+)(?: ; [^\\]+)?(?: \\\n +--hash=sha256:[0-9a-f]{64})+\n")
-WANTED = {
-    "requirements.txt": [
-        *PROJECT["project"]["dependencies"],
-        *PROJECT["project"]["optional-dependencies"]["zookeeper"],
-    ],
-    "build-requirements.txt": PROJECT["build-system"]["requires"],
-}
+from deploy import lock
+
+_ENTRY = re.compile(r"([\w.-]+==\S+(?: ; [^\\]+)?)(?: \\\n +--hash=sha256:[0-9a-f]{64})+\n")
+_REMEDY = "run `make lock UPGRADE=`, and then `make dev`"
+INSTALLED_TOGETHER = ("runtime", "runtime embedded", "runtime embedded dev")
 
 
-@pytest.mark.parametrize("file", WANTED)
-def test_every_dependency_is_locked_with_hashes(file: str) -> None:
-    text = (ROOT / "deploy/debian" / file).read_text()
-    assert _ENTRY.sub("", text) == "", "only versions and hashes: no index, no path"
-    locked = dict(_ENTRY.findall(text))
-    for wanted in map(Requirement, WANTED[file]):
-        version = locked.get(canonicalize_name(wanted.name))
-        assert version and version in wanted.specifier, f"{wanted}: run `make lock`"
+def locked(sections: Iterable[str]) -> list[Requirement]:
+    return [Requirement(one) for name in sections for one in _ENTRY.findall(lock.sections()[name])]
+
+
+def applies(requirement: Requirement, extras: Iterable[str] = (), **environment: str) -> bool:
+    marker = requirement.marker
+    return not marker or any(marker.evaluate({**environment, "extra": e}) for e in ("", *extras))
+
+
+def versions(sections: Iterable[str], **environment: str) -> dict[str, str]:
+    found = (one for one in locked(sections) if applies(one, **environment))
+    return {one.name: str(one.specifier).removeprefix("==") for one in found}
+
+
+def needed(requirements: Iterable[str], extras: Iterable[str] = ()) -> Iterator[Requirement]:
+    """Yield these, and all that their installed versions require."""
+    for one in map(Requirement, requirements):
+        if applies(one, extras):
+            yield one
+            yield from needed(metadata.requires(one.name) or (), one.extras)
+
+
+def test_the_file_has_only_versions_and_hashes() -> None:
+    """No index and no path, which would be those of one machine."""
+    rest = _ENTRY.sub("", lock.LOCK.read_text()).split("\n")
+    assert [line for line in rest[1:] if line] == [f"# [{name}]" for name in lock.wanted()]
+
+
+@pytest.mark.parametrize("python", ["3.11", "3.12", "3.13", "3.14", "3.15"])
+def test_it_satisfies_the_project_on_each_python(python: str) -> None:
+    environment = {"python_version": python, "python_full_version": f"{python}.0"}
+    for section, requirements in lock.wanted().items():
+        found = versions({section, "runtime"}, **environment)
+        for one in map(Requirement, requirements):
+            if applies(one, **environment):
+                version = found.get(canonicalize_name(one.name))
+                assert version and version in one.specifier, f"{one}: {_REMEDY}"
+
+
+@pytest.mark.parametrize("names", INSTALLED_TOGETHER)
+def test_it_has_exactly_what_is_needed_and_installed(names: str) -> None:
+    requirements = needed(one for name in names.split() for one in lock.wanted()[name])
+    installed = {canonicalize_name(one.name): metadata.version(one.name) for one in requirements}
+    assert versions(names.split()) == installed, _REMEDY

@@ -13,7 +13,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 _FOLDERS = ("bench", "deploy", "docs", "src", "tests")
-_FILES = ("Makefile", "README.md", "pyproject.toml")
+_FILES = ("Makefile", "README.md", "pyproject.toml", "requirements.lock")
 _IMPORT = re.compile(r"^ *(?:from ([\w.]+) )?import (\([^)]*\)|.*)", re.MULTILINE)
 _NAMES_A_PAGE = re.compile(r'\.md"|"docs["/]')
 _NAMES_A_TEST = re.compile(r'test_[\w*]+\.py[":]')

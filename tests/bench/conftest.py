@@ -1,6 +1,0 @@
-"""Makes `bench` importable when only these tests run."""
-
-import sys
-from pathlib import Path
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
