@@ -13,7 +13,7 @@ help:
 	@echo "make test-release   run all tests and the mutants, as root; resumes where it was stopped"
 	@echo "make deb            build the Debian packages into dist/"
 	@echo "make lock           write the newest versions to requirements.lock (UPGRADE= keeps those that still fit)"
-	@echo "make check          check lint, types, import rules, and the manual's links, commands and words"
+	@echo "make check          check lint, types, import rules, the workflow, and the manual's links, commands and words"
 	@echo "make bench          measure failover times beside those of a script (ROUNDS=10; BENCH=--help)"
 	@echo "make race           compare failover times with Patroni, pg_auto_failover and repmgr, as root (ROUNDS=3),"
 	@echo "                    and the harm of network faults with Patroni (HARM=--help)"
@@ -106,6 +106,7 @@ test-compose: dev
 check: dev
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
+	$(BIN)/python -m tests.workflows
 	$(BIN)/lint-imports
 	$(BIN)/pyright
 	$(BIN)/python -m tests.docs.check

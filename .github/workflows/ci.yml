@@ -1,0 +1,50 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  ci:
+    # It has only cgroup v2, so the suite kubernetes-node is left out, and pytest's summary says so.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          # Tests run members of earlier releases, which they take from the history.
+          fetch-depth: 0
+          persist-credentials: false
+
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          micromamba-version: 2.9.0-0
+          micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
+          init-shell: none
+          generate-run-shell: false
+
+      # The tests need Debian 12's packages, such as PostgreSQL 15, which Ubuntu 24.04 lacks. A job's
+      # `container` would get the runner's Docker socket, and the tests need an engine of their own.
+      #   --privileged     for namespaces and mounts
+      #   --cgroupns host  under cgroup v2, the inner engine cannot use a cgroup that has processes
+      #   --init           reaps the processes that tests kill
+      #   /dev             new loop devices appear only there; it also has a large /dev/shm
+      #   other volumes    an overlay file system cannot store its changes on another one
+      #   cp               git refuses a checkout of another user
+      - name: Run .ci/run on Debian 12
+        run: |
+          docker run --rm --privileged --cgroupns host --init --env CI --env LANG=C.UTF-8 \
+            --volume /dev:/dev --volume /tmp --volume /var/tmp --volume /var/lib/docker \
+            --volume "$RUNNER_TEMP/bin/micromamba:/usr/bin/micromamba:ro" \
+            --volume "$GITHUB_WORKSPACE:/checkout:ro" \
+            buildpack-deps:bookworm \
+            sh -c 'cp -r /checkout /srv/pgregent && exec /srv/pgregent/.ci/run'
