@@ -24,22 +24,25 @@ help:
 	@echo "make scenario       run random operations with backups, subscribers and a standby cluster, as root"
 	@echo "                    (POSTGRESQL=15,16,17,18 MODE=sync DCS=etcd SEED=1 OPERATIONS=100)"
 
+# Only once: repeated with another Python, this would leave a mix of the two that cannot run.
+$(BIN)/pip:
+	$(PYTHON) -m venv $(VENV)
+
 QUIET = --quiet --disable-pip-version-check
 # Installs these sections of the lock file, and this checkout.
 define install
-$(PYTHON) -m venv $(VENV)
 $(BIN)/python deploy/lock.py install build $(QUIET)
 $(BIN)/python deploy/lock.py install $(1) $(QUIET)
 $(BIN)/pip install $(QUIET) --no-deps --no-build-isolation -e .
 endef
 
 install: $(VENV)/.installed
-$(VENV)/.installed: pyproject.toml requirements.lock
+$(VENV)/.installed: pyproject.toml requirements.lock | $(BIN)/pip
 	$(call install,runtime embedded)
 	touch $@
 
 dev: $(VENV)/.installed-dev $(BIN)/pgregent-sim
-$(VENV)/.installed-dev: pyproject.toml requirements.lock
+$(VENV)/.installed-dev: pyproject.toml requirements.lock | $(BIN)/pip
 	$(call install,runtime embedded dev)
 	touch $(VENV)/.installed $@
 
@@ -57,8 +60,7 @@ deb: install
 
 # It does not depend on `install`: a new Python may have no wheels of the locked versions.
 UPGRADE = --upgrade
-lock:
-	$(PYTHON) -m venv $(VENV)
+lock: | $(BIN)/pip
 	$(BIN)/pip install $(QUIET) --upgrade uv
 	$(BIN)/python deploy/lock.py write $(UPGRADE)
 
