@@ -7,9 +7,10 @@ import pytest
 
 from pgregent.core.effects import Effect, Publish
 from pgregent.core.events import PeerHeard, Tick
-from pgregent.core.pace import FAILOVER_LIMIT, FAILOVER_TICK, TICK, next_tick
+from pgregent.core.pace import next_tick
 from pgregent.core.state import State
 from pgregent.core.step import step
+from pgregent.core.timing import FAILOVER_LIMIT, FAILOVER_TICK, HEARTBEAT, TICK
 from tests.api.members import N1, NOW, PRIMARY, REGISTER, record, standby
 
 UNDECIDED = "no decision since"
@@ -46,7 +47,7 @@ def test_news_is_acted_on_at_once(settled: State, news: dict[str, Any]) -> None:
 
 
 def test_a_standby_answers_the_primarys_heartbeat_before_its_own_timer(settled: State) -> None:
-    assert next_tick(settled) > NOW + settled.settings.heartbeat
+    assert next_tick(settled) > NOW + HEARTBEAT
     sent = [e.record for e in hear_primary(settled, 0.095, beat=6) if isinstance(e, Publish)]
     assert [own.heard["n1"] for own in sent] == [6]
 

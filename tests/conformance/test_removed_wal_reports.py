@@ -7,7 +7,8 @@ import pytest
 
 from pgregent.adapters.postgres import background
 from pgregent.adapters.postgres.standby import catch_up_from_archive, divergence
-from pgregent.core.divergence import ARCHIVE_TIMEOUT, diverged_at
+from pgregent.core.divergence import diverged_at
+from pgregent.core.timing import LONG_WAIT
 from pgregent.core.types.observation import NEEDS_CLONE, PgState, Postgres
 from pgregent.ports.postgres import Upstream
 
@@ -42,7 +43,7 @@ async def test_an_inconclusive_check_does_not_restart_the_archive_timeout(
     work: background.BackgroundTasks, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Waiting recovery may reopen the previous segment at each retry, which looks like reading."""
-    checks = [(0.0, 7), (ARCHIVE_TIMEOUT - 1, None), (ARCHIVE_TIMEOUT, 7), (ARCHIVE_TIMEOUT, 7)]
+    checks = [(0.0, 7), (LONG_WAIT - 1, None), (LONG_WAIT, 7), (LONG_WAIT, 7)]
     verdicts = []
     for at, segment in checks:
 

@@ -360,8 +360,8 @@ names = {h.name for h in holders}
     Mutant(
         name="restart requests a failover",
         file="core/primary/restart.py",
-        old="if not at_once and waited < FAILOVER_WAIT and",
-        new="if waited < FAILOVER_WAIT and",
+        old="if not at_once and waited < FAILOVER_TIME and",
+        new="if waited < FAILOVER_TIME and",
         why="A restart becomes a failover.",
         caught_by=RESTART + "test_a_primary_stays_primary",
         says="suspect",
@@ -1019,7 +1019,7 @@ state.dcs.read_at = state.now
     Mutant(
         name="no start without the primary's address",
         file="core/standby/starting.py",
-        old="state.now - state.started_at >= NEW_PRIMARY_WAIT:",
+        old="state.now - state.started_at >= CLIENT_WAIT:",
         new="False:",
         why="The only member that is left cannot be made the primary.",
         caught_by=LOSSES + "test_a_loss_can_be_accepted_without_the_primarys_address",
@@ -1154,7 +1154,7 @@ state.dcs.read_at = state.now
     Mutant(
         name="pause needs no renewal",
         file="core/pause_timer.py",
-        old="min(self.limit_at, self.requested_at + RENEW_WITHIN)",
+        old="min(self.limit_at, self.requested_at + RECOVERY_LIMIT)",
         new="self.limit_at",
         why="Clients stay paused for minutes after the agents have died.",
         caught_by=POOLERS + "test_a_watcher_resumes_if_no_primary_returns",

@@ -67,6 +67,7 @@ from pgregent.core.heartbeat import serving
 from pgregent.core.state import State
 from pgregent.core.step import step
 from pgregent.core.synchronous_standbys import placeholder_names, synchronous_standby_names
+from pgregent.core.timing import HEARTBEAT, READ_EVERY
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation
 from pgregent.core.upstream import REMOTE
@@ -77,7 +78,6 @@ if TYPE_CHECKING:
     from tests.sim.node import Node
 
 TICK = 0.05
-READ_EVERY = 1.0
 SILENT_AFTER = 0.25
 
 
@@ -418,7 +418,7 @@ class SimAgent:
     def _tick(self) -> None:
         self.post(Tick())
         # Never more often than a real agent, whose ticks are finer during a failover.
-        every = self.state.settings.heartbeat if self.state.agent.settled else TICK
+        every = HEARTBEAT if self.state.agent.settled else TICK
         self.world.call(every / self.node.clock_rate, self.proc, self._tick)
 
     def _watched(self) -> None:

@@ -4,9 +4,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from pgregent.core.agent_restart import ANNOUNCE_LIMIT
 from pgregent.core.events import Leave, PostgresExited, RestartAgent
-from pgregent.core.lease import AGENT_RESTART_LIMIT
+from pgregent.core.timing import AGENT_RESTART_LIMIT, DCS_FRESH
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.register import Incarnation
 from pgregent.core.types.settings import Settings
@@ -298,7 +297,7 @@ class Node:
             return False
         self.say("agent is asked to restart")
         self.next_agent_after = after
-        self._outlasts(ANNOUNCE_LIMIT)
+        self._outlasts(DCS_FRESH)
         self.agent.post(RestartAgent())
         return True
 

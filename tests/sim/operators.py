@@ -3,7 +3,8 @@
 from dataclasses import replace
 
 from pgregent.core.events import AcceptLoss, Reinitialize, Restart, RestoreDcs, Switchover
-from pgregent.core.operations.accepted_loss import ALIVE_WITHIN, loss_refusal, missing_members
+from pgregent.core.operations.accepted_loss import loss_refusal, missing_members
+from pgregent.core.timing import ALIVE_WITHIN
 from pgregent.core.types.observation import PgState
 from tests.sim.chaos import Chaos
 from tests.sim.faults import fault

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from pgregent.core.events import PeerHeard
-from pgregent.core.heartbeat import PUT_EVERY
+from pgregent.core.timing import PUT_EVERY
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term

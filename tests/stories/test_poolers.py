@@ -5,9 +5,9 @@ from collections.abc import Callable
 import pytest
 
 from pgregent.core.events import Event, Leave, PoolerHeard, Restart, Switchover
-from pgregent.core.pause_timer import RENEW_WITHIN, PauseTimer
-from pgregent.core.poolers import FORGET_AFTER
+from pgregent.core.pause_timer import PauseTimer
 from pgregent.core.state import State
+from pgregent.core.timing import LONG_WAIT, RECOVERY_LIMIT
 from pgregent.core.types.record import PoolerReport
 from tests.sim.cluster import Gate
 from tests.stories.story import Story
@@ -124,7 +124,7 @@ def test_a_dead_watcher_is_missed_even_by_a_new_agent_and_then_forgotten() -> No
         "p2 was not missed"
     )
     assert first.pauses == 0
-    story.run(FORGET_AFTER)
+    story.run(LONG_WAIT)
     ask(story, Switchover(1, "n2"))
     story.primary_is("n2", within=5.0)
 
@@ -135,7 +135,7 @@ def test_a_watcher_resumes_if_no_primary_returns() -> None:
     story.until("n1 stops", stops(story), 5.0)
     for node in story.cluster.nodes.values():
         node.kill()
-    story.run(RENEW_WITHIN - 1.0)
+    story.run(RECOVERY_LIMIT - 1.0)
     assert first.paused
     story.run(2.0)
     assert not first.paused, "clients stay paused"

@@ -9,8 +9,8 @@ from pgregent.core.errors import Refused
 from pgregent.core.events import Reinitialize, Restart, Tick
 from pgregent.core.operations.reinitialize import reinitialize_refusal
 from pgregent.core.operations.restart import restart_refusal
-from pgregent.core.standby.when_to_clone import STUCK_RESTART
 from pgregent.core.step import step
+from pgregent.core.timing import STEP_TIMEOUT
 from pgregent.core.types.observation import PgState, Postgres
 from tests.sim.fake_link import Link
 from tests.sim.fake_postgres import Server
@@ -111,7 +111,7 @@ def test_a_standby_that_has_just_begun_to_stream_is_not_restarted() -> None:
     assert standby.agent is not None
     state, before = standby.agent.state, standby.server
     story.observes(standby.name, streaming=False)
-    story.run(STUCK_RESTART - 1.0)
+    story.run(STEP_TIMEOUT - 1.0)
     story.observes(standby.name)
     story.until("one look finds it streaming", lambda: state.postgres.streaming, 0.5)
     state.server.stuck_since -= 2.0

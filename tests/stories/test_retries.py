@@ -7,8 +7,8 @@ import pytest
 from pgregent.core.errors import Refused
 from pgregent.core.events import Reinitialize
 from pgregent.core.heartbeat import record_of
-from pgregent.core.retries import QUICK
 from pgregent.core.state import State
+from pgregent.core.timing import QUICK
 from pgregent.core.types.problem_kinds import WORK_FAILING
 from tests.sim.port import Port
 from tests.sim.world import Work

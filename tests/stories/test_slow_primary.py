@@ -64,9 +64,16 @@ def test_wal_excuses_late_responses(record: Record, wal_until: float, expected: 
     assert found == pytest.approx(expected, abs=0.05)
 
 
-@pytest.mark.parametrize(("commits", "expected"), [(False, 5.1), (True, 10.1)])
-def test_an_agent_waits_longer_for_a_server_that_commits(commits: bool, expected: float) -> None:
-    state = State.at_start(Settings("n1"), Durable(N1, OFFICE, promoted=1), 100.0, 1e9)
+@pytest.mark.parametrize(
+    ("commits", "suspect_after", "expected"),
+    [(False, 1.0, 5.1), (True, 1.0, 10.1), (False, 3.0, 15.1)],
+    ids=["hung", "still-commits", "standbys-would-suspect-it-after-9-s"],
+)
+def test_when_an_agent_stops_a_silent_server(
+    commits: bool, suspect_after: float, expected: float
+) -> None:
+    settings = Settings("n1", suspect_after=suspect_after)
+    state = State.at_start(settings, Durable(N1, OFFICE, promoted=1), 100.0, 1e9)
     state.server.opened = True
     seen = Postgres(PgState.UNKNOWN, answered_at=100.0, postmaster_runs=True)
     for tick in range(200):

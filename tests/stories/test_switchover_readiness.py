@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from pgregent.core.operations import switchover_readiness
-from pgregent.core.operations.switchover_readiness import CATCH_UP_LIMIT
 from pgregent.core.state import State
+from pgregent.core.timing import CATCH_UP_LIMIT
 from pgregent.core.types.observation import Postgres
 from tests.stories.story import Story
 from tests.stories.test_switchover import ask, slow_checkpoints

@@ -10,7 +10,7 @@ from pgregent.agent.duplicate_address import DuplicateAddressCheck
 from pgregent.agent.execute import Executor, spawn
 from pgregent.agent.peer_addresses import PeerAddresses
 from pgregent.agent.state_file import StateFile
-from pgregent.core.cluster_view import HEARD_WITHIN, is_foreign_register
+from pgregent.core.cluster_view import is_foreign_register
 from pgregent.core.codec import (
     HeartbeatDecoder,
     HeartbeatEncoder,
@@ -47,6 +47,7 @@ from pgregent.core.heartbeat import serving
 from pgregent.core.pace import next_tick
 from pgregent.core.state import State
 from pgregent.core.step import step
+from pgregent.core.timing import HEARD_WITHIN, READ_EVERY
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.problem_kinds import SLOT_UNPROTECTED
 from pgregent.core.types.record import PoolerReport, Record
@@ -59,7 +60,6 @@ from pgregent.ports.postgres import PostgresServer
 
 log = logging.getLogger("pgregent")
 
-READ_EVERY = 1.0
 POLL_STABLE_S = 0.5
 POLL_UNSTABLE_S = 0.04
 POLL_SOON_S = 0.01

@@ -20,8 +20,8 @@ from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.cli.watcher_log import UnreachableAgents, configure_log
 from pgregent.core.codec import encode
 from pgregent.core.pause_timer import PauseTimer
-from pgregent.core.poolers import REPORT_EVERY
 from pgregent.core.routes import Address, Routes
+from pgregent.core.timing import READ_EVERY
 from pgregent.core.types.record import PoolerReport
 from pgregent.ports.keyring import Key
 from pgregent.ports.peers import PeerConnected, PeerEvent
@@ -88,7 +88,7 @@ class _Watcher:
                 )
                 self._report(channel, report)
                 unreachable.log(channel.reasons())
-                wait = _DRAIN_POLL_S if early else _POLL_S if wanted else REPORT_EVERY / 2
+                wait = _DRAIN_POLL_S if early else _POLL_S if wanted else READ_EVERY / 2
                 with suppress(TimeoutError):
                     async with asyncio.timeout(wait):
                         await self._changed.wait()
@@ -162,6 +162,6 @@ class _Watcher:
         for name in sorted(outdated - self._outdated):
             log.warning("agent %s is of an older release, and will not pause this pooler", name)
         self._outdated, to = outdated, records.keys() - outdated
-        if (report, to) != self._reported or now - self._reported_at >= REPORT_EVERY:
+        if (report, to) != self._reported or now - self._reported_at >= READ_EVERY:
             self._reported, self._reported_at = (report, to), now
             channel.report(encode(report), to)

@@ -5,12 +5,16 @@ from dataclasses import dataclass
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import Pgregent
 from pgregent.config.timers import timing_settings
-from pgregent.core.failover.election import STUCK_LIMIT
-from pgregent.core.health import FAULT_LIMIT
-from pgregent.core.primary.plan import UNANSWERED_LIMIT
-from pgregent.core.primary.restart import FAILOVER_WAIT
-from pgregent.core.state.server import MIN_SHORT_LEASE
-from pgregent.core.timing import GUARD_TIME, replaced_after
+from pgregent.core.timing import (
+    FAILOVER_TIME,
+    GUARD_TIME,
+    MIN_SHORT_LEASE,
+    STEP_TIMEOUT,
+    give_up_fault_after,
+    replaced_after,
+    stop_server_after,
+    suspect_server_after,
+)
 
 PROBE_S = 0.2
 """Seconds to probe a server that has closed its connections."""
@@ -66,7 +70,7 @@ def estimate_downtime(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
     """Return the downtime of each single fault, assuming that an up-to-date standby exists."""
     if dcs.synchronous_mode == "off":
         return _asynchronous(own, dcs)
-    hung = max(3 * own.suspect_after, STUCK_LIMIT)
+    hung = suspect_server_after(own.suspect_after)
     silence = own.suspect_after
     return (
         Downtime(
@@ -81,18 +85,18 @@ def estimate_downtime(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
         ),
         Downtime(
             "primary's PostgreSQL hangs, its agent still runs",
-            f"max(3 × suspect_after, {STUCK_LIMIT:g} s) + takeover",
+            "3 × max(suspect_after, 1 s) + takeover",
             hung + TAKEOVER_S,
         ),
         Downtime(
             "primary's PostgreSQL hangs, in a cluster of two members",
-            f"{UNANSWERED_LIMIT:g} s until its agent stops it + takeover",
-            UNANSWERED_LIMIT + TAKEOVER_S,
+            f"{STEP_TIMEOUT:g} × max(suspect_after, 1 s) until its agent stops it + takeover",
+            stop_server_after(own.suspect_after) + TAKEOVER_S,
         ),
         _disk_hang(own),
         Downtime(
             "primary crashes, and no standby can be promoted",
-            f"{FAILOVER_WAIT:g} s + crash recovery; a start that exceeds primary_start_timeout "
+            f"{FAILOVER_TIME:g} s + crash recovery; a start that exceeds primary_start_timeout "
             f"({dcs.primary_start_timeout:g} s) is retried",
             None,
         ),
@@ -135,10 +139,10 @@ def _asynchronous(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
 
 
 def _disk_hang(own: Pgregent, lease: str = "", lease_seconds: float = 0.0) -> Downtime:
-    limit = DISK_PROBE_S + FAULT_LIMIT * max(1.0, own.suspect_after)
+    limit = DISK_PROBE_S + give_up_fault_after(own.suspect_after)
     return Downtime(
         "primary's disk hangs",
-        f"probe {DISK_PROBE_S:g} s + {FAULT_LIMIT:g} × max(suspect_after, 1 s){lease} + takeover",
+        f"probe {DISK_PROBE_S:g} s + 4 × max(suspect_after, 1 s){lease} + takeover",
         limit + lease_seconds + TAKEOVER_S,
     )
 

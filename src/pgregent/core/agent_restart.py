@@ -7,16 +7,11 @@ The seals keep commits safe, however long that is.
 """
 
 from pgregent.core.effects import Detach
-from pgregent.core.lease import AGENT_RESTART_LIMIT, lease_end
-from pgregent.core.short_lease import ELECTION_LEAD, promised_seconds
+from pgregent.core.lease import lease_end
+from pgregent.core.short_lease import promised_seconds
 from pgregent.core.state import State
+from pgregent.core.timing import AGENT_RESTART_LIMIT, DCS_FRESH, FAILOVER_TIME, STEP_TIMEOUT
 from pgregent.core.types.register import Register
-
-ANNOUNCE_LIMIT = 3.0
-"""Seconds that an agent waits for answers to its announcement before it ends without them."""
-ANSWER_LIMIT = 5.0
-"""Seconds without an answer of its PostgreSQL after which a primary whose agent is awaited is
-suspected. This is long because a busy machine, on which a restart is slow, answers late."""
 
 
 def awaited_term(state: State) -> int:
@@ -52,14 +47,15 @@ def suspicion_timeouts(state: State, register: Register) -> tuple[float, float]:
     settings = state.settings
     lease = max(settings.lease, register.sync_set.lease)
     if awaited_term(state):
-        return max(ANSWER_LIMIT, settings.suspect_after), AGENT_RESTART_LIMIT
+        # A busy machine, on which a restart is slow, also answers late.
+        return max(STEP_TIMEOUT, settings.suspect_after), AGENT_RESTART_LIMIT
     if may_be_suspended(state):
         return lease, lease
-    return max(settings.suspect_after, promised_seconds(state, register) - ELECTION_LEAD), lease
+    return max(settings.suspect_after, promised_seconds(state, register) - FAILOVER_TIME), lease
 
 
 def plan_agent_restart(state: State) -> None:
-    """End this agent once the guard gives the next one enough time, or after ANNOUNCE_LIMIT."""
+    """End this agent once the guard gives the next one enough time, or nobody answers in time."""
     since = state.agent.restart_since
     if state.now < since or state.agent.exiting:
         return
@@ -67,7 +63,7 @@ def plan_agent_restart(state: State) -> None:
     has_time = kept is not None and kept >= since + AGENT_RESTART_LIMIT
     short_lease = state.server.short_lease
     has_time = has_time and short_lease.suspend_at is None and short_lease.pending is None
-    if not has_time and _needs_time(state) and state.now - since < ANNOUNCE_LIMIT:
+    if not has_time and _needs_time(state) and state.now - since < DCS_FRESH:
         return
     state.agent.exiting = True
     state.out.append(Detach())

@@ -9,22 +9,10 @@ from pgregent.core.failover.standby_leader import as_standby_cluster
 from pgregent.core.health import why_unfit
 from pgregent.core.requests import request, write_register
 from pgregent.core.state import State
+from pgregent.core.timing import FIRST_BY_NAME, GONE_AFTER, NEWS_WITHIN, SETTLE_TIME
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register, SyncSet, Term
-
-TAKEOVER_AFTER = 30.0
-"""Seconds of silence after which another member creates the cluster instead: nothing was
-acknowledged before term 1, so nothing can be lost."""
-DISCOVERY_TIME = 1.0
-"""Seconds after its start in which a member discovers the others. The first by name creates the
-cluster, so that the first primary is predictable."""
-TURN_AFTER = 4.0
-"""Seconds for which a member leaves the creation to the first one by name. They count from when it
-found the DCS empty, since all members may have waited for the DCS."""
-MIN_CREATE_TIME = 2.0
-"""Seconds from a member's claim to the end of the creation, at least: the DCS may have been
-emptied, and members that have the cluster may be about to say so."""
 
 
 def plan_bootstrap(state: State) -> None:
@@ -44,7 +32,8 @@ def plan_bootstrap(state: State) -> None:
         state.why = f"waiting for {name} to create the cluster"
         peer = state.peer(name)
         silent = state.now - max(peer.heard_at, state.started_at, state.dcs.register_seen_at)
-        if silent > TAKEOVER_AFTER and state.postgres.state is PgState.ABSENT:
+        # Nothing was acknowledged before term 1, so nothing can be lost.
+        if silent > GONE_AFTER and state.postgres.state is PgState.ABSENT:
             write_register(state, _claim(state, register.seq))
 
 
@@ -90,10 +79,11 @@ def _claim_register(state: State) -> None:
 
 
 def _whose_turn(state: State, absent_since: float) -> str:
-    """Who is to create the cluster before this member does; empty: it is this member's turn."""
-    if state.now - state.started_at < DISCOVERY_TIME:
+    """Who is to create the cluster before this member does; empty: it is this member's turn. The
+    first by name creates it, so that the first primary is predictable."""
+    if state.now - state.started_at < SETTLE_TIME:
         return "any member that is still starting"
-    if state.now - absent_since >= TURN_AFTER:
+    if state.now - absent_since >= FIRST_BY_NAME:
         return ""
     names = [name for name, peer in state.peers.items() if peer.record is not None]
     first = min(names, default=state.me.name)
@@ -126,7 +116,8 @@ def _create(state: State, register: Register) -> None:
             request(state, Stop(immediate=False))
         case PgState.PRIMARY if holder := _member_with_data(state):
             state.why = _why_not_created(holder)
-        case PgState.PRIMARY if state.now - state.dcs.register_seen_at < MIN_CREATE_TIME:
+        case PgState.PRIMARY if state.now - state.dcs.register_seen_at < NEWS_WITHIN:
+            # The DCS may have been emptied, and members that have the cluster be about to say so.
             state.why = (
                 "creating the cluster: waiting in case a member with existing data is starting"
             )

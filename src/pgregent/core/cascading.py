@@ -14,18 +14,12 @@ from pgregent.core.effects import Seal
 from pgregent.core.requests import request
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
+from pgregent.core.timing import COPYING, RESTART_TIME, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import NOBODY, Incarnation, Register
 from pgregent.core.upstream import root_upstream
-
-CASCADE_TIMEOUT = 5.0
-"""Seconds without WAL after which a standby switches from its cascading upstream to the primary."""
-AVOIDED_FOR = 300.0
-"""Seconds for which it then stays with the primary."""
-VERIFY_TIMEOUT = 10.0
-"""Seconds that a standby waits for its cascading upstream to confirm a timeline."""
 
 
 def application_name(state: State, register: Register) -> str:
@@ -52,7 +46,7 @@ def choose_upstream(state: State, role: Standby, register: Register) -> Incarnat
         return record.incarnation
     now = (state.server.upstream, state.server.upstream_term)
     stays = now == (record.incarnation, register.term) and state.postgres.streaming
-    waits = state.now - role.cascade_seen_at < CASCADE_TIMEOUT
+    waits = state.now - role.cascade_seen_at < STEP_TIMEOUT
     return record.incarnation if stays and waits else register.primary
 
 
@@ -77,8 +71,8 @@ def avoid_stuck_cascade(state: State, role: Standby, register: Register) -> bool
     still streams from there, or did until now."""
     if state.server.upstream in (None, register.primary):
         return False
-    if state.now - state.server.stuck_since > CASCADE_TIMEOUT:
-        role.cascade_avoided_until = state.now + AVOIDED_FOR
+    if state.now - state.server.stuck_since > STEP_TIMEOUT:
+        role.cascade_avoided_until = state.now + COPYING.limit
         state.server.stuck_since = state.now
     return True
 
@@ -118,7 +112,7 @@ def verify_timeline(state: State, reached: int) -> bool:
     record = state.recent_record(cascade.name)
     other = record is not None and record.incarnation != cascade
     waited = state.now - max(state.dcs.register_seen_at, state.started_at)
-    if other or waited > VERIFY_TIMEOUT:
+    if other or waited > RESTART_TIME:
         state.announce(
             "refused",
             f"received unknown timeline {reached} from {cascade.name}, which may have been "

@@ -14,15 +14,12 @@ from pgregent.core.state.dcs import RegisterLoss
 from pgregent.core.state.peer import Peer
 from pgregent.core.state.roles import Standby
 from pgregent.core.timelines import MAX_TERMS
+from pgregent.core.timing import HEARD_WITHIN
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
 from pgregent.core.wal_high_water import note_high_water
-
-HEARD_WITHIN = 0.5
-"""Seconds within which a live agent is heard at least once, even if another agent with the same
-name interrupts its channel."""
 
 
 def accept_register(state: State, register: Register) -> None:

@@ -13,16 +13,12 @@ from pgregent.core.requests import new_incarnation, request
 from pgregent.core.state import State
 from pgregent.core.state.server import WalRepair
 from pgregent.core.timelines import fork_from
+from pgregent.core.timing import RETRY_AFTER
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Position, Register
 from pgregent.core.wal_high_water import raise_high_water
-
-REPAIR_EVERY = 1.0
-"""Seconds that replay gets to continue after an attempt."""
-GIVE_WAY_AFTER = 1.5
-"""Seconds without a repair after which an elected member asks for another election."""
 
 
 def damage_problem(lsn: int) -> Problem:
@@ -61,7 +57,7 @@ def repair_wal(state: State, register: Register) -> float:
         due = state.now >= repair.next_at
         if due and request(state, sources[repair.attempts % len(sources)]):
             repair.attempts += 1
-            repair.next_at = state.now + REPAIR_EVERY
+            repair.next_at = state.now + RETRY_AFTER
     else:
         state.why = (
             f"{text}; waiting for a member that has replayed it: if there is none and no primary, "

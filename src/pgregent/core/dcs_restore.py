@@ -17,9 +17,9 @@ from dataclasses import replace
 
 from pgregent.core.effects import WriteRegister
 from pgregent.core.in_place_restore import is_restored, others_have_no_data, serving_backup
-from pgregent.core.requests import CAS_RETRY
 from pgregent.core.state import State
 from pgregent.core.state.dcs import RegisterLoss
+from pgregent.core.timing import TICK
 from pgregent.core.types.observation import Postgres
 from pgregent.core.types.register import NOBODY, Incarnation, Register, Term
 
@@ -33,11 +33,7 @@ RESTORE_SKIPPED_TERMS = 16
 def plan_restore(state: State, loss: RegisterLoss) -> None:
     """Restore the register, if this member may."""
     register = state.register
-    if (
-        register is None
-        or state.dcs.cas is not None
-        or state.now - state.dcs.cas_failed_at < CAS_RETRY
-    ):
+    if register is None or state.dcs.cas is not None or state.now - state.dcs.cas_failed_at < TICK:
         return
     if state.postgres == Postgres() and state.now - state.started_at < state.settings.startup_grace:
         return  # Its data directory has not been checked yet, and may hold a restored backup.

@@ -4,12 +4,11 @@ The adapter only reports what its comparisons find. Acting on a finding rewinds 
 directory, so one comparison, or one failure of restore_command, is not enough.
 """
 
+from pgregent.core.timing import LONG_WAIT
 from pgregent.core.types.observation import Postgres
 
 CONFIRMATIONS = 2
 """Comparisons in succession that must agree: the upstream cluster may just have failed over."""
-ARCHIVE_TIMEOUT = 60.0
-"""Seconds for which restore_command must fail before the archive counts as lacking a segment."""
 
 
 def diverged_at(postgres: Postgres) -> int:
@@ -18,4 +17,4 @@ def diverged_at(postgres: Postgres) -> int:
     found = postgres.divergence
     if found is None or found.comparisons < CONFIRMATIONS:
         return 0
-    return found.lsn if found.archive_failed_for >= ARCHIVE_TIMEOUT else 0
+    return found.lsn if found.archive_failed_for >= LONG_WAIT else 0

@@ -34,13 +34,11 @@ from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.state.server import ServerRun, ShortLease
 from pgregent.core.synchronous_standbys import synchronous_standby_names
+from pgregent.core.timing import RESTART_TIME
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.record import Vote
 from pgregent.core.types.register import Position, SyncSet
-
-DIED_SOON = 10.0
-"""Seconds: a server that dies this soon after its start counts as one that did not start."""
 
 
 def handle_server_exit(state: State, why: str, *, data_at_fault: bool = True) -> None:
@@ -56,7 +54,7 @@ def handle_server_exit(state: State, why: str, *, data_at_fault: bool = True) ->
     state.process.exited_at = state.now
     if isinstance(state.pg, Promote):
         _note_failed_promotion(state)
-    if isinstance(state.pg, Start) or state.now - state.process.started_at < DIED_SOON:
+    if isinstance(state.pg, Start) or state.now - state.process.started_at < RESTART_TIME:
         state.process.start_failures += data_at_fault
         note_failure(state, Start(0, None, None), why)
         state.process.start_error = why if isinstance(state.pg, Start) or not data_at_fault else ""
@@ -68,7 +66,7 @@ def handle_server_exit(state: State, why: str, *, data_at_fault: bool = True) ->
 
 def note_lasting_start(state: State) -> None:
     """End the pauses between starts once the server works, or has not died soon."""
-    lasts = state.now - state.process.started_at >= DIED_SOON
+    lasts = state.now - state.process.started_at >= RESTART_TIME
     if state.running and (lasts or state.postgres.streaming or state.server.opened):
         state.retries.failed.pop(START, None)
 

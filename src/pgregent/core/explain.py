@@ -3,6 +3,7 @@
 from pgregent.core.failover.replay_lag import BACKLOG, backlog
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import can_elect
+from pgregent.core.timing import NEWS_WITHIN
 from pgregent.core.tolerance import silence_timeout
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import DURABILITY_REDUCED, FAILOVER_LAG
@@ -18,7 +19,7 @@ def all_records(state: State, own: Record) -> dict[str, Record]:
 
 
 def _alive(state: State, own: Record) -> dict[Incarnation, Record]:
-    names = [n for n in state.peers if state.recent_record(n, within=2.0) is not None]
+    names = [n for n in state.peers if state.recent_record(n, NEWS_WITHIN) is not None]
     records = [own, *(r for n in names if (r := state.peers[n].record) is not None)]
     running = (PgState.STANDBY, PgState.PRIMARY)
     return {r.incarnation: r for r in records if r.state in running and not r.leaving}

@@ -8,23 +8,10 @@ storage, the primary stays.
 from pgregent.core.locale_preference import unfit_for_locale
 from pgregent.core.scripts import pre_promote_failure
 from pgregent.core.state import State
+from pgregent.core.timing import LONG_WAIT, RESPONSE_GAP, SLOW_LIMIT, STALL, give_up_fault_after
 from pgregent.core.types.observation import Fault, PgState, Problem
 from pgregent.core.types.problem_kinds import CPU_THROTTLED, MEMBER_UNFIT
 from pgregent.core.types.register import Register
-
-STALL = 0.3
-"""Seconds after which a fault is reported to the other members."""
-FAULT_LIMIT = 4.0
-"""Seconds, at least, for which a fault has to last before the server is given up."""
-HEALTHY_FOR = 2.0
-"""Seconds for which a candidate must have had no fault: it may see the end of a shared fault
-shortly before the primary does."""
-RESTART_EVERY = 60.0
-"""Seconds between restarts of a server whose new sessions fail."""
-SLOW_LIMIT = 10.0
-"""See `slow_limit`."""
-WAL_GAP = 2.0
-"""Seconds without new WAL after which a primary no longer counts as committing."""
 
 
 def is_stalled(state: State) -> bool:
@@ -52,13 +39,13 @@ def slow_limit(problems: tuple[Problem, ...]) -> float:
 
 def is_still_committing(state: State) -> bool:
     """Whether this primary's postmaster runs, and a standby has just reported new WAL."""
-    advances = any(state.now - peer.advanced_at < WAL_GAP for peer in state.peers.values())
+    advances = any(state.now - peer.advanced_at < RESPONSE_GAP for peer in state.peers.values())
     return advances and state.postgres.postmaster_runs
 
 
 def lasting_fault(state: State) -> Fault | None:
     """The fault of its server, if that has lasted for too long."""
-    fault, limit = state.postgres.fault, FAULT_LIMIT * max(1.0, state.settings.suspect_after)
+    fault, limit = state.postgres.fault, give_up_fault_after(state.settings.suspect_after)
     return fault if fault is not None and fault.seconds >= limit else None
 
 
@@ -78,7 +65,8 @@ def is_eligible(state: State) -> bool:
 
 def has_healthy_candidate(state: State, register: Register, fault: Fault) -> bool:
     """Whether the standbys without a fault could elect one of them. One of an earlier release does
-    not report disk faults, and may share the primary's disk."""
+    not report disk faults, and may share the primary's disk. A candidate must have been healthy for
+    a while: it may see the end of a shared fault shortly before the primary does."""
     healthy = [
         record
         for name, peer in state.peers.items()
@@ -86,7 +74,7 @@ def has_healthy_candidate(state: State, register: Register, fault: Fault) -> boo
         and record.state is PgState.STANDBY
         and not record.leaving
         and not (fault.of_disk and record.stalled is None)
-        and state.now - peer.stalled_at >= HEALTHY_FOR
+        and state.now - peer.stalled_at >= RESPONSE_GAP
     ]
     voters = frozenset(record.incarnation for record in healthy)
     can_elect = all(sync_set.can_elect(voters) for sync_set in register.rules)
@@ -101,5 +89,5 @@ def needs_restart(state: State) -> bool:
         return False
     fault = lasting_fault(state)
     helps = fault is not None and fault.restart_helps and not fault.of_disk
-    due = state.now - state.process.restarted_for_fault_at >= RESTART_EVERY
+    due = state.now - state.process.restarted_for_fault_at >= LONG_WAIT
     return helps and due and not state.settings.paused

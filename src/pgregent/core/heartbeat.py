@@ -14,37 +14,23 @@ from pgregent.core.scripts import script_steps
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
 from pgregent.core.suspension import has_short_lease_expired, unresponsive_for
+from pgregent.core.timing import (
+    EARLY,
+    HEARD_WITHIN,
+    HEARTBEAT,
+    PUT_EVERY,
+    RESPONSE_GAP,
+    RETRY_AFTER,
+    STALL,
+)
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import NOBODY, Position, Register
 
-PUT_EVERY = 5.0
-"""Seconds between writes of this member's key. It is changed only if it is outdated, or if another
-member may not hear this one: etcd keeps every version until somebody compacts it."""
-PRIMARY_PUTS_AFTER = 0.9
-"""The part of PUT_EVERY after which a primary writes its key. It has all members' WAL high-water
-marks, so the standbys need not write theirs if it comes first."""
-PUT_AGAIN_AFTER = 1.0
 IDLE_WAL = 64
 """Bytes of WAL that are not worth a write: some seconds after its last commit, PostgreSQL logs
 which transactions are running."""
-PUT_EVERY_DECISIVE = 0.3
-"""Seconds between heartbeats in the DCS while another member may not hear this one, if less than a
-majority of the nodes can elect. Such members need a second sign that the primary is down, which is
-that its heartbeat in the DCS has stopped."""
-UNHEARD_AFTER = 0.45
-"""The part of `suspect_after` after which a member that has confirmed no heartbeat gets them
-through the DCS."""
-SUSPECTED_AFTER = 2.0
-"""Seconds without an answer of its PostgreSQL after which a primary expects to be suspected."""
-PUT_EVERY_SUSPICIOUS = 0.5
-PUT_EVERY_LOST = 1.0
-VOTE_PUT_AFTER = 0.1
-"""Seconds after which a vote or a suspicion is also put into the DCS. Mostly the others have had it
-over the channel by then, and no write is needed."""
 KEEP_BEATS = 128
-EARLIEST_BEAT = 0.9
-"""The part of the heartbeat interval after which any step sends the next heartbeat."""
 
 
 def serving(state: State) -> bool:
@@ -122,7 +108,7 @@ def record_of(state: State) -> Record:
         flushed_lsn=postgres.flushed_lsn,
         damaged_wal=postgres.damaged_wal,
         sessions_fail=do_sessions_fail(state),
-        slow=postgres.postmaster_runs and answered_ago > SUSPECTED_AFTER,
+        slow=postgres.postmaster_runs and answered_ago > RESPONSE_GAP,
         promotion_steps=postgres.promotion_steps + script_steps(state),
         restarts=_starts_after_planned_stop(state),
         knows_short_lease=settings.short_lease,
@@ -166,7 +152,7 @@ def _restarts_in(state: State) -> int:
 
 def is_beat_due(state: State) -> bool:
     """Whether it is time for the next heartbeat."""
-    return state.now - state.heartbeats.published_at >= EARLIEST_BEAT * state.settings.heartbeat
+    return state.now - state.heartbeats.published_at >= EARLY * HEARTBEAT
 
 
 def publish(state: State) -> None:
@@ -189,26 +175,23 @@ def publish(state: State) -> None:
 
 
 def _put(state: State, record: Record, last: Record | None) -> None:
-    """Write this member's key, if that is due. `last` is the record before this one."""
+    """Write this member's key, if that is due. `last` is the record before this one.
+
+    A vote or a suspicion is written only after a heartbeat: mostly it has arrived over the channel
+    by then."""
     unheard = _may_be_unheard(state)
     # Members of 0.1.0 go by the heartbeat in the DCS even while they hear the primary.
-    doubted = state.is_primary and (not record.serving or record.answered_ago > SUSPECTED_AFTER)
+    doubted = state.is_primary and (not record.serving or record.answered_ago > RESPONSE_GAP)
     decisive = _beat_decides(state.register) and (doubted or unheard)
-    every = (
-        PUT_EVERY_DECISIVE if decisive else PUT_AGAIN_AFTER if state.dcs.put_failure else PUT_EVERY
-    )
+    every = STALL if decisive else RETRY_AFTER if state.dcs.put_failure else PUT_EVERY
     role = state.role
-    if (
-        isinstance(role, Standby)
-        and role.suspicion
-        and state.now - role.suspected_at >= VOTE_PUT_AFTER
-    ):
-        every = min(every, PUT_EVERY_SUSPICIOUS)
+    if isinstance(role, Standby) and role.suspicion and state.now - role.suspected_at >= HEARTBEAT:
+        every = min(every, HEARD_WITHIN)
     if record.dcs_lost:
         # A member that finds the DCS empty must learn that the cluster exists.
-        every = 0.0 if last is None or not last.dcs_lost else min(every, PUT_EVERY_LOST)
+        every = 0.0 if last is None or not last.dcs_lost else min(every, RETRY_AFTER)
     late_vote = record.vote != state.heartbeats.put_vote and (
-        record.vote is None or state.now - state.server.voted_at >= VOTE_PUT_AFTER
+        record.vote is None or state.now - state.server.voted_at >= HEARTBEAT
     )
     # A standby that starts during the agent's restart learns of the restart from the DCS.
     announces = last is not None and record.agent_restarts != last.agent_restarts
@@ -221,7 +204,8 @@ def _put(state: State, record: Record, last: Record | None) -> None:
         return
     delegates = _primary_stores_mark(state)
     overdue = state.heartbeats.mark_delegated and not delegates
-    period = min(every, PRIMARY_PUTS_AFTER * PUT_EVERY) if state.is_primary else every
+    # The primary has all WAL high-water marks: if it writes first, the standbys need not.
+    period = min(every, EARLY * PUT_EVERY) if state.is_primary else every
     if late_vote or announces or overdue or state.now - state.heartbeats.put_at >= period:
         state.heartbeats.put_at, state.heartbeats.put_vote, state.heartbeats.mark_delegated = (
             state.now,
@@ -288,7 +272,8 @@ def _has_hardly_moved(stored: Record, record: Record) -> bool:
 
 def _beat_decides(register: Register | None) -> bool:
     """Whether less than a majority of the nodes could elect, or replace a standby cluster's
-    leader."""
+    leader. Such members need a second sign that the primary is down: that its heartbeat in the DCS
+    has stopped."""
     if register is None or not register.rules:
         return register is not None and register.follows
     return 2 * register.sync_set.electors <= len(register.sync_set.members) + 1
@@ -301,7 +286,7 @@ def _may_be_unheard(state: State) -> bool:
             continue  # It is down, or does not reach the DCS either.
         confirmed = peer.record.heard.get(state.me.name, -1) if peer.record is not None else -1
         sent = min(state.heartbeats.sent_at.get(confirmed, float("-inf")), peer.heard_at)
-        if peer.closed or state.now - sent > UNHEARD_AFTER * state.settings.suspect_after:
+        if peer.closed or state.now - sent > EARLY / 2 * state.settings.suspect_after:
             return True
     return False
 

@@ -6,12 +6,7 @@ waiting for a healthy standby.
 """
 
 from pgregent.core.state import State
-
-ISOLATED_AFTER = 0.8
-"""Seconds without a response from any peer or the DCS. A member that misses a peer writes to the
-DCS more often than that."""
-RECONNECT_GRACE = 1.0
-"""Seconds that the other connections get after the first one has returned."""
+from pgregent.core.timing import ISOLATED_AFTER, SETTLE_TIME
 
 
 def note_contact(state: State) -> None:
@@ -34,4 +29,4 @@ def explains_silence(state: State, name: str) -> bool:
     if state.now - state.network.contact_at >= ISOLATED_AFTER:
         began, ended = state.network.contact_at, state.now
     silent = ended - max(peer.heard_at, state.started_at)
-    return state.now - ended < RECONNECT_GRACE and 0.0 < silent <= 2 * (ended - began)
+    return state.now - ended < SETTLE_TIME and 0.0 < silent <= 2 * (ended - began)

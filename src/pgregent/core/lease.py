@@ -6,17 +6,9 @@ as a renewal in time, since it too shows that nobody had been elected (tests/mod
 
 from pgregent.core.effects import Deadline, Promote, Start
 from pgregent.core.state import State
+from pgregent.core.timing import AGENT_RESTART_LIMIT, DEADLINE_STEP, RETRY_AFTER
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register
-
-DEADLINE_STEP = 0.25
-DEADLINE_EVERY = 1.0
-"""Seconds. The guard gets a new deadline once it has moved by DEADLINE_STEP. It gets the same one
-again after DEADLINE_EVERY, since it may have missed one, or have that of an earlier agent."""
-
-AGENT_RESTART_LIMIT = 30.0
-"""Seconds for which a primary's PostgreSQL may run without its agent, and for which the standbys
-wait for the next agent, if the restart was announced and they have answered."""
 
 
 def grant_for(state: State) -> int:
@@ -129,7 +121,7 @@ def set_deadline(state: State) -> None:
     refuses = running is PgState.UNKNOWN and bool(state.postgres.login_error)
     refuses = refuses and state.durable.promoted == register.term
     # A new agent has just resumed its server, and the deadline may be too near to await a response.
-    resumed = state.now - state.server.resumed_at < DEADLINE_EVERY
+    resumed = state.now - state.server.resumed_at < RETRY_AFTER
     resumed = resumed and running is PgState.UNKNOWN
     serves = running is PgState.PRIMARY or left_alone or refuses or resumed
     if not state.is_primary or not (serves or promoting or starting):
@@ -142,7 +134,8 @@ def set_deadline(state: State) -> None:
         if not none_sent:
             return
         at = state.now
-    sent = state.now - state.process.deadline_sent_at < DEADLINE_EVERY
+    # The guard may have missed a deadline, or have that of an earlier agent.
+    sent = state.now - state.process.deadline_sent_at < RETRY_AFTER
     moved = at != state.process.deadline and (
         at is None
         or state.process.deadline is None
@@ -160,7 +153,7 @@ def _lift_deadline(state: State) -> None:
     no longer know how much WAL it has confirmed."""
     if (
         state.process.deadline is not None
-        or state.now - state.process.deadline_sent_at >= DEADLINE_EVERY
+        or state.now - state.process.deadline_sent_at >= RETRY_AFTER
     ):
         state.process.deadline, state.process.deadline_sent_at = None, state.now
         state.out.append(Deadline(None, 0.0))

@@ -12,22 +12,20 @@ from operator import attrgetter
 
 from pgregent.core.codec import BEAT_FIELDS, WAL_FIELDS
 from pgregent.core.events import DeadlineConfirmed, Event, PeerHeard, PoolerHeard, SuspendConfirmed
-from pgregent.core.heartbeat import SUSPECTED_AFTER, is_beat_due
+from pgregent.core.heartbeat import is_beat_due
 from pgregent.core.state import State
+from pgregent.core.timing import (
+    FAILOVER_LIMIT,
+    FAILOVER_TICK,
+    HEARTBEAT,
+    LATE_AFTER,
+    RESPONSE_GAP,
+    SETTLE_TIME,
+    STANDBY_SLACK,
+    TICK,
+)
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
-
-TICK = 0.05
-FAILOVER_TICK = 0.01
-"""Seconds between ticks while a member is not settled, and while no primary is known to serve."""
-FAILOVER_LIMIT = 25.0
-"""Seconds without a primary after which milliseconds no longer matter."""
-LATE_AFTER = 0.2
-"""Seconds without a member's heartbeat after which it may have failed."""
-STANDBY_SLACK = 0.003
-"""Seconds by which a standby's heartbeat timer is slower than the primary's."""
-REGISTER_IS_NEW = 1.0
-"""Seconds after a change of the register for which no member is settled."""
 
 _status = attrgetter(*(f.name for f in fields(Record) if f.name not in BEAT_FIELDS + WAL_FIELDS))
 
@@ -46,7 +44,7 @@ def is_settled(state: State) -> bool:
         or state.operations.reinit
     )
     restarts = state.now >= state.agent.restart_since
-    if busy or restarts or state.now - state.dcs.seq_seen_at < REGISTER_IS_NEW:
+    if busy or restarts or state.now - state.dcs.seq_seen_at < SETTLE_TIME:
         return False
     if state.is_primary:
         return all(state.recent_record(m.name, LATE_AFTER) for m in register.sync_set.members)
@@ -73,7 +71,7 @@ def is_routine(state: State, event: Event) -> bool:
         return False
     if not isinstance(event, PeerHeard):
         return isinstance(event, DeadlineConfirmed | SuspendConfirmed | PoolerHeard)
-    if (record := event.record).answered_ago > SUSPECTED_AFTER:
+    if (record := event.record).answered_ago > RESPONSE_GAP:
         return False
     last = state.recent_record(record.incarnation.name, LATE_AFTER)
     return last is not None and _status(last) == _status(record)
@@ -81,7 +79,7 @@ def is_routine(state: State, event: Event) -> bool:
 
 def next_tick(state: State) -> float:
     """When the core needs a Tick, unless another step changes that."""
-    beat = state.heartbeats.published_at + state.settings.heartbeat
+    beat = state.heartbeats.published_at + HEARTBEAT
     if state.agent.settled:
         return beat if state.is_primary else beat + STANDBY_SLACK
     register = state.register

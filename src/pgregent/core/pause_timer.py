@@ -3,9 +3,7 @@
 from dataclasses import dataclass
 
 from pgregent.core.routes import TimedRecord
-
-RENEW_WITHIN = 20.0
-"""Seconds after the last heartbeat with the request for which clients wait for a primary."""
+from pgregent.core.timing import RECOVERY_LIMIT
 
 
 @dataclass(slots=True)
@@ -25,4 +23,4 @@ class PauseTimer:
             self.requested_at = primary.at
         elif serves:
             self.number = 0
-        return self.number if now < min(self.limit_at, self.requested_at + RENEW_WITHIN) else 0
+        return self.number if now < min(self.limit_at, self.requested_at + RECOVERY_LIMIT) else 0

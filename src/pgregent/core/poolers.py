@@ -8,20 +8,16 @@ commit's safety depends on any of this.
 
 from pgregent.core.state import State
 from pgregent.core.state.operations import Leaving, Pause, Shutdown
+from pgregent.core.timing import (
+    CLIENT_WAIT,
+    HEARD_WITHIN,
+    LONG_WAIT,
+    REPORT_MISSED,
+    RETRY_AFTER,
+    STEP_TIMEOUT,
+)
 from pgregent.core.types.record import PauseRequest, PoolerReport
 
-REPORT_EVERY = 1.0
-SILENT_AFTER = 2.5
-FORGET_AFTER = 60.0
-"""Seconds between a watcher's reports; without one, until it is missed; and until it is no longer
-waited for."""
-SILENT_WAIT = 5.0
-"""Seconds that an operation waits for a missing watcher."""
-DRAIN_LIMIT = 2.0
-"""Seconds for which one attempt holds up clients while it waits for running transactions."""
-ABANDONED_AFTER = DRAIN_LIMIT + 0.5
-"""Seconds after which an attempt is over even if its operation has not looked at it."""
-RETRY_AFTER = 1.0
 MAX_ATTEMPTS = 3
 
 
@@ -37,10 +33,10 @@ def handle_pooler_report(state: State, report: PoolerReport) -> None:
 def forget_silent_poolers(state: State) -> None:
     """Forget the poolers whose watchers are gone, so that they do not block maintenance."""
     for name, (_, at) in list(state.poolers.reports.items()):
-        if state.now - at > FORGET_AFTER:
+        if state.now - at > LONG_WAIT:
             del state.poolers.reports[name]
             if state.is_primary:
-                why = f"its watcher has not reported for {FORGET_AFTER:.0f} s"
+                why = f"its watcher has not reported for {LONG_WAIT:.0f} s"
                 state.announce("pooler", f"pooler {name} will no longer be paused: {why}")
 
 
@@ -55,7 +51,9 @@ def pause_request(state: State) -> PauseRequest | None:
 def is_pausing(state: State, operation: Shutdown) -> bool:
     """Whether the poolers are asked to hold up their clients for this operation."""
     pause = operation.pause
-    return pause.number > 0 and (pause.complete or state.now - pause.began_at < ABANDONED_AFTER)
+    # An attempt ends even if its operation no longer looks at it.
+    lasts = state.now - pause.began_at < CLIENT_WAIT + HEARD_WITHIN
+    return pause.number > 0 and (pause.complete or lasts)
 
 
 def pause_refusal(state: State, operation: Shutdown) -> str:
@@ -93,19 +91,19 @@ def _known_poolers(state: State) -> list[str]:
 
 def _recent_report(state: State, name: str) -> PoolerReport | None:
     report, at = state.poolers.reports.get(name, (None, float("-inf")))
-    return report if state.now - at <= SILENT_AFTER else None
+    return report if state.now - at <= REPORT_MISSED else None
 
 
 def _begin_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
     """Request the pause. No client is held up while a watcher is missing."""
     known = [name for name in _known_poolers(state) if name not in pause.skipped]
     if silent := [name for name in known if _recent_report(state, name) is None]:
-        if state.now - pause.since < SILENT_WAIT:
+        if state.now - pause.since < STEP_TIMEOUT:
             return
         why = f"the watcher of pooler {', '.join(silent)} does not report to {state.me.name}"
         if not _cannot_be_refused(operation):
             pause.refusal = (
-                f"{why}: start it, or use --terminate; a pooler is forgotten {FORGET_AFTER:.0f} s "
+                f"{why}: start it, or use --terminate; a pooler is forgotten {LONG_WAIT:.0f} s "
                 "after its last report"
             )
             return
@@ -129,7 +127,7 @@ def _check_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
         pause.complete = True
         if names:
             state.announce("pooler", f"paused pooler {', '.join(names)}")
-    elif state.now - pause.began_at >= DRAIN_LIMIT:
+    elif state.now - pause.began_at >= CLIENT_WAIT:
         last = pause.attempts >= MAX_ATTEMPTS or operation.ends_sessions
         if last and _cannot_be_refused(operation):
             pause.complete = True
@@ -145,7 +143,7 @@ def _check_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
 def _obstacle(state: State, pause: Pause, name: str) -> str:
     """Why this pooler does not count as drained; empty if it does."""
     report = _recent_report(state, name)
-    if state.now - state.poolers.replaced_at.get(name, float("-inf")) < SILENT_AFTER:
+    if state.now - state.poolers.replaced_at.get(name, float("-inf")) < REPORT_MISSED:
         return f"pooler {name} could not be paused: two watchers have that name; use --name"
     if report is not None and report.drained == pause.number:
         return ""

@@ -3,16 +3,10 @@
 from pgregent.core.backoff import without_next_attempt
 from pgregent.core.health import lasting_fault
 from pgregent.core.state import State
+from pgregent.core.timing import LONG_WAIT, REMEMBERED_FOR, SETTLE_TIME
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState, Problem
 from pgregent.core.types.problem_kinds import FAILOVER_LAG, MEMBER_UNFIT, STANDBY_STUCK
-
-LAG_TOLERATED = 1.0
-"""Seconds for which all standbys may lag before that counts as a problem."""
-NO_WAL_TOLERATED = 60.0
-"""Seconds for which a standby may neither replay WAL nor get the WAL that its upstream has."""
-FORGOTTEN_AFTER = 3600.0
-"""Seconds without a problem after which it is announced again if it comes back."""
 
 
 def problems(state: State) -> tuple[Problem, ...]:
@@ -25,13 +19,13 @@ def problems(state: State) -> tuple[Problem, ...]:
     if upstream is not None and error and _should_accept_logins(state, upstream.name):
         text = f"cannot stream from {upstream.name}: {error}"
         return (*state.postgres.problems, Problem(STANDBY_STUCK, text))
-    if upstream is not None and state.now - state.server.without_wal_since > NO_WAL_TOLERATED:
+    if upstream is not None and state.now - state.server.without_wal_since > LONG_WAIT:
         cause = error or "see PostgreSQL's log on this standby for the cause"
         if not state.postgres.streaming and state.postgres.replay_lsn < state.server.wal_end:
             cause = "replay is paused, or blocked by a query"
         text = f"no WAL from {upstream.name} for over a minute; {cause}"
         return (*state.postgres.problems, Problem(STANDBY_STUCK, text))
-    if state.server.lagged_for <= LAG_TOLERATED or not _all_lag(state):
+    if state.server.lagged_for <= SETTLE_TIME or not _all_lag(state):
         return state.postgres.problems
     text = (
         "all standbys lag by more than maximum_lag_on_failover "
@@ -64,7 +58,7 @@ def note_problems(state: State) -> None:
     server.lags_since = min(server.lags_since, state.now) if _all_lag(state) else float("inf")
     server.lagged_for = max(0.0, state.now - server.lags_since)
     known = {
-        p: at for p, at in state.agent.problems_seen.items() if state.now - at < FORGOTTEN_AFTER
+        p: at for p, at in state.agent.problems_seen.items() if state.now - at < REMEMBERED_FOR
     }
     for found in state.postgres.problems:
         problem = Problem(found.kind, without_next_attempt(found.text))

@@ -8,19 +8,15 @@ failover, and the restart of an agent or an entry point.
 
 from pgregent.core.state import State
 from pgregent.core.state.agent import ReplayLag
+from pgregent.core.timing import READ_EVERY, RESTART_TIME
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
-
-SAMPLE_EVERY = 1.0
-RETURNS_AFTER = 10.0
-"""Seconds for which a standby has to stay below half the limit before it gets sessions again; at
-most the limit itself."""
 
 
 def measure_replay_lag(state: State) -> None:
     """Once a second, note the primary's end of WAL, and compare each standby with it."""
     lag, register, limit = state.replay_lag, state.register, state.settings.read_only_max_lag
-    if register is None or state.now - lag.measured_at < SAMPLE_EVERY:
+    if register is None or state.now - lag.measured_at < READ_EVERY:
         return
     lag.measured_at = state.now
     heard = (state.heartbeats.published, *(state.recent_record(name) for name in state.peers))
@@ -47,12 +43,13 @@ def _note_wal_end(lag: ReplayLag, lsn: int, now: float, limit: float) -> None:
 
 
 def _compare(state: State, record: Record, limit: float) -> None:
+    """A standby gets sessions again once it has stayed below half the limit for a while."""
     lag, name, now = state.replay_lag, record.incarnation.name, state.now
     seconds = now - next((at for at, lsn in lag.wal_ends if lsn > record.replay_lsn), now)
     was_lagging = name in lag.exceeded_at
     if seconds > (limit / 2 if was_lagging else limit):
         lag.exceeded_at[name] = now
-    elif was_lagging and now - lag.exceeded_at[name] >= min(RETURNS_AFTER, limit):
+    elif was_lagging and now - lag.exceeded_at[name] >= min(RESTART_TIME, limit):
         del lag.exceeded_at[name]
     if was_lagging == (name in lag.exceeded_at) or state.register is None:
         return

@@ -23,18 +23,10 @@ from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import (
     synchronous_standby_names,
 )
+from pgregent.core.timing import DCS_FRESH, FAILOVER_TICK, HEARTBEAT, LATE_AFTER, TICK
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import NOBODY, Incarnation, Register, SyncSet
-
-CAS_RETRY = 0.05
-"""Seconds before another CAS after one that was refused or unknown, unless a newer register is
-known by then."""
-PROBE_EVERY = 0.1
-PROBE_DYING_EVERY = 0.01
-DYING_TIME = 0.2
-"""Seconds after the end of a peer's agent in which its PostgreSQL may answer once more, although it
-is being killed too."""
 
 
 def write_register(state: State, register: Register) -> None:
@@ -42,7 +34,7 @@ def write_register(state: State, register: Register) -> None:
     if state.dcs.cas is not None or state.dcs.lost or state.dcs.foreign:
         return
     expected = state.register.seq if state.register is not None else 0
-    if state.now - state.dcs.cas_failed_at < CAS_RETRY and expected == state.dcs.cas_expected:
+    if state.now - state.dcs.cas_failed_at < TICK and expected == state.dcs.cas_expected:
         return
     state.dcs.cas, state.dcs.cas_expected = WriteRegister(expected, register), expected
     state.out.append(state.dcs.cas)
@@ -112,9 +104,10 @@ def commit_barrier(state: State, sync_set: SyncSet, term: int) -> None:
 
 
 def probe(state: State, name: str) -> None:
-    """Ask for a new connection to a peer's PostgreSQL, one at a time."""
+    """Ask for a new connection to a peer's PostgreSQL, one at a time. Just after the end of its
+    agent, a server that is being killed too may answer once more."""
     peer = state.peer(name)
-    every = PROBE_DYING_EVERY if state.now - peer.closed_at < DYING_TIME else PROBE_EVERY
+    every = FAILOVER_TICK if state.now - peer.closed_at < LATE_AFTER else HEARTBEAT
     if not peer.probing and state.now - peer.probe_asked_at >= every:
         peer.probing, peer.probe_asked_at = True, state.now
         state.out.append(Probe(name))
@@ -151,11 +144,6 @@ def restart_if_sessions_fail(state: State) -> bool:
         state.process.restarted_for_fault_at = state.now
         state.announce("restart", state.why)
     return True
-
-
-DCS_FRESH = 3.0
-"""Seconds for which the DCS counts as reachable after a read that showed the newest register. The
-agent reads it every second."""
 
 
 def why_dcs_unavailable(state: State) -> str:

@@ -5,7 +5,6 @@ target ends the pauses. An election, a reload and an operator's request shorten 
 """
 
 import re
-from dataclasses import replace
 
 from pgregent.core.backoff import Backoff, Retry, next_attempt_at, shortened
 from pgregent.core.effects import (
@@ -28,27 +27,13 @@ from pgregent.core.effects import (
     UpgradeStep,
 )
 from pgregent.core.state import State
+from pgregent.core.timing import COPYING, COPYING_URGENTLY, QUICK, STARTING, STEP_TIMEOUT
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import WORK_FAILING
 
 Work = PostgresEffect | PrepareClone | Barrier | UpgradeEffect
 
-QUICK = Backoff(0.2, 1.0, steady=5)
-"""For the steps of a failover, and other work on a running server."""
-STARTING = Backoff(2.0, 8.0, steady=5)
-"""For starts, repairs of WAL and upgrades. Clients may be waiting for these, too."""
-COPYING = Backoff(2.0, 300.0)
-"""For clones and rewinds: each costs the primary a checkpoint, and may read all its data."""
-COPYING_URGENTLY = replace(COPYING, limit=30.0)
-"""For a new data directory without which nobody can commit."""
-AT_ONCE = Backoff(0.0, 0.0)
-"""For stops, which fence a primary."""
 
-REPORTED_AFTER = 5.0
-"""Seconds for which work has to keep failing before that is a problem."""
-REPORTED_FOR = 15.0
-FORGOTTEN_AFTER = 600.0
-"""Seconds for which failed work that is no longer wanted remains a problem, and is remembered."""
 START = "start"
 
 
@@ -80,7 +65,7 @@ def _target(effect: Work) -> object:
 def _backoff(state: State, effect: Work) -> Backoff:
     match effect:
         case Stop():
-            return AT_ONCE
+            return Backoff(0.0, 0.0)  # A stop fences a primary.
         case Start() | UpgradeStep() | RevertUpgrade() | RepairWal() | SetAside():
             return STARTING
         case Initdb():
@@ -146,7 +131,7 @@ def review_retries(state: State) -> None:
     for kind, retry in list(state.retries.failed.items()):
         if kind in running:
             retry.wanted_at = state.now
-        elif state.now - retry.wanted_at > FORGOTTEN_AFTER:
+        elif state.now - retry.wanted_at > 2 * COPYING.limit:
             del state.retries.failed[kind]
 
 
@@ -175,11 +160,11 @@ def explain_retries(state: State) -> str:
 
 
 def failing_work(state: State) -> tuple[Problem, ...]:
-    """The work that keeps failing."""
+    """The work that keeps failing, and was wanted recently."""
     return tuple(
         Problem(WORK_FAILING, f"{kind} keeps failing: {retry.error}" + _next_attempt(state, retry))
         for kind, retry in state.retries.failed.items()
-        if retry.lasted >= REPORTED_AFTER and state.now - retry.wanted_at < REPORTED_FOR
+        if retry.lasted >= STEP_TIMEOUT and state.now - retry.wanted_at < 3 * STEP_TIMEOUT
     )
 
 

@@ -4,22 +4,19 @@ A script runs beside all other effects. So heartbeats, the lease and immediate s
 one.
 """
 
-from pgregent.core.backoff import Backoff, Retry, next_attempt_at
+from pgregent.core.backoff import Retry, next_attempt_at
 from pgregent.core.effects import KillScript, RunScript, Stop
 from pgregent.core.events import ScriptEnded
 from pgregent.core.lease import has_lease
 from pgregent.core.state import State
 from pgregent.core.state.agent import Script
+from pgregent.core.timing import PRE_PROMOTE_FAILED, RETRY_AFTER
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
 
 PRE_PROMOTE, BEFORE_STOP = "pre_promote", "before_stop"
 RUNNING = "running the script "
 """How a member's `why` begins meanwhile."""
-AFTER_FAILURE = Backoff(5.0, 120.0)
-"""For how long a member is not eligible after pre_promote has failed."""
-STOP_GIVEN_UP_AFTER = 1.0
-"""Seconds without a request for the stop after which the next stop runs before_stop again."""
 
 
 def ensure_pre_promote(state: State, register: Register) -> bool:
@@ -94,7 +91,7 @@ def _note_end(state: State, script: Script, failure: str) -> None:
             None, state.now
         )
         retry.failures, retry.error = retry.failures + 1, error
-        pause = AFTER_FAILURE.pause(retry.failures)
+        pause = PRE_PROMOTE_FAILED.pause(retry.failures)
         retry.due, retry.due_epoch = state.now + pause, state.epoch + pause
         state.scripts.current = None
 
@@ -123,9 +120,7 @@ def _is_wanted(state: State, script: Script, asked_at: float) -> bool:
         elected = register is not None and register.term == script.term and not register.electing
         return elected and state.operations.leaving is None and (script.ended or has_lease(state))
     stopped = state.postgres.state in (PgState.STOPPED, PgState.ABSENT)
-    return not stopped and (
-        bool(state.operations.shutdowns) or state.now - asked_at < STOP_GIVEN_UP_AFTER
-    )
+    return not stopped and (bool(state.operations.shutdowns) or state.now - asked_at < RETRY_AFTER)
 
 
 def _running(state: State, script: Script) -> str:

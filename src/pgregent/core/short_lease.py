@@ -23,24 +23,17 @@ from pgregent.core.state import State
 from pgregent.core.state.peer import Peer, Promise
 from pgregent.core.state.server import ShortLease
 from pgregent.core.suspension import note_resumption
-from pgregent.core.timing import DRIFT, short_lease_seconds
+from pgregent.core.timing import (
+    DRIFT,
+    PUT_EVERY,
+    RETRY_AFTER,
+    SUSPEND_STEP,
+    VALID_BEYOND_LEASE,
+    short_lease_seconds,
+)
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Register
-
-VALID_BEYOND_LEASE = 2.0
-"""A promise is valid for `lease` and this many seconds: the election that follows the loss of only
-the primary's agent begins after `lease`."""
-PROMISE_AGAIN_AFTER = 5.0
-"""Seconds for which a standby whose promise was revoked must respond without a break, before it
-gets a new one. This limits DCS writes."""
-SUSPEND_STEP = 0.18
-RESEND_AFTER = 1.0
-"""Seconds. The guard gets a new time once it has moved by SUSPEND_STEP, and the same one again if
-it has not confirmed it after RESEND_AFTER."""
-ELECTION_LEAD = 3.0
-"""Seconds before the end of a short lease at which the standbys may begin an election."""
-
 
 # --- the primary -------------------------------------------------------------------------------
 
@@ -77,7 +70,8 @@ def _is_standby(state: State, register: Register) -> bool:
 
 
 def _responsive_standbys(state: State, register: Register, lease: ShortLease) -> list[Incarnation]:
-    """The standbys that get a promise now."""
+    """The standbys that get a promise now. One whose promise was revoked must first respond for
+    PUT_EVERY without a break, which limits DCS writes."""
     settings = state.settings
     if len(register.rules) != 1 or not register.sync_set.asynchronous or register.electing:
         return []
@@ -96,9 +90,9 @@ def _responsive_standbys(state: State, register: Register, lease: ShortLease) ->
     for member in members:
         peer, silent_at = state.peer(member.name), lease.silent_at.get(member.name, float("-inf"))
         if peer.closed or state.now - granted_at(state, register, member) > lease.seconds / 2:
-            if state.now - silent_at < PROMISE_AGAIN_AFTER:
+            if state.now - silent_at < PUT_EVERY:
                 lease.silent_at[member.name] = state.now
-        elif peer.record and peer.record.eligible and state.now - silent_at >= PROMISE_AGAIN_AFTER:
+        elif peer.record and peer.record.eligible and state.now - silent_at >= PUT_EVERY:
             found.append(member)
     return found
 
@@ -132,7 +126,7 @@ def _instruct_guard(
     else:
         ends_soon = sent - state.now < lease.seconds / 2
         changed = at >= sent + SUSPEND_STEP or (at > sent and ends_soon)
-    resend = lease.pending is not None and state.now - lease.sent_at >= RESEND_AFTER
+    resend = lease.pending is not None and state.now - lease.sent_at >= RETRY_AFTER
     if (changed or resend) and (at is None or at > state.now):
         state.process.suspends += 1
         lease.suspend_at, lease.sent_at = at, state.now

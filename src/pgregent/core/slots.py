@@ -3,11 +3,7 @@
 from pgregent.core.effects import Slots
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary, SlotsRequest, Standby
-
-SLOTS_EVERY = 5.0
-OPENING_TIME = 0.5
-"""Seconds after an election in which the new primary has only the slots that its promotion created:
-the syncs for further ones would delay its first commits."""
+from pgregent.core.timing import OPENING_TIME, PUT_EVERY
 
 
 def maintain_slots(state: State, role: Primary | Standby) -> None:
@@ -38,6 +34,6 @@ def maintain_slots(state: State, role: Primary | Standby) -> None:
     if (names, downstreams) != (
         last.members,
         last.downstreams,
-    ) or state.now - last.at > SLOTS_EVERY:
+    ) or state.now - last.at > PUT_EVERY:
         role.slots = SlotsRequest(state.now, names, downstreams)
         state.out.append(Slots(names, downstreams, ends))

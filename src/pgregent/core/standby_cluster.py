@@ -20,7 +20,7 @@ from pgregent.core.failover.standby_leader import (
     leader_candidates,
     replace_leader,
 )
-from pgregent.core.operations.handover import HANDOVER_LIMIT, stop_to_hand_over
+from pgregent.core.operations.handover import stop_to_hand_over
 from pgregent.core.operations.reinitialize import plan_reinitialize
 from pgregent.core.operations.restart import plan_restart
 from pgregent.core.operations.switchover import end_switchover
@@ -31,6 +31,7 @@ from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
 from pgregent.core.state.roles import Standby
 from pgregent.core.synchronous_standbys import make_sync_set
+from pgregent.core.timing import DCS_FRESH, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Vote
@@ -38,9 +39,6 @@ from pgregent.core.types.register import NOBODY, Register, Term
 
 SKIPPED_TERMS = RESTORE_SKIPPED_TERMS + 8
 """Terms that a promoted site leaves to the other one, whose operator may restore its DCS."""
-SETTINGS_KNOWN = 3.0
-"""Seconds after its start, or after the last change of the register, in which a leader waits for
-the newest dynamic configuration before it promotes the cluster."""
 STAYS_STOPPED = (
     "the cluster is paused: PostgreSQL stays stopped until `pgregent restart` or `pgregent resume`"
 )
@@ -105,8 +103,8 @@ def _try_promote(state: State, register: Register) -> bool:
     """Make this leader the primary of a new term; False if it must stay a standby for now."""
     if state.postgres.state is not PgState.STANDBY or state.durable.stage is not Stage.NONE:
         return False
-    if state.now - max(state.dcs.seq_seen_at, state.started_at) < SETTINGS_KNOWN:
-        return False
+    if state.now - max(state.dcs.seq_seen_at, state.started_at) < DCS_FRESH:
+        return False  # A newer dynamic configuration may be about to arrive.
     state.why = "finding the end of WAL before the promotion"
     vote = state.server.vote
     if vote is None or vote.round != register.round or not state.server.archive_read:
@@ -178,7 +176,7 @@ def plan_demotion(state: State, register: Register) -> bool:
         case PgState.UNKNOWN if isinstance(state.pg, Checkpoint | Stop):
             return True
         case PgState.STOPPED if (
-            state.operations.demotion and state.now - state.process.exited_at < HANDOVER_LIMIT
+            state.operations.demotion and state.now - state.process.exited_at < STEP_TIMEOUT
         ):
             if postgres.clean and postgres.disk_timeline == register.term:
                 end = f"{postgres.checkpoint_lsn >> 32:X}/{postgres.checkpoint_lsn & 0xFFFFFFFF:X}"

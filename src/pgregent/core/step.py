@@ -96,6 +96,7 @@ from pgregent.core.state import State
 from pgregent.core.state.roles import Primary, Standby
 from pgregent.core.suspension import discount_freeze, is_suspended, note_resumption
 from pgregent.core.synchronous_standbys import check_standby_names, note_walsenders
+from pgregent.core.timing import HEARD_WITHIN
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import Register
@@ -104,8 +105,6 @@ from pgregent.core.upgrade.plan import plan_upgrade
 from pgregent.core.upgrade.primary import handle_upgrade_request
 from pgregent.core.upgrade.rollback import begin_rollback
 
-FROZEN_AFTER = 0.5
-"""Seconds without an event, after which this process was frozen: ticks come much more often."""
 _OUTDATES_OBSERVATIONS = (
     Start | Stop | Initdb | Rewind | Clone | SetAside | Promote | Seal | CatchUp | CompleteWal
 )
@@ -113,7 +112,7 @@ _OUTDATES_OBSERVATIONS = (
 
 def step(state: State, event: Event, now: float, epoch: float = 0.0) -> list[Effect]:
     """Handle one event at `now` (monotonic seconds; `epoch` only labels history)."""
-    if now - state.now > FROZEN_AFTER:
+    if now - state.now > HEARD_WITHIN:  # Ticks come much more often, so this process was frozen.
         state.agent.awake_since = now
         discount_freeze(state, now - state.now)
     state.now, state.epoch, state.out = now, epoch, []

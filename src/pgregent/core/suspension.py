@@ -2,9 +2,7 @@
 
 from pgregent.core.lease import has_deadline_passed, lease_duration
 from pgregent.core.state import State
-
-RESPONSE_GAP = 2.0
-"""Seconds within which the agent notes a response from a healthy server."""
+from pgregent.core.timing import RESPONSE_GAP
 
 
 def note_resumption(state: State, suspended_for: float, lease: str) -> None:

@@ -4,16 +4,12 @@ from dataclasses import replace
 
 from pgregent.core.health import is_stalled
 from pgregent.core.isolation import explains_silence
-from pgregent.core.lease import AGENT_RESTART_LIMIT
 from pgregent.core.state import State
-from pgregent.core.timing import asynchronous_lease
+from pgregent.core.timing import AGENT_RESTART_LIMIT, STALL, asynchronous_lease
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import ANALYZING, PLACEHOLDER, Incarnation, Register, SyncSet
 
-STALL_LIMIT = 0.3
-"""Seconds without a confirmation after which a member does not count as streaming, if its agent is
-silent or reports a fault: PostgreSQL calls such a standby streaming for many seconds."""
 NAMES_OBSERVATIONS = 2
 """Observations in a row that have to show other names, since a session adopts a reload late."""
 
@@ -126,9 +122,10 @@ def _unconfirmed_for(state: State, member: Incarnation) -> float:
 
 
 def _stalled(state: State, member: Incarnation) -> bool:
+    """PostgreSQL shows a standby that hangs as streaming for many seconds."""
     silent = state.now - state.peer(member.name).heard_at
-    hangs = silent >= STALL_LIMIT or _reports_fault(state, member)
-    return hangs and _unconfirmed_for(state, member) >= STALL_LIMIT
+    hangs = silent >= STALL or _reports_fault(state, member)
+    return hangs and _unconfirmed_for(state, member) >= STALL
 
 
 def _reports_fault(state: State, member: Incarnation) -> bool:
@@ -335,7 +332,7 @@ def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
         return missing >= state.settings.standby_grace
     if _reports_fault(state, member):
         # Its agent has noticed that later than this one would notice silence.
-        missing = max(missing, _unconfirmed_for(state, member) - STALL_LIMIT)
+        missing = max(missing, _unconfirmed_for(state, member) - STALL)
     return is_known_down(state, member) or missing >= state.settings.suspect_after
 
 

@@ -15,22 +15,18 @@ from pgregent.core.failover.damping import earliest_replacement
 from pgregent.core.requests import probe
 from pgregent.core.short_lease import promised_suspension
 from pgregent.core.state import State
-from pgregent.core.timing import DRIFT, GUARD_TIME
+from pgregent.core.timing import (
+    CATCH_UP_LIMIT,
+    DRIFT,
+    GUARD_TIME,
+    HEARD_WITHIN,
+    RECOVERY_LIMIT,
+    STEP_TIMEOUT,
+)
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record, Vote
 from pgregent.core.types.register import Incarnation, Register, SyncSet
-
-PROBE_AGE = 0.5
-"""Seconds before the end of a lease from which a failed probe shows that the server is down."""
-VOTE_LIMIT = 20.0
-"""Seconds for which the members wait for a former primary that answers, but does not start."""
-DISK_VOTE_LIMIT = 5.0
-"""Seconds after the beginning of an election from which a former primary starts its server, to be a
-candidate itself."""
-COMPLETION_LIMIT = 15.0
-"""Seconds of an election, in addition to the lease, in which a candidate may complete its WAL from
-a voter that cannot be the primary."""
 
 
 def note_reported_wal_ends(state: State, record: Record) -> None:
@@ -50,10 +46,11 @@ def note_reported_wal_ends(state: State, record: Record) -> None:
 
 def votes_from_disk(state: State, register: Register) -> bool:
     """Whether this stopped former primary votes without starting. A standby then fetches the
-    missing WAL from this member's disk, and is promoted."""
+    missing WAL from this member's disk, and is promoted. If the election lasts, this member starts
+    its server, to be a candidate itself."""
     if not _is_writer(state, register.rules) or state.postgres.state is not PgState.STOPPED:
         return False
-    early = state.now - state.dcs.register_seen_at < DISK_VOTE_LIMIT
+    early = state.now - state.dcs.register_seen_at < STEP_TIMEOUT
     vote = state.server.vote
     # A failed start resets the vote and `wal_end_unreadable`: then the member votes once more.
     voted = vote is not None and vote.round == register.round
@@ -122,7 +119,7 @@ def can_fetch_from(state: State, source: Incarnation) -> bool:
     itself. Only asynchronous elections have to choose between that and a loss."""
     heard = source == state.me or state.recent_record_or_dcs(source.name) is not None
     lease = max((r.lease for r in state.register.rules), default=0.0) if state.register else 0.0
-    return heard and state.now - state.dcs.register_seen_at < lease + COMPLETION_LIMIT
+    return heard and state.now - state.dcs.register_seen_at < lease + CATCH_UP_LIMIT
 
 
 def _voted_at(state: State, sync_set: SyncSet, cast: Mapping[Incarnation, Vote]) -> float:
@@ -146,13 +143,13 @@ def _why_wait_for_primary(
         if record.stalled:
             continue  # It may never be able to read its disk.
         recovers = record.state is PgState.STARTING
-        limit = state.settings.primary_start_timeout if recovers else VOTE_LIMIT
+        limit = state.settings.primary_start_timeout if recovers else RECOVERY_LIMIT
         if state.now - max(began, state.peer(writer.name).returned_at) < limit:
             return f"waiting for the vote of {writer.name}, which has all commits"
     over = leases_expired_at(state, register, lost, began)
     over = max(over, earliest_replacement(state, register))
     probes = (why for r in lost if (why := probe_old_primary(state, r.writer, over)))
-    why = next(probes, "") if state.now >= over - PROBE_AGE else ""
+    why = next(probes, "") if state.now >= over - HEARD_WITHIN else ""
     if state.now < over:
         return (
             f"waiting for the lease of {_names(lost)} to expire, to prevent split brain "
@@ -177,7 +174,7 @@ def probe_old_primary(state: State, writer: Incarnation, over: float) -> str:
     if record is not None and record.incarnation != writer:
         return ""
     probe(state, writer.name)
-    if peer.probed_bad_at >= max(over - PROBE_AGE, peer.probed_ok_at):
+    if peer.probed_bad_at >= max(over - HEARD_WITHIN, peer.probed_ok_at):
         return ""
     if peer.probed_ok_at < over:
         return f"checking whether PostgreSQL still runs on {writer.name}"

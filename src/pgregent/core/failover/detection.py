@@ -1,10 +1,10 @@
 """Detects that the primary has failed, and begins an election."""
 
 from pgregent.core.failover.election import pre_vote, rank, suspicion, wants_probe, with_election
-from pgregent.core.failover.voting import TURN
 from pgregent.core.requests import probe, write_register
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
+from pgregent.core.timing import HEARTBEAT
 from pgregent.core.types.register import Register
 
 
@@ -32,5 +32,5 @@ def watch_primary(state: State, role: Standby, register: Register) -> None:
     if holders is None:
         return
     turn = rank(state, holders - {register.primary})
-    if state.now - role.suspected_at >= TURN * turn:
+    if state.now - role.suspected_at >= HEARTBEAT * turn:
         write_register(state, with_election(register, found.why))

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from pgregent.core.agent_restart import suspicion_timeouts
 from pgregent.core.failover.damping import is_damped, was_only_silent
-from pgregent.core.health import WAL_GAP, last_wal_from_primary, slow_limit, why_unfit
+from pgregent.core.health import last_wal_from_primary, slow_limit, why_unfit
 from pgregent.core.isolation import explains_silence
 from pgregent.core.scripts import pre_promote_failure
 from pgregent.core.state import State
@@ -17,6 +17,13 @@ from pgregent.core.synchronous_standbys import (
     with_sync_set,
 )
 from pgregent.core.timelines import MAX_TERMS, extends
+from pgregent.core.timing import (
+    GONE_AFTER,
+    HEARTBEAT,
+    NEWS_WITHIN,
+    RESPONSE_GAP,
+    suspect_server_after,
+)
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record, Suspicion, Vote
@@ -24,14 +31,7 @@ from pgregent.core.types.register import NOBODY, Incarnation, Position, Register
 from pgregent.core.wal_high_water import has_lost_wal
 
 _NOT_RUNNING = (PgState.STOPPED, PgState.ABSENT, PgState.STARTING)
-STUCK_LIMIT = 3.0
-"""The minimum number of seconds without a response from the primary's PostgreSQL that count as a
-failure: a healthy one gets a new connection about every 1.5 s."""
-AWAKE_LIMIT = 2.0
-"""Seconds after its own stall in which an agent would have heard a healthy primary."""
 PROMOTIONS_TRIED = 2
-UNFIT_FOR = 30.0
-"""Seconds for which a member is not eligible after PROMOTIONS_TRIED failed promotions."""
 
 
 def suspicion(state: State) -> Suspicion | None:
@@ -58,11 +58,11 @@ def suspicion(state: State) -> Suspicion | None:
     grace = state.started_at + state.settings.startup_grace
     first = peer.heard_at if peer.heard_at >= state.started_at else grace
     # After a stall of this agent, a long limit does not start again: the promise would expire.
-    awake = state.now - state.agent.awake_since >= max(AWAKE_LIMIT, state.settings.suspect_after)
+    awake = state.now - state.agent.awake_since >= max(NEWS_WITHIN, state.settings.suspect_after)
     heard = first if awake else max(first, state.agent.awake_since)
     # WAL that arrives while heartbeats are overdue shows a busy host. A frozen one stops both.
     wal_at = last_wal_from_primary(state, register)
-    is_busy = wal_at > heard + 2 * state.settings.heartbeat
+    is_busy = wal_at > heard + 2 * HEARTBEAT
     silent = state.now - max(wal_at if is_busy else heard, peer.probed_ok_at)
     answer_limit, heartbeat_limit = suspicion_timeouts(state, register)
     if is_damped(state) and not register.sync_set.asynchronous:
@@ -82,8 +82,8 @@ def suspicion(state: State) -> Suspicion | None:
         why = f"{name} has not come up as the primary after {state.now - since:.0f} s"
         return Suspicion(term, reported, why)
     stuck = record.answered_ago if record is not None and record.serving else 0.0
-    limit = max(3 * state.settings.suspect_after, STUCK_LIMIT)
-    if record is not None and record.slow and state.now - wal_at < WAL_GAP:
+    limit = suspect_server_after(state.settings.suspect_after)
+    if record is not None and record.slow and state.now - wal_at < RESPONSE_GAP:
         limit = max(limit, slow_limit(record.problems))
     if stuck >= limit and silent < state.settings.suspect_after:
         why = f"PostgreSQL on primary {name} has not responded for {stuck:.1f} s"
@@ -104,7 +104,7 @@ def wants_probe(state: State) -> bool:
     if register is None or register.electing or register.term == 0 or state.is_primary:
         return False
     peer = state.peer(register.primary.name)
-    late = state.now - max(peer.heard_at, state.started_at) > 3 * state.settings.heartbeat
+    late = state.now - max(peer.heard_at, state.started_at) > 3 * HEARTBEAT
     return peer.closed or late
 
 
@@ -295,7 +295,7 @@ def renew_eligibility(state: State) -> None:
 
 def cannot_be_promoted(state: State) -> bool:
     """Whether this member's promotions have failed recently, so that another is to be promoted."""
-    lately = state.now - state.process.promotion_failed_at < UNFIT_FOR
+    lately = state.now - state.process.promotion_failed_at < GONE_AFTER
     return lately and state.process.promotions_failed >= PROMOTIONS_TRIED
 
 

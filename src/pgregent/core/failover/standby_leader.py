@@ -6,13 +6,9 @@ from pgregent.core.divergence import diverged_at
 from pgregent.core.requests import write_register
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
+from pgregent.core.timing import GONE_AFTER, RESTART_TIME
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register
-
-DOWN_LIMIT = 10.0
-"""Seconds for which the leader's PostgreSQL may be down before another member leads."""
-CREATE_LIMIT = 30.0
-"""Seconds for which the leader may be silent while no member has any data."""
 
 
 def as_standby_cluster(state: State, register: Register | None, why: str) -> Register:
@@ -53,9 +49,9 @@ def replace_leader(state: State, role: Standby, register: Register) -> None:
     ends = leader_candidates(state)
     if record is not None and not record.leaving:
         # A member that has diverged could not stream from the upstream cluster either.
-        gone = bool(ends) and not diverged_at(state.postgres) and state.now - ran_at >= DOWN_LIMIT
+        gone = bool(ends) and not diverged_at(state.postgres) and state.now - ran_at >= RESTART_TIME
     else:
-        limit = state.settings.suspect_after if ends else CREATE_LIMIT
+        limit = state.settings.suspect_after if ends else GONE_AFTER
         gone = state.now - silent_since >= limit or (record is not None and record.leaving)
     if not gone or state.settings.paused or state.operations.leaving is not None:
         return

@@ -25,25 +25,19 @@ from pgregent.core.failover.slot_preference import prefer_slots
 from pgregent.core.requests import request, write_register
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import reserves
+from pgregent.core.timing import (
+    FAILOVER_TIME,
+    HEARD_WITHIN,
+    HEARTBEAT,
+    NEWS_WITHIN,
+    RESTART_TIME,
+    STEP_TIMEOUT,
+)
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Vote
 from pgregent.core.types.register import Incarnation, Register
 from pgregent.core.wal_high_water import reset_if_wal_lost
-
-TURN = 0.1
-"""Seconds between the turns of the members that could start an election or name its winner."""
-DCS_VOTE_WAIT = 2.0
-"""Seconds after the start of an election within which the others' votes and WAL high-water marks
-arrive through the DCS, if the members cannot reach each other."""
-RESERVE_VOTE_WAIT = 0.5
-"""Seconds that an election waits for the votes of standbys with a low sync_priority."""
-VOTE_TIMEOUT = 5.0
-"""Seconds without an answer after which a member that should vote stops its server."""
-CATCH_UP_TURN = 3.0
-"""Seconds that a voter has to complete its WAL before the next one tries, too."""
-PARAMETER_RESTART_EVERY = 10.0
-"""Seconds between restarts of a standby that raise its parameters to its primary's."""
 
 
 def seal_and_vote(state: State, register: Register) -> None:
@@ -90,7 +84,7 @@ def seal_and_vote(state: State, register: Register) -> None:
             if state.postgres.disk_timeline:
                 request(state, Start(register.term, None, None))
         case PgState.UNKNOWN:
-            stop_if_silent(state, VOTE_TIMEOUT)
+            stop_if_silent(state, STEP_TIMEOUT)
         case PgState.STARTING:
             state.why = "election in progress: waiting for PostgreSQL to finish recovery"
         case _:
@@ -127,11 +121,11 @@ def try_elect_winner(state: State, register: Register) -> None:
                 )
         return
     if winner == state.me:
-        turn = DCS_VOTE_WAIT if _may_have_lost_wal(state, register, cast) else 0.0
+        turn = NEWS_WITHIN if _may_have_lost_wal(state, register, cast) else 0.0
     else:
-        turn = TURN * (2 + rank(state, frozenset(cast)))
+        turn = HEARTBEAT * (2 + rank(state, frozenset(cast)))
     if any(record.incarnation not in cast for record in reserves(state, register)):
-        turn += RESERVE_VOTE_WAIT
+        turn += HEARD_WITHIN
     if state.now - state.dcs.register_seen_at >= turn:
         why = f"{winner.name} was elected, with all acknowledged commits"
         if counted != register:
@@ -162,7 +156,7 @@ def _catch_up(
     state.why = f"only {source.name} has all commits, but cannot be promoted: {vote.reason}"
     if state.me not in candidates:
         return
-    turn = candidates.index(state.me) * CATCH_UP_TURN
+    turn = candidates.index(state.me) * FAILOVER_TIME
     if state.now - state.dcs.register_seen_at < turn or state.pg is not None:
         return
     record = state.peer(source.name).record
@@ -203,5 +197,5 @@ def stop_if_silent(state: State, limit: float) -> None:
 
 def needs_parameter_restart(state: State) -> bool:
     """Whether a restart would let its replay go on."""
-    lately = state.now - state.process.started_at < PARAMETER_RESTART_EVERY
+    lately = state.now - state.process.started_at < RESTART_TIME
     return state.postgres.needs_higher_parameters and not lately

@@ -11,8 +11,8 @@ that is alive and reaches the DCS cancels:
 
 1. It begins an election, unless one is under way.
 2. It seals and votes: its WAL is complete from then on, and what it lacks is known.
-3. It leaves the others OBJECTION_TIME to object, waits for an asynchronous primary's lease to
-   expire, and then names itself as the new primary.
+3. It leaves the others time to read the DCS and object, waits for an asynchronous primary's lease
+   to expire, and then names itself as the new primary.
 
 The new register drops the older sync sets, which nobody here can satisfy. In their place it lists
 sync sets that only this member satisfies, since another one may have even fewer commits. It also
@@ -42,23 +42,10 @@ from pgregent.core.state import State
 from pgregent.core.state.operations import AcceptingLoss
 from pgregent.core.synchronous_standbys import make_sync_set
 from pgregent.core.timelines import accepted_loss
+from pgregent.core.timing import ALIVE_WITHIN, DCS_FRESH, GONE_AFTER, NEWS_WITHIN, STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record, Vote
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet
-
-OBJECTION_TIME = 3.0
-"""Seconds between the start and the end of the election: a live primary reads the DCS every
-second."""
-REQUEST_TIMEOUT = 30.0
-"""Seconds for which the operator's assurance counts that the missing members are stopped, in
-addition to the lease."""
-HEARD_WITHIN = 2.0
-"""Seconds after its last heartbeat for which a member counts as reachable."""
-ALIVE_WITHIN = 6.0
-"""Seconds after its last heartbeat for which a member counts as running: a live one that the others
-cannot reach writes to the DCS every 5 s."""
-REPAIR_WAIT = 5.0
-"""Seconds for which damaged WAL may still be repaired before it is given up without an operator."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +68,7 @@ def missing_members(state: State, register: Register) -> tuple[Missing, ...]:
 
 
 def _answering(state: State, name: str) -> Record | None:
-    return state.recent_record(name, HEARD_WITHIN)
+    return state.recent_record(name, NEWS_WITHIN)
 
 
 def _missing(state: State, name: str) -> Missing:
@@ -207,7 +194,7 @@ def _may_give_up_damaged_wal(state: State, register: Register) -> bool:
     repair, end = state.server.repair, state.postgres.position
     if not (register.electing and state.postgres.damaged_wal) or repair is None or end is None:
         return False
-    if state.now - repair.since < REPAIR_WAIT or state.settings.paused:
+    if state.now - repair.since < STEP_TIMEOUT or state.settings.paused:
         return False
     cast = votes(state, register)
     if state.me not in cast or any(vote.eligible for vote in cast.values()):
@@ -241,7 +228,7 @@ def plan_accepted_loss(state: State) -> None:
         return
     if register.seq > asked.seq + 1 or (register.seq > asked.seq and not register.electing):
         _cancel(state, f"the cluster's state has changed: {register.why}")
-    elif state.now - operation.since > (limit := REQUEST_TIMEOUT + _longest_lease(register)):
+    elif state.now - operation.since > (limit := GONE_AFTER + _longest_lease(register)):
         _cancel(state, f"not finished within {limit:.0f} s: {state.why}")
     elif state.postgres.damaged_wal:
         operation.restarts = True
@@ -281,7 +268,7 @@ def _elect_self(state: State, register: Register, operation: AcceptingLoss) -> N
     expired_at = leases_expired_at(state, register, register.rules, began)
     if operation.automatic and register.seq == operation.request.seq:
         expired_at = 0.0  # It began only after that lease had expired.
-    if max(state.dcs.register_seen_at + OBJECTION_TIME, expired_at) > state.now:
+    if max(state.dcs.register_seen_at + DCS_FRESH, expired_at) > state.now:
         state.why = (
             "failover with accepted loss: waiting in case a live primary cancels the election"
         )

@@ -18,16 +18,13 @@ from pgregent.core.synchronous_standbys import (
     with_sync_set,
 )
 from pgregent.core.timelines import MAX_TERMS
+from pgregent.core.timing import SETTLE_TIME, STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Register, Term
 
 SHUTDOWN_RECORD_SIZE = 1024
 """An upper bound, in bytes, for the shutdown checkpoint's record and page headers."""
-PRIORITY_WAIT = 1.0
-"""Seconds after its shutdown that a primary waits for the standby with the highest priority."""
-HANDOVER_LIMIT = 5.0
-"""Seconds after its shutdown that a primary tries to hand over; then the others elect."""
 
 
 def candidate(state: State, asked: Switchover | None = None) -> Record | None:
@@ -68,7 +65,7 @@ def _is_async_cascading(state: State, register: Register, record: Record) -> boo
 
 def _candidate_rank(state: State, record: Record, able: list[Record]) -> tuple[int, ...]:
     """Rank a candidate. Under load the reported LSNs differ by chance, so priority comes first."""
-    waits = state.running or state.now - state.process.exited_at < PRIORITY_WAIT
+    waits = state.running or state.now - state.process.exited_at < SETTLE_TIME
     keeps_up = waits or record.replay_lsn > state.postgres.checkpoint_lsn
     missing = len(missing_slots(state, record))
     fit = record.dcs_ok, -missing, record.priority > 0, not is_behind(record, able), keeps_up
@@ -105,7 +102,7 @@ def hand_over(state: State, register: Register, operation: Shutdown) -> bool:
     if state.durable.promoted != register.term:
         return False
     since = (state.operations.switchover or operation).since
-    if state.now - max(state.process.exited_at, since) > HANDOVER_LIMIT:
+    if state.now - max(state.process.exited_at, since) > STEP_TIMEOUT:
         return False
     if postgres.disk_timeline == 0:
         return True

@@ -11,14 +11,11 @@ from dataclasses import replace
 from pgregent.core.effects import RemoveMember
 from pgregent.core.events import Remove
 from pgregent.core.heartbeat import serving
-from pgregent.core.operations.accepted_loss import ALIVE_WITHIN
 from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import streaming_members
+from pgregent.core.timing import ALIVE_WITHIN, RETRY_AFTER
 from pgregent.core.types.register import Register
-
-AGAIN_AFTER = 1.0
-"""Seconds after which the primary removes a member's key once more, if it is still there."""
 
 
 def removal_refusal(state: State, asked: Remove) -> str:
@@ -101,7 +98,7 @@ def plan_removal(state: State) -> None:
         if peer is None or peer.record is None or not peer.record.leaving or not state.is_primary:
             # The member is forgotten or has come back, or this one is not the primary any more.
             del state.operations.removals[name]
-        elif register is None or is_named(register, name) or state.now - asked_at < AGAIN_AFTER:
+        elif register is None or is_named(register, name) or state.now - asked_at < RETRY_AFTER:
             continue
         else:
             state.operations.removals[name] = state.now

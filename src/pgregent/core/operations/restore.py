@@ -28,14 +28,12 @@ from pgregent.core.requests import new_incarnation, request, why_dcs_unavailable
 from pgregent.core.state import State
 from pgregent.core.state.operations import CuttingOver
 from pgregent.core.synchronous_standbys import make_sync_set
-from pgregent.core.timing import surely_expired
+from pgregent.core.timing import GONE_AFTER, surely_expired
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import ANALYZING, Incarnation, Register, Restore, SyncSet, Term
 from pgregent.core.upstream import primary_serves
 
-REQUEST_TIMEOUT = 30.0
-"""Seconds for which a member tries to store the cut-over."""
 FORMER_CLUSTERS = 8
 """How many earlier system identifiers the register keeps, for members that return late."""
 
@@ -136,8 +134,8 @@ def _store(state: State, register: Register, operation: CuttingOver) -> None:
     if state.dcs.cas is not None:
         return
     why = cut_over_refusal(state, operation.request)
-    if not why and state.now - operation.since > REQUEST_TIMEOUT:
-        why = f"the DCS has not stored it within {REQUEST_TIMEOUT:.0f} s"
+    if not why and state.now - operation.since > GONE_AFTER:
+        why = f"the DCS has not stored it within {GONE_AFTER:.0f} s"
     if why:
         work.request, work.failure = None, why
         state.announce("refused", f"restore: {why}")

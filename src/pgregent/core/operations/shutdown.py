@@ -13,11 +13,9 @@ from pgregent.core.poolers import is_pausing
 from pgregent.core.requests import request
 from pgregent.core.state import State
 from pgregent.core.state.operations import Leaving, Pause
+from pgregent.core.timing import STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
-
-LEAVE_LIMIT = 5.0
-"""Seconds that a standby waits for the primary to take it out of the sync set."""
 
 
 def begin_leaving(state: State, *, cluster: bool) -> None:
@@ -48,9 +46,9 @@ def plan_leaving(state: State, leaving: Leaving) -> None:
         state.out.append(Exit())
         return
     since = max(leaving.since, state.postgres.answered_at)
-    silent = state.postgres.state is PgState.UNKNOWN and state.now - since > LEAVE_LIMIT
+    silent = state.postgres.state is PgState.UNKNOWN and state.now - since > STEP_TIMEOUT
     suspended = state.is_primary and has_deadline_passed(state) and not has_lease(state)
-    if silent or (suspended and state.now - leaving.since > LEAVE_LIMIT):
+    if silent or (suspended and state.now - leaving.since > STEP_TIMEOUT):
         state.why = "shutting down: PostgreSQL does not respond, stopping it immediately"
         request(state, Stop(immediate=True), preempt=True)
         return
@@ -77,7 +75,7 @@ def plan_leaving(state: State, leaving: Leaving) -> None:
 def _is_voter(state: State, register: Register, leaving: Leaving) -> bool:
     """Whether an election that is under way may need this member's vote."""
     votes = register.electing and state.server.vote is not None and not leaving.cluster
-    return votes and state.now - leaving.since < LEAVE_LIMIT
+    return votes and state.now - leaving.since < STEP_TIMEOUT
 
 
 def is_still_in_sync_set(state: State, register: Register, since: float) -> bool:
@@ -88,4 +86,4 @@ def is_still_in_sync_set(state: State, register: Register, since: float) -> bool
         return False
     kept = len(register.sync_set.members) <= state.settings.minimum_k
     counted = not kept and any(state.me in sync_set.members for sync_set in register.rules)
-    return counted and state.now - since < LEAVE_LIMIT
+    return counted and state.now - since < STEP_TIMEOUT

@@ -28,11 +28,9 @@ from pgregent.core.synchronous_standbys import (
     is_outranked,
     streaming_members,
 )
+from pgregent.core.timing import STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
-
-JOIN_LIMIT = 5.0
-"""Seconds that a switchover waits for its candidate to join the sync set."""
 
 
 def switchover_refusal(state: State, asked: Switchover) -> str:
@@ -145,7 +143,7 @@ def plan_switchover(state: State, register: Register, switchover: SwitchingOver)
     joins = not switchover.holding and _has_to_join(state, register, asked.candidate)
     match state.postgres.state:
         case PgState.PRIMARY if joins:
-            if state.now - switchover.since > JOIN_LIMIT:
+            if state.now - switchover.since > STEP_TIMEOUT:
                 why = f"{asked.candidate} has not become a synchronous standby in time"
                 end_switchover(state, why)
             return False

@@ -6,16 +6,12 @@ from pgregent.core.requests import request
 from pgregent.core.state import State
 from pgregent.core.state.operations import SwitchingOver
 from pgregent.core.synchronous_standbys import application_names
+from pgregent.core.timing import CATCH_UP_LIMIT, CLIENT_WAIT, RECENT_CHECKPOINT
 
 MAX_LAG = 16 << 20
 """Bytes of WAL that a candidate may have yet to receive and replay. A bulk load flushes that much
 at a time."""
-CATCH_UP_LIMIT = 15.0
-"""Seconds that a switchover waits for its candidate; a REST request waits 20 s for the outcome."""
-REPLAY_LIMIT = 2.0
-"""Seconds of write downtime that a switchover then accepts for the candidate's replay."""
 MAX_CHECKPOINTS = 3
-RECENT_TIME = 0.25
 RECENT_WAL = 1 << 20
 """A checkpoint is recent until both these seconds have passed, and these bytes of WAL have been
 written, since it began."""
@@ -45,7 +41,7 @@ def lag_to_wait_for(state: State, switchover: SwitchingOver, name: str) -> int:
     allowed = float(MAX_LAG)
     if is_overdue(state, switchover):
         progress = replayed - switchover.first_replayed.get(name, replayed)
-        allowed = max(allowed, progress / (state.now - switchover.since) * REPLAY_LIMIT)
+        allowed = max(allowed, progress / (state.now - switchover.since) * CLIENT_WAIT)
     lag = _wal_end(state) - replayed
     return lag if lag > allowed else 0
 
@@ -53,7 +49,7 @@ def lag_to_wait_for(state: State, switchover: SwitchingOver, name: str) -> int:
 def plan_checkpoint(state: State, switchover: SwitchingOver) -> None:
     """Request a checkpoint unless there is a recent one. Under load, each leaves the buffers that
     were changed meanwhile, so the next one is shorter."""
-    old = state.now - switchover.checkpoint_at > RECENT_TIME
+    old = state.now - switchover.checkpoint_at > RECENT_CHECKPOINT
     old = old and _wal_end(state) - switchover.checkpoint_lsn > RECENT_WAL
     if old and switchover.checkpoints < MAX_CHECKPOINTS and not is_overdue(state, switchover):
         switchover.checkpointed = False

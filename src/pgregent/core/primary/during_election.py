@@ -17,12 +17,10 @@ from pgregent.core.requests import (
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.suspension import is_suspended
+from pgregent.core.timing import SETTLE_TIME, STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
 from pgregent.core.wal_high_water import reset_if_wal_lost
-
-RECLAIM_LIMIT = 5.0
-"""Seconds for which a live primary tries to cancel an election; then it votes."""
 
 
 def _may_reclaim(state: State, role: Primary, register: Register) -> bool:
@@ -30,7 +28,7 @@ def _may_reclaim(state: State, role: Primary, register: Register) -> bool:
     primary that gets no acknowledgements gives way."""
     if state.operations.leaving is not None or role.down:
         return False
-    if state.now - state.dcs.register_seen_at > RECLAIM_LIMIT:
+    if state.now - state.dcs.register_seen_at > STEP_TIMEOUT:
         return False
     return role.reclaim_armed or role.reclaim_round == register.round
 
@@ -59,7 +57,7 @@ def plan_during_election(state: State, role: Primary, register: Register) -> Non
         return
     gone = postgres.state in (PgState.PRIMARY, PgState.STOPPED)
     gone = gone and not votes_from_disk(state, register)
-    if gone and waited < state.settings.reclaim_after:
+    if gone and waited < SETTLE_TIME:
         state.why = "election in progress: waiting for the standbys to elect a new primary"
         return
     seal_and_vote(state, register)

@@ -1,6 +1,6 @@
 """Chooses a primary's next step from the state of its server."""
 
-from pgregent.core.damaged_wal import GIVE_WAY_AFTER, repair_wal
+from pgregent.core.damaged_wal import repair_wal
 from pgregent.core.effects import (
     Stop,
 )
@@ -27,12 +27,10 @@ from pgregent.core.requests import (
 )
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
+from pgregent.core.timing import GIVE_WAY_AFTER, stop_server_after
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
-
-UNANSWERED_LIMIT = 5.0
-"""Seconds without an answer to a new connection after which a primary gives up its server."""
 
 
 def plan_primary(state: State, role: Primary, register: Register) -> None:
@@ -81,7 +79,9 @@ def plan_primary(state: State, role: Primary, register: Register) -> None:
 def _stop_if_unresponsive(state: State) -> None:
     silent = state.now - max(state.postgres.answered_at, state.observing_since)
     state.why = "waiting for PostgreSQL to respond"
-    limit = UNANSWERED_LIMIT if state.server.opened else state.settings.primary_start_timeout
+    limit = state.settings.primary_start_timeout
+    if state.server.opened:
+        limit = stop_server_after(state.settings.suspect_after)
     if is_still_committing(state):
         limit = max(limit, slow_limit(state.postgres.problems))
     if silent > limit and state.pg is None and not state.settings.paused:

@@ -24,12 +24,10 @@ from pgregent.core.scripts import ensure_pre_promote, pre_promote_failure
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.timelines import loss_accepted_after
+from pgregent.core.timing import SETTLE_TIME
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.register import Register
 from pgregent.core.wal_high_water import reset_if_wal_lost
-
-PROMOTION_SEEN = 1.0
-"""Seconds after which the agent has surely seen whether a promotion that failed took effect."""
 
 
 def promote(state: State, role: Primary, register: Register) -> None:
@@ -91,6 +89,6 @@ def _may_be_promoted(state: State, register: Register) -> bool:
     """Whether this server may be the primary of the term already, though its promotion has not been
     answered: a standby that streams from here has replayed WAL of the new timeline."""
     asked = isinstance(state.pg, Promote)
-    lately = state.now - state.process.promotion_failed_at < PROMOTION_SEEN
+    lately = state.now - state.process.promotion_failed_at < SETTLE_TIME
     known = state.wal.high_water.get(state.me.id)
     return (asked or lately) and known is not None and known.timeline >= register.term

@@ -11,9 +11,6 @@ from pgregent.core.failover.election import (
     vote_is_eligible,
     with_election,
 )
-from pgregent.core.failover.voting import (
-    DCS_VOTE_WAIT,
-)
 from pgregent.core.lease import lease_end
 from pgregent.core.primary.giving_way import others_could_take_over, request_failover
 from pgregent.core.requests import (
@@ -25,16 +22,12 @@ from pgregent.core.state.roles import Primary
 from pgregent.core.synchronous_standbys import (
     satisfies_all,
 )
+from pgregent.core.timing import CLIENT_WAIT, FAILOVER_TIME, NEWS_WITHIN
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Position, Register
 from pgregent.core.wal_high_water import reset_if_wal_lost
 
-FAILOVER_WAIT = 3.0
-"""Seconds that the standbys have to take over from a dead primary before it starts again."""
-LONG_RECOVERY = 2.0
-"""Seconds. If a primary's start as a standby, to check its WAL, took longer, an election follows,
-which is faster than another start."""
 _READING = (
     "checking in the DCS that this member is still the primary, and how much WAL the standbys have"
 )
@@ -43,7 +36,7 @@ _READING = (
 def resume_as_primary(state: State, role: Primary, register: Register) -> None:
     """Continue as the primary of this term, whose WAL is complete. That takes another start and
     recovery; if the first recovery was slow, start an election instead."""
-    long = not role.wal_verified and state.now - role.wal_check_started_at > LONG_RECOVERY
+    long = not role.wal_verified and state.now - role.wal_check_started_at > CLIENT_WAIT
     able = vote_is_eligible(state)[0] and satisfies_all(register, frozenset({state.me}))
     if long and able and not state.settings.paused:
         state.why = (
@@ -80,7 +73,7 @@ def restart_server(state: State, role: Primary, register: Register) -> None:
     waited = state.now - state.process.exited_at
     # In asynchronous mode a standby can take what it lacks from this member's disk.
     voters = (state.me,) if register.sync_set.asynchronous else ()
-    if not at_once and waited < FAILOVER_WAIT and others_could_take_over(state, register, *voters):
+    if not at_once and waited < FAILOVER_TIME and others_could_take_over(state, register, *voters):
         state.why = "PostgreSQL is down: waiting for a standby to take over"
         role.down = True
         return
@@ -114,7 +107,7 @@ def _awaits_standbys(state: State, register: Register) -> bool:
     """Whether a new agent still waits to learn how much WAL the standbys have. What they last put
     into the DCS may be older than a snapshot from which this machine was restored."""
     unheard = any(state.peer(m.name).heard_at < state.started_at for m in register.sync_set.members)
-    return unheard and not state.process.has_served and state.now - state.started_at < DCS_VOTE_WAIT
+    return unheard and not state.process.has_served and state.now - state.started_at < NEWS_WITHIN
 
 
 def _check_wal_complete(state: State, role: Primary, register: Register) -> None:

@@ -5,11 +5,9 @@ from pgregent.core.effects import PrepareClone
 from pgregent.core.events import Done, Failed
 from pgregent.core.retries import may_attempt, note_failure
 from pgregent.core.state import State
+from pgregent.core.timing import NEWS_WITHIN
 from pgregent.core.types.register import Incarnation, Register
 from pgregent.core.upstream import clone_upstream
-
-DONOR_WAIT = 2.0
-"""Seconds after its start for which an agent waits to hear from a standby tagged clonefrom."""
 
 
 def ensure_clone(state: State, register: Register) -> bool:
@@ -41,7 +39,7 @@ def awaits_donor(state: State) -> bool:
     """Whether a standby tagged clonefrom has yet to send this new agent a heartbeat. Its key in the
     DCS may be from before it began to stream."""
     unheard = (peer.record for peer in state.peers.values() if peer.heard_at < state.started_at)
-    is_new = state.now - state.started_at < DONOR_WAIT
+    is_new = state.now - state.started_at < NEWS_WITHIN
     unread = state.dcs.read_at == float("-inf")  # Then it does not even know of such a standby.
     return is_new and (unread or any(r is not None and r.clone_source for r in unheard))
 

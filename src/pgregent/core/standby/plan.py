@@ -15,7 +15,6 @@ from pgregent.core.standby.following import follow
 from pgregent.core.standby.replacing_data import replace_data, try_restore_backup
 from pgregent.core.standby.starting import start_standby
 from pgregent.core.standby.when_to_clone import (
-    STUCK_RESTART,
     reclone_if_promoted_manually,
     reclone_if_source_replaced,
     stop_for_clone,
@@ -25,6 +24,7 @@ from pgregent.core.standby.when_to_clone import (
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
 from pgregent.core.timelines import Rejoin
+from pgregent.core.timing import STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
@@ -99,10 +99,10 @@ def _waits_for_former_upstream(state: State, role: Standby, register: Register) 
     redirect it."""
     starts = isinstance(state.pg, Start) or state.postgres.state is PgState.STARTING
     earlier = starts and 0 < state.server.requested_term < register.term
-    lately = state.now - state.dcs.register_seen_at < STUCK_RESTART
+    lately = state.now - state.dcs.register_seen_at < STEP_TIMEOUT
     if register.follows:
         upstream = choose_upstream(state, role, register)
         good = (("", 0), address(state, upstream), address(state, register.primary))
         earlier = starts and has_upstream(state) and state.server.upstream_address not in good
-        lately = state.now - state.dcs.seq_seen_at < STUCK_RESTART
+        lately = state.now - state.dcs.seq_seen_at < STEP_TIMEOUT
     return earlier and not lately and not state.settings.paused

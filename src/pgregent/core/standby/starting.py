@@ -14,6 +14,7 @@ from pgregent.core.standby.when_to_clone import (
 )
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
+from pgregent.core.timing import CLIENT_WAIT, CLIENTS_RECONNECT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.register import Register
 from pgregent.core.upstream import (
@@ -22,12 +23,6 @@ from pgregent.core.upstream import (
     has_upstream,
     primary_serves,
 )
-
-NEW_PRIMARY_WAIT = 2.0
-"""Seconds that a stopped member waits for a new primary to open: if they share a machine or its
-disk, recovery here would slow the primary down."""
-RECONNECT_TIME = 0.3
-"""Seconds for which a former primary then still waits, while the clients reconnect."""
 
 
 def start_standby(state: State, role: Standby, register: Register) -> None:
@@ -66,11 +61,12 @@ def _wait_for_primary(state: State, register: Register) -> bool:
     """Whether the stopped server cannot be made a standby of the primary yet. If that may last, it
     is started without an upstream: the operator can accept a loss only where PostgreSQL runs."""
     name = register.primary.name
-    opens = state.now - state.dcs.register_seen_at < NEW_PRIMARY_WAIT
+    # If they share a machine or its disk, recovery here would slow the new primary down.
+    opens = state.now - state.dcs.register_seen_at < CLIENT_WAIT
     # After an upgrade, the primary opens only once a standby has started.
     opens = opens and not state.is_as_upgraded
     # The register's last change is the one that lets the new primary open.
-    reconnect = state.postgres.was_primary and state.now - state.dcs.seq_seen_at < RECONNECT_TIME
+    reconnect = state.postgres.was_primary and state.now - state.dcs.seq_seen_at < CLIENTS_RECONNECT
     if name == state.me.name:
         state.why = LOST_STATE
         if state.durable.stage is Stage.NONE:
@@ -79,7 +75,7 @@ def _wait_for_primary(state: State, register: Register) -> bool:
         state.why = f"delaying the start of PostgreSQL until the new primary {name} accepts writes"
     elif state.peer(name).record is None:
         state.why = f"waiting to learn the address of the primary {name}"
-        if state.durable.stage is Stage.NONE and state.now - state.started_at >= NEW_PRIMARY_WAIT:
+        if state.durable.stage is Stage.NONE and state.now - state.started_at >= CLIENT_WAIT:
             request(state, Start(register.term, None, None))
     else:
         return False

@@ -9,7 +9,7 @@ operations/reinitialize.py.
 
 from dataclasses import replace
 
-from pgregent.core.backoff import Backoff, next_attempt_at
+from pgregent.core.backoff import next_attempt_at
 from pgregent.core.cascading import (
     avoid_stuck_cascade,
 )
@@ -26,6 +26,7 @@ from pgregent.core.state import State
 from pgregent.core.state.rejoining import CannotFollow
 from pgregent.core.state.roles import Standby
 from pgregent.core.timelines import Rejoin, fork_is_final
+from pgregent.core.timing import RECLONING, RECOVERY_LIMIT, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import NEEDS_CLONE, PgState
 from pgregent.core.types.register import Register
@@ -36,14 +37,6 @@ from pgregent.core.upstream import (
 
 START_ATTEMPTS = 5
 """Failed starts after which a data directory is set aside, and replaced by a clone."""
-STUCK_RESTART = 5.0
-STUCK_LIMIT = 60.0
-"""Seconds without streaming or progress after which a standby is restarted (once per term), and
-after which it is recloned."""
-RECLONING = Backoff(STUCK_LIMIT, 3600.0)
-"""That limit grows with each clone after which the standby is stuck again."""
-REPAIR_LIMIT = 20.0
-"""Seconds for which a standby tries to repair damaged WAL while a primary serves."""
 ONLY_COPY = "local WAL may be the only copy of commits whose loss the operator accepted"
 LACKS_WAL = "the upstream has removed WAL that this standby needs"
 DAMAGED_WAL = "local WAL is damaged, and could not be repaired"
@@ -148,7 +141,7 @@ def reclone_if_source_replaced(state: State, register: Register) -> bool:
 def repair_or_clone(state: State, register: Register) -> None:
     """Repair damaged WAL. If that fails, restart, so that the standby streams or restores that WAL
     again. If it is still damaged then, clone."""
-    failed = repair_wal(state, register) > REPAIR_LIMIT
+    failed = repair_wal(state, register) > RECOVERY_LIMIT
     spared = primary_serves(state, register) and can_be_spared(state, register)
     if not failed or not (spared or register.follows):
         return
@@ -198,7 +191,7 @@ def clone_if_stuck(state: State, role: Standby, register: Register) -> None:
         state.now - state.server.stuck_since,
         RECLONING.pause(state.rejoining.stuck_clones + 1),
     )
-    if waited > STUCK_RESTART and state.process.started_at < state.dcs.register_seen_at:
+    if waited > STEP_TIMEOUT and state.process.started_at < state.dcs.register_seen_at:
         # Its recovery may wait for a timeline of a promotion that came to nothing.
         state.why = f"{state.why}; restarting PostgreSQL"
         request(state, Stop(immediate=False))
@@ -208,7 +201,7 @@ def clone_if_stuck(state: State, role: Standby, register: Register) -> None:
             state.rejoining.cannot_follow = CannotFollow(register.term, LACKS_WAL)
             if request(state, Stop(immediate=False)):
                 state.rejoining.stuck_clones += 1
-    elif state.rejoining.stuck_clones and STUCK_RESTART < waited <= limit:
+    elif state.rejoining.stuck_clones and STEP_TIMEOUT < waited <= limit:
         state.why += "; the last clone did not help" + next_attempt_at(state.epoch + limit - waited)
 
 

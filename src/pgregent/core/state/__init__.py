@@ -29,6 +29,7 @@ from pgregent.core.state.peer import Peer
 from pgregent.core.state.rejoining import Rejoining
 from pgregent.core.state.roles import Primary, Standby
 from pgregent.core.state.server import Process, ServerRun, ShortLease
+from pgregent.core.timing import READ_EVERY
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.record import Record, Suspicion
@@ -36,8 +37,6 @@ from pgregent.core.types.register import Incarnation, Register
 from pgregent.core.types.settings import Settings
 
 BEATS_PER_RUN = 1 << 32
-DCS_RECORD_TTL = 1.5
-"""Seconds for which a member's record from the DCS counts as current."""
 
 
 @dataclass(slots=True)
@@ -232,7 +231,7 @@ class State:
         record = self.recent_record(name)
         peer = self.peers.get(name)
         if record is None and peer is not None:
-            fresh = self.now - peer.beat_changed_at <= DCS_RECORD_TTL
+            fresh = self.now - peer.beat_changed_at <= 1.5 * READ_EVERY
             return peer.record if fresh else None
         return record
 

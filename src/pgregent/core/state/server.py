@@ -6,12 +6,10 @@ from pgregent.core.effects import (
     Barrier,
     Suspend,
 )
+from pgregent.core.timing import MIN_SHORT_LEASE
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.record import Vote
 from pgregent.core.types.register import Incarnation, SyncSet
-
-MIN_SHORT_LEASE = 1.0
-"""Seconds. Ten heartbeats a second could not keep a shorter lease renewed."""
 
 
 @dataclass(slots=True)

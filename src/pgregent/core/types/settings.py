@@ -26,9 +26,8 @@ class Settings:
     synchronous: bool = True
     maximum_lag: int = 1 << 20
     """Bytes of WAL that a new primary may lack in asynchronous mode."""
-    heartbeat: float = 0.1
     startup_grace: float = 5.0
-    reclaim_after: float = 1.0
+    """For an agent or a primary to come up. No key sets it."""
     primary_start_timeout: float = 300.0
     slot_ttl: float = 1800.0
     paused: bool = False

@@ -1,9 +1,9 @@
 """Chooses a member's next step in a major upgrade, from the register and its own files."""
 
 from pgregent.core.effects import Stop
-from pgregent.core.operations.handover import HANDOVER_LIMIT
 from pgregent.core.state import State
 from pgregent.core.state.operations import Pause
+from pgregent.core.timing import STEP_TIMEOUT
 from pgregent.core.types.register import ANALYZING, FINISHED, UPGRADING, Register, Upgrade
 from pgregent.core.upgrade.member import (
     end_upgrading,
@@ -26,8 +26,7 @@ def plan_upgrade(state: State, register: Register) -> bool:
     if holds and state.operations.leaving is not None:
         # The next agent continues. After this time, a primary no longer hands over.
         return (
-            state.now - max(state.operations.leaving.since, state.process.exited_at)
-            <= HANDOVER_LIMIT
+            state.now - max(state.operations.leaving.since, state.process.exited_at) <= STEP_TIMEOUT
         )
     return holds
 

@@ -25,6 +25,7 @@ from pgregent.core.state import State
 from pgregent.core.state.operations import Pause, Upgrading
 from pgregent.core.synchronous_standbys import make_sync_set
 from pgregent.core.timelines import MAX_TERMS
+from pgregent.core.timing import CATCH_UP_LIMIT, UPGRADE_PAUSE, UPGRADE_WAIT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import (
     ANALYZING,
@@ -41,13 +42,6 @@ from pgregent.core.types.register import (
 from pgregent.core.upgrade.member import mark, work
 from pgregent.core.upgrade.rollback import keep_refusal
 
-PAUSE_LIMIT = 900.0
-"""Seconds after which the poolers resume although pg_upgrade is still running. PgBouncer would drop
-their clients by then."""
-STANDBY_WAIT = 120.0
-"""Seconds after pg_upgrade for which the primary waits for standbys."""
-STRAGGLER_WAIT = 15.0
-"""Seconds for which it waits for the others once enough are ready."""
 CONCLUDE_ATTEMPTS = 3
 
 
@@ -95,7 +89,7 @@ def handle_upgrade_request(
             state.operations.upgrade = Upgrading(
                 state.now,
                 ends_sessions=ends_sessions,
-                pause_limit=PAUSE_LIMIT,
+                pause_limit=UPGRADE_PAUSE,
                 upgrade=upgrade,
                 standbys=register.sync_set,
             )
@@ -231,7 +225,7 @@ def _commit_when_ready(
     needed = min(max(1, before.k), sum(m.name != upgrade.kept for m in before.members))
     enough = is_kept and len(counted) >= needed
     operation.enough_at = min(operation.enough_at, state.now) if enough else float("inf")
-    if working and waited < STANDBY_WAIT and state.now < operation.enough_at + STRAGGLER_WAIT:
+    if working and waited < UPGRADE_WAIT and state.now < operation.enough_at + CATCH_UP_LIMIT:
         state.why = f"upgrade: waiting for {', '.join(working)} to link the new cluster's files"
         if working == [upgrade.kept]:
             state.why = f"upgrade: waiting for {upgrade.kept} to receive the last checkpoint"
