@@ -24,6 +24,7 @@ def test_silence_costs_suspect_after_and_a_kill_does_not() -> None:
     assert changed == {
         "primary's host freezes, loses power or is cut off": (1.5, 4.5),
         "primary's PostgreSQL hangs, its agent still runs": (3.5, 12.5),
+        "primary's PostgreSQL hangs, in a cluster of two members": (5.5, 20.5),
         "primary's disk hangs": (5.5, 17.5),
         "the only standby freezes or is cut off": (1.5, 4.5),
     }

@@ -7,6 +7,7 @@ from dataclasses import replace
 from pgregent.core.effects import Exit, Initdb, Start, Stop
 from pgregent.core.failover.standby_leader import as_standby_cluster
 from pgregent.core.health import why_unfit
+from pgregent.core.reasons import Reason
 from pgregent.core.requests import request, write_register
 from pgregent.core.state import State
 from pgregent.core.timing import FIRST_BY_NAME, GONE_AFTER, NEWS_WITHIN, SETTLE_TIME
@@ -24,12 +25,15 @@ def plan_bootstrap(state: State) -> None:
         _exit_after_release(state, register)
     elif state.is_primary and state.dcs.read_at == float("-inf"):
         # An earlier agent made the claim, perhaps long ago: this disk may be an old one.
-        state.why = "reading the DCS to check whether this member still has to create the cluster"
+        state.explain(
+            "creating_cluster",
+            "reading the DCS to check whether this member still has to create the cluster",
+        )
     elif state.is_primary:
         _create(state, register)
     else:
         name = register.primary.name
-        state.why = f"waiting for {name} to create the cluster"
+        state.explain("creating_cluster", f"waiting for {name} to create the cluster")
         peer = state.peer(name)
         silent = state.now - max(peer.heard_at, state.started_at, state.dcs.register_seen_at)
         # Nothing was acknowledged before term 1, so nothing can be lost.
@@ -39,7 +43,7 @@ def plan_bootstrap(state: State) -> None:
 
 def _exit_after_release(state: State, register: Register) -> None:
     """Stop this agent and its server, which still ran when the cluster was released to Patroni."""
-    state.why = f"{register.why}; this agent exits"
+    state.explain("released", f"{register.why}; this agent exits")
     if state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
         state.agent.exiting = True
         state.out.append(Exit())
@@ -54,23 +58,25 @@ def _claim(state: State, seq: int) -> Register:
 
 def _claim_register(state: State) -> None:
     if (absent_since := state.dcs.absent_since) is None:
-        state.why = f"waiting for the DCS: {state.dcs.error}"
+        state.explain("dcs_unavailable", f"waiting for the DCS: {state.dcs.error}")
     elif state.postgres.state is PgState.UNKNOWN:
-        state.why = "checking the data directory"
+        state.explain("checking_data", "checking the data directory")
     elif holder := _member_with_data(state):
-        state.why = (
+        state.explain(
+            "dcs_lost",
             f"the DCS is empty, but {holder} has the cluster's data: waiting for its agent to "
-            "restore the DCS keys"
+            "restore the DCS keys",
         )
     elif state.postgres.state is not PgState.ABSENT or state.durable.stage is not Stage.NONE:
-        state.why = (
+        state.explain(
+            "unknown_data",
             "the data directory is not empty, but the DCS has no such cluster: correct the DCS "
-            "or scope, or move the data directory away"
+            "or scope, or move the data directory away",
         )
     elif unfit := why_unfit(state):
-        state.why = f"not creating a cluster: {unfit}"
+        state.explain("unfit", f"not creating a cluster: {unfit}")
     elif first := _whose_turn(state, absent_since):
-        state.why = f"waiting for {first} to create the cluster"
+        state.explain("creating_cluster", f"waiting for {first} to create the cluster")
     elif state.settings.follows:
         why = f"{state.me.name} is creating the standby cluster as its leader"
         write_register(state, as_standby_cluster(state, None, why))
@@ -96,8 +102,11 @@ def _member_with_data(state: State) -> str:
     return next((r.incarnation.name for r in records if r and r.register and r.register.term), "")
 
 
-def _why_not_created(holder: str) -> str:
-    return f"not creating a cluster: {holder} already has one, and must restore its DCS keys"
+def _why_not_created(holder: str) -> Reason:
+    return Reason(
+        "dcs_lost",
+        f"not creating a cluster: {holder} already has one, and must restore its DCS keys",
+    )
 
 
 def _create(state: State, register: Register) -> None:
@@ -106,10 +115,10 @@ def _create(state: State, register: Register) -> None:
         case PgState.ABSENT if holder := _member_with_data(state):
             state.why = _why_not_created(holder)
         case PgState.ABSENT:
-            state.why = "creating the cluster: running initdb"
+            state.explain("creating_cluster", "creating the cluster: running initdb")
             request(state, Initdb())
         case PgState.STOPPED if postgres.disk_timeline:
-            state.why = "creating the cluster: starting PostgreSQL"
+            state.explain("creating_cluster", "creating the cluster: starting PostgreSQL")
             request(state, Start(postgres.disk_timeline, SyncSet(state.me, 0, ()), None))
         case PgState.PRIMARY if not state.process.is_own:
             # An earlier agent started it, and may not have created the roles: start it again.
@@ -118,13 +127,14 @@ def _create(state: State, register: Register) -> None:
             state.why = _why_not_created(holder)
         case PgState.PRIMARY if state.now - state.dcs.register_seen_at < NEWS_WITHIN:
             # The DCS may have been emptied, and members that have the cluster be about to say so.
-            state.why = (
-                "creating the cluster: waiting in case a member with existing data is starting"
+            state.explain(
+                "creating_cluster",
+                "creating the cluster: waiting in case a member with existing data is starting",
             )
         case PgState.PRIMARY if postgres.system_id and postgres.position is not None:
             _register_new_cluster(state, register, postgres.position.timeline)
         case _:
-            state.why = "creating the cluster: waiting for PostgreSQL"
+            state.explain("creating_cluster", "creating the cluster: waiting for PostgreSQL")
 
 
 def _register_new_cluster(state: State, register: Register, term: int) -> None:

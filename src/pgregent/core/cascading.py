@@ -92,7 +92,10 @@ def ensure_timeline_verified(state: State, register: Register, source: Incarnati
     reached = state.server.sealed_timeline
     if state.postgres.state is PgState.STARTING and position is not None:
         reached = position.timeline  # It was started without an upstream.
-    state.why = f"checking the timeline received from the cascading upstream {durable.relayed.name}"
+    state.explain(
+        "checking_timeline",
+        f"checking the timeline received from the cascading upstream {durable.relayed.name}",
+    )
     if reached:
         return verify_timeline(state, reached)
     request(state, Seal(register.round))

@@ -51,17 +51,21 @@ def repair_wal(state: State, register: Register) -> float:
         server.repair = WalRepair(postgres.replay_lsn, state.now)
     repair, sources = server.repair, _intact_copies(state, register, end)
     if state.settings.paused:
-        state.why, repair.since = f"{text}; it is repaired once the cluster is resumed", state.now
+        state.explain("damaged_wal", f"{text}; it is repaired once the cluster is resumed")
+        repair.since = state.now
     elif sources:
-        state.why = f"{text}; repairing it from {', '.join(e.source.name for e in sources)}"
+        state.explain(
+            "damaged_wal", f"{text}; repairing it from {', '.join(e.source.name for e in sources)}"
+        )
         due = state.now >= repair.next_at
         if due and request(state, sources[repair.attempts % len(sources)]):
             repair.attempts += 1
             repair.next_at = state.now + RETRY_AFTER
     else:
-        state.why = (
+        state.explain(
+            "damaged_wal",
             f"{text}; waiting for a member that has replayed it: if there is none and no primary, "
-            "run `pgregent failover --accept-loss`"
+            "run `pgregent failover --accept-loss`",
         )
     return state.now - repair.since
 
@@ -87,7 +91,7 @@ def _intact_copies(state: State, register: Register, end: Position) -> list[Repa
 def give_up_damaged_wal(state: State) -> None:
     """Restart the server, as a member that has lost WAL: its WAL then ends before the damage."""
     text = damage_problem(state.postgres.replay_lsn).text
-    state.why = f"{text}; restarting PostgreSQL without the WAL from there on"
+    state.explain("damaged_wal", f"{text}; restarting PostgreSQL without the WAL from there on")
     if request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop)):
         state.announce("restart", state.why)
         renewed = new_incarnation(state.durable, state.durable.stage)

@@ -1,5 +1,7 @@
 """The closed set of errors. Anything else that escapes is a defect."""
 
+from pgregent.core.reasons import code_of
+
 
 class Bug(Exception):
     """An invariant of pgregent itself does not hold."""
@@ -14,7 +16,7 @@ class Refused(Exception):
 
     def __init__(self, message: str, code: str = "") -> None:
         super().__init__(message)
-        self.code = code
+        self.code = code or code_of(message)
 
 
 class Unavailable(Exception):

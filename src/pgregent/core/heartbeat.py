@@ -89,7 +89,7 @@ def record_of(state: State) -> Record:
         host=settings.host,
         port=settings.port,
         api_url=settings.api_url,
-        why=state.why,
+        why=str(state.why),
         agent_pid=settings.agent_pid,
         agent_restarts=_restarts_in(state),
         awaits=awaited_term(state),

@@ -8,6 +8,7 @@ given up, and none of them can have become the primary.
 
 from dataclasses import replace
 
+from pgregent.core.reasons import Reason
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.synchronous_standbys import make_sync_set
@@ -27,12 +28,13 @@ def is_restored(state: State, register: Register) -> bool:
     return other and durable.promoted == register.term and durable.stage is Stage.NONE
 
 
-def why_not_served(state: State, register: Register) -> str:
+def why_not_served(state: State, register: Register) -> Reason:
     """Explain why the restored backup is not started, and what the operator can do."""
-    return (
+    return Reason(
+        "unknown_data",
         f"the data directory is on timeline {state.postgres.disk_timeline}, not {register.term}: "
         "if it is a restored backup, move the state directory away and run `pgregent adopt "
-        "--standalone` on an empty DCS"
+        "--standalone` on an empty DCS",
     )
 
 

@@ -6,6 +6,7 @@ nobody requests a pause and a primary serves, or else at its own deadline. Nothi
 commit's safety depends on any of this.
 """
 
+from pgregent.core.reasons import Reason
 from pgregent.core.state import State
 from pgregent.core.state.operations import Leaving, Pause, Shutdown
 from pgregent.core.timing import (
@@ -102,9 +103,10 @@ def _begin_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
             return
         why = f"the watcher of pooler {', '.join(silent)} does not report to {state.me.name}"
         if not _cannot_be_refused(operation):
-            pause.refusal = (
+            pause.refusal = Reason(
+                "pooler_silent",
                 f"{why}: start it, or use --terminate; a pooler is forgotten {LONG_WAIT:.0f} s "
-                "after its last report"
+                "after its last report",
             )
             return
         pause.skipped += tuple(silent)
@@ -135,7 +137,8 @@ def _check_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
             return
         pause.number, pause.retry_at = 0, state.now + RETRY_AFTER
         if last:
-            pause.refusal = f"{why}: try again later, or use --terminate to end such sessions"
+            remedy = "try again later, or use --terminate to end such sessions"
+            pause.refusal = Reason("pooler_busy", f"{why}: {remedy}")
         else:
             state.announce("pooler", f"resuming the poolers before another attempt: {why}")
 

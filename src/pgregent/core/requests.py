@@ -17,12 +17,11 @@ from pgregent.core.effects import (
     WriteRegister,
 )
 from pgregent.core.health import needs_restart, why_unfit
+from pgregent.core.reasons import Reason
 from pgregent.core.retries import may_attempt
 from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.state import State
-from pgregent.core.synchronous_standbys import (
-    synchronous_standby_names,
-)
+from pgregent.core.synchronous_standbys import synchronous_standby_names
 from pgregent.core.timing import DCS_FRESH, FAILOVER_TICK, HEARTBEAT, LATE_AFTER, TICK
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import PgState
@@ -139,7 +138,7 @@ def restart_if_sessions_fail(state: State) -> bool:
     """Stop the server if it needs a restart; returns whether it does. It is started as usual."""
     if not needs_restart(state):
         return False
-    state.why = f"{why_unfit(state)}; restarting PostgreSQL"
+    state.explain("restarting", f"{why_unfit(state)}; restarting PostgreSQL")
     if request(state, Stop(immediate=False)):
         state.process.restarted_for_fault_at = state.now
         state.announce("restart", state.why)
@@ -150,8 +149,11 @@ def why_dcs_unavailable(state: State) -> str:
     """Why the DCS does not count as reachable; empty if it does. Without the DCS, no member can
     become the primary, and a stopped primary cannot start again."""
     if state.dcs.lost:
-        return "the DCS lost data, so no member can become the primary"
+        return Reason("dcs_lost", "the DCS lost data, so no member can become the primary")
     if not state.dcs.ok or state.now - state.dcs.read_at > DCS_FRESH:
         why = state.dcs.error or f"no response for {state.now - state.dcs.read_at:.0f} s"
-        return f"the DCS is unavailable ({why}), so no member can become the primary"
+        return Reason(
+            "dcs_unavailable",
+            f"the DCS is unavailable ({why}), so no member can become the primary",
+        )
     return ""

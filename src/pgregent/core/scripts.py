@@ -111,7 +111,7 @@ def review_script(state: State) -> None:
         state.out.append(KillScript())
         _note_end(state, script, f"killed after {limit:g} s (pgregent.script_timeout)")
     elif not script.ended:
-        state.why = _running(state, script)
+        state.explain("script", _running(state, script))
 
 
 def _is_wanted(state: State, script: Script, asked_at: float) -> bool:

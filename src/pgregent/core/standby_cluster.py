@@ -24,6 +24,7 @@ from pgregent.core.operations.handover import stop_to_hand_over
 from pgregent.core.operations.reinitialize import plan_reinitialize
 from pgregent.core.operations.restart import plan_restart
 from pgregent.core.operations.switchover import end_switchover
+from pgregent.core.reasons import CANDIDATE_LOST, Reason
 from pgregent.core.requests import request, why_dcs_unavailable, write_register
 from pgregent.core.standby.plan import run_standby
 from pgregent.core.standby.when_to_clone import reclone_if_promoted_manually
@@ -39,8 +40,9 @@ from pgregent.core.types.register import NOBODY, Register, Term
 
 SKIPPED_TERMS = RESTORE_SKIPPED_TERMS + 8
 """Terms that a promoted site leaves to the other one, whose operator may restore its DCS."""
-STAYS_STOPPED = (
-    "the cluster is paused: PostgreSQL stays stopped until `pgregent restart` or `pgregent resume`"
+STAYS_STOPPED = Reason(
+    "paused",
+    "the cluster is paused: PostgreSQL stays stopped until `pgregent restart` or `pgregent resume`",
 )
 
 
@@ -84,7 +86,7 @@ def _switch_leader(state: State, register: Register, candidate: str) -> None:
     elif why := why_dcs_unavailable(state):
         end_switchover(state, why)
     elif record is None:
-        end_switchover(state, "the candidate can no longer take over")
+        end_switchover(state, CANDIDATE_LOST)
     else:
         why = f"switchover from {state.me.name} to {target}"
         leader = record.incarnation
@@ -105,7 +107,7 @@ def _try_promote(state: State, register: Register) -> bool:
         return False
     if state.now - max(state.dcs.seq_seen_at, state.started_at) < DCS_FRESH:
         return False  # A newer dynamic configuration may be about to arrive.
-    state.why = "finding the end of WAL before the promotion"
+    state.explain("promoting", "finding the end of WAL before the promotion")
     vote = state.server.vote
     if vote is None or vote.round != register.round or not state.server.archive_read:
         request(state, Seal(register.round, read_archive=True))
@@ -171,7 +173,8 @@ def plan_demotion(state: State, register: Register) -> bool:
     match postgres.state:
         case PgState.PRIMARY if not why_dcs_unavailable(state):
             state.operations.demotion = state.operations.demotion or Shutdown(state.now)
-            stop_to_hand_over(state, state.operations.demotion, "demoting to a standby cluster")
+            doing = Reason("demoting", "demoting to a standby cluster")
+            stop_to_hand_over(state, state.operations.demotion, doing)
             return True
         case PgState.UNKNOWN if isinstance(state.pg, Checkpoint | Stop):
             return True

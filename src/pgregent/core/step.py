@@ -142,8 +142,7 @@ def _decide(state: State) -> None:
     measure_replay_lag(state)
     note_lasting_start(state)
     review_retries(state)
-    if state.why == state.agent.why_annotated[1]:
-        state.why = state.agent.why_annotated[0]  # A plan may keep it, and errors must not pile up.
+    state.why = state.agent.plain_why or state.why  # A plan may keep it; errors must not pile up.
     if state.dcs.loss is not None:
         plan_restore(state, state.dcs.loss)
     if register is not None and plan_upgrade(state, register):
@@ -153,9 +152,10 @@ def _decide(state: State) -> None:
     elif register is not None and plan_cut_over(state, register):
         pass
     elif state.has_foreign_data:
-        state.why = (
+        state.explain(
+            "foreign_data",
             "the data directory belongs to another cluster (system identifier "
-            f"{state.postgres.system_id}): move it away, or correct data_dir"
+            f"{state.postgres.system_id}): move it away, or correct data_dir",
         )
     elif register is not None and register.follows and isinstance(role, Standby):
         plan_standby_cluster(state, role, register)
@@ -178,13 +178,13 @@ def _decide(state: State) -> None:
 
 def _annotate_why(state: State) -> None:
     """Add the errors that hold up the plan."""
-    plain = state.why
+    state.agent.plain_why = state.why
     state.why += explain_retries(state)
     if state.dcs.loss is not None:
-        state.why = f"the DCS lost data: {state.dcs.loss.progress}; meanwhile: {state.why}"
+        progress = state.dcs.loss.progress
+        state.explain("dcs_lost", f"the DCS lost data: {progress}; meanwhile: {state.why}")
     if state.postgres.login_error:
         state.why += f"; the agent cannot log in to PostgreSQL: {state.postgres.login_error}"
-    state.agent.why_annotated = plain, state.why
 
 
 def _plan_operation(state: State, register: Register) -> bool:

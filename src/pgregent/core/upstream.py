@@ -3,15 +3,17 @@
 That is the primary. In a standby cluster it is the leader, and for the leader the upstream cluster.
 """
 
+from pgregent.core.reasons import Reason
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register
 
 REMOTE = Incarnation("the other cluster", "remote")
 """The upstream cluster's server, whose address is in the dynamic configuration."""
-NO_UPSTREAM = (
+NO_UPSTREAM = Reason(
+    "no_upstream",
     "the dynamic configuration has no section standby_cluster: add it again (`pgregent "
-    "edit-config`), or promote this cluster (`pgregent promote-cluster`)"
+    "edit-config`), or promote this cluster (`pgregent promote-cluster`)",
 )
 
 
@@ -35,16 +37,19 @@ def clone_upstream(state: State, register: Register) -> Incarnation:
     return root_upstream(state, register)
 
 
-def why_upstream_unavailable(state: State, register: Register) -> str:
-    """Why a standby cluster's member does not replace its data now; empty if it may. A leader that
+def why_upstream_unavailable(state: State, register: Register) -> Reason | None:
+    """Why a standby cluster's member does not replace its data now; None if it may. A leader that
     comes back with a clone may lack WAL that a member needs which was rewound before."""
     if not has_upstream(state):
         return NO_UPSTREAM
     source = clone_upstream(state, register)
     record = state.recent_record(source.name)
     if source != REMOTE and (record is None or record.state is not PgState.STANDBY):
-        return f"a clone or rewind must wait until PostgreSQL runs on {source.name}"
-    return ""
+        return Reason(
+            "waiting_for_upstream",
+            f"a clone or rewind must wait until PostgreSQL runs on {source.name}",
+        )
+    return None
 
 
 def primary_serves(state: State, register: Register) -> bool:
@@ -55,7 +60,8 @@ def primary_serves(state: State, register: Register) -> bool:
     return record.register is not None and record.register.term == register.term
 
 
-LOST_STATE = (
+LOST_STATE = Reason(
+    "lost_wal",
     "this member was the primary, but has lost its state directory or WAL: restore them, or "
-    "start a synchronous standby"
+    "start a synchronous standby",
 )

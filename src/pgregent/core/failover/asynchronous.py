@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from pgregent.core.failover.damping import earliest_replacement
+from pgregent.core.reasons import Reason
 from pgregent.core.requests import probe
 from pgregent.core.short_lease import promised_suspension
 from pgregent.core.state import State
@@ -74,28 +75,30 @@ def without_silent_primaries(
 
 def required_sync_sets(
     state: State, register: Register, cast: Mapping[Incarnation, Vote]
-) -> tuple[Register, str]:
+) -> tuple[Register, Reason | None]:
     """The register with the sync sets that an election must satisfy now: all, except those of
     asynchronous primaries that have certainly stopped. Also why these still count, if they do."""
     lost = tuple(r for r in register.rules if r.lease and r.writer not in cast)
     began = max((_voted_at(state, sync_set, cast) for sync_set in lost), default=float("inf"))
     if _is_writer(state, lost):
-        return register, (
+        return register, Reason(
+            "waiting_for_old_primary",
             "this former primary has all commits, and will vote once it has found the end of its "
-            "WAL"
+            "WAL",
         )
     if began == float("inf"):
-        return register, ""
+        return register, None
     if why := _why_wait_for_primary(state, register, lost, max(began, state.dcs.register_seen_at)):
         return register, why
     behind = missing_wal_bytes(state, register, cast)
     if behind > state.settings.maximum_lag:
-        return register, (
+        return register, Reason(
+            "lag_blocks_failover",
             f"failover is blocked: the standbys lack {behind} bytes of the WAL of {_names(lost)}, "
             f"and maximum_lag_on_failover is {state.settings.maximum_lag}; start {_names(lost)} "
-            "again, or run `pgregent failover --accept-loss`"
+            "again, or run `pgregent failover --accept-loss`",
         )
-    return replace(register, rules=tuple(r for r in register.rules if r not in lost)), ""
+    return replace(register, rules=tuple(r for r in register.rules if r not in lost)), None
 
 
 def missing_wal_bytes(state: State, register: Register, cast: Mapping[Incarnation, Vote]) -> int:
@@ -133,8 +136,8 @@ def _voted_at(state: State, sync_set: SyncSet, cast: Mapping[Incarnation, Vote])
 
 def _why_wait_for_primary(
     state: State, register: Register, lost: tuple[SyncSet, ...], began: float
-) -> str:
-    """Why a primary of these sync sets may still acknowledge commits, or is to be waited for; empty
+) -> Reason | None:
+    """Why a primary of these sync sets may still acknowledge commits, or is to be waited for; None
     if neither is so."""
     for writer in (sync_set.writer for sync_set in lost):
         record = state.recent_record(writer.name)
@@ -145,15 +148,19 @@ def _why_wait_for_primary(
         recovers = record.state is PgState.STARTING
         limit = state.settings.primary_start_timeout if recovers else RECOVERY_LIMIT
         if state.now - max(began, state.peer(writer.name).returned_at) < limit:
-            return f"waiting for the vote of {writer.name}, which has all commits"
+            return Reason(
+                "waiting_for_old_primary",
+                f"waiting for the vote of {writer.name}, which has all commits",
+            )
     over = leases_expired_at(state, register, lost, began)
     over = max(over, earliest_replacement(state, register))
     probes = (why for r in lost if (why := probe_old_primary(state, r.writer, over)))
-    why = next(probes, "") if state.now >= over - HEARD_WITHIN else ""
+    why = next(probes, None) if state.now >= over - HEARD_WITHIN else None
     if state.now < over:
-        return (
+        return Reason(
+            "waiting_for_old_primary",
             f"waiting for the lease of {_names(lost)} to expire, to prevent split brain "
-            "(asynchronous replication)"
+            "(asynchronous replication)",
         )
     return why
 
@@ -167,20 +174,23 @@ def leases_expired_at(
     return min(over, promised_suspension(state, register)) + GUARD_TIME
 
 
-def probe_old_primary(state: State, writer: Incarnation, over: float) -> str:
+def probe_old_primary(state: State, writer: Incarnation, over: float) -> Reason | None:
     """Why this writer's server may still run, though its guard had to stop it before `over`: the
-    guard may have died. Empty if the server gives no answer, or if its agent has another one."""
+    guard may have died. None if the server gives no answer, or if its agent has another one."""
     record, peer = state.recent_record_or_dcs(writer.name), state.peer(writer.name)
     if record is not None and record.incarnation != writer:
-        return ""
+        return None
     probe(state, writer.name)
     if peer.probed_bad_at >= max(over - HEARD_WITHIN, peer.probed_ok_at):
-        return ""
+        return None
     if peer.probed_ok_at < over:
-        return f"checking whether PostgreSQL still runs on {writer.name}"
-    return (
+        return Reason(
+            "waiting_for_old_primary", f"checking whether PostgreSQL still runs on {writer.name}"
+        )
+    return Reason(
+        "old_primary_runs",
         f"failover is blocked: PostgreSQL still runs on the old primary {writer.name}; stop it, "
-        "or start its agent"
+        "or start its agent",
     )
 
 

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from pgregent.core.preference import can_wait_for_better
+from pgregent.core.reasons import Reason
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record, Vote
@@ -28,9 +29,10 @@ def slots_refusal(state: State, candidates: list[Record]) -> str:
         f"{name} has no usable copy of logical slot {', '.join(slots)}"
         for name, slots in missing.items()
     )
-    return (
+    return Reason(
+        "slot_missing",
         f"{lacks}, so its consumer would miss changes; wait until the slot is copied (the "
-        "consumer may have to read first), or list it under ignore_slots"
+        "consumer may have to read first), or list it under ignore_slots",
     )
 
 

@@ -22,6 +22,7 @@ from pgregent.core.failover.election import (
 )
 from pgregent.core.failover.replay_lag import prefer_replayed
 from pgregent.core.failover.slot_preference import prefer_slots
+from pgregent.core.reasons import Reason
 from pgregent.core.requests import request, write_register
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import reserves
@@ -55,40 +56,56 @@ def seal_and_vote(state: State, register: Register) -> None:
     sealed = state.server.sealed_timeline
     match state.postgres.state:
         case PgState.PRIMARY:
-            state.why = "election in progress: stopping PostgreSQL to vote from the WAL on disk"
+            state.explain(
+                "election", "election in progress: stopping PostgreSQL to vote from the WAL on disk"
+            )
             request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if state.durable.stage is Stage.CLONE:
-            state.why = "the data directory must be recloned; stopping PostgreSQL"
+            state.explain("cloning", "the data directory must be recloned; stopping PostgreSQL")
             request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if sealed and not verify_timeline(state, sealed):
-            state.why = "election in progress: checking the WAL from a cascading upstream"
+            state.explain(
+                "election", "election in progress: checking the WAL from a cascading upstream"
+            )
         case PgState.STANDBY if state.durable.promoting and not state.postgres.damaged_wal:
-            state.why = "election in progress: stopping PostgreSQL to abort its promotion"
+            state.explain(
+                "election", "election in progress: stopping PostgreSQL to abort its promotion"
+            )
             request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if needs_parameter_restart(state):
-            state.why = (
-                "election in progress: restarting PostgreSQL so that WAL replay can continue"
+            state.explain(
+                "election",
+                "election in progress: restarting PostgreSQL so that WAL replay can continue",
             )
             request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY:
-            state.why = (
+            state.explain(
+                "election",
                 f"election in progress (round {register.round}): disconnecting from the old "
-                "primary to vote (seal)"
+                "primary to vote (seal)",
             )
             request(state, Seal(register.round), preempt=not isinstance(state.pg, Stop | Start))
         case PgState.STOPPED if from_disk:
-            state.why = "election in progress: reading the end of WAL from disk to vote"
+            state.explain(
+                "election", "election in progress: reading the end of WAL from disk to vote"
+            )
             request(state, ReadWalEnd(register.round))
         case PgState.STOPPED if state.durable.stage is Stage.NONE:
-            state.why = "election in progress: starting PostgreSQL without an upstream to vote"
+            state.explain(
+                "election", "election in progress: starting PostgreSQL without an upstream to vote"
+            )
             if state.postgres.disk_timeline:
                 request(state, Start(register.term, None, None))
         case PgState.UNKNOWN:
             stop_if_silent(state, STEP_TIMEOUT)
         case PgState.STARTING:
-            state.why = "election in progress: waiting for PostgreSQL to finish recovery"
+            state.explain(
+                "election", "election in progress: waiting for PostgreSQL to finish recovery"
+            )
         case _:
-            state.why = "election in progress: cannot vote without a usable data directory"
+            state.explain(
+                "cannot_vote", "election in progress: cannot vote without a usable data directory"
+            )
 
 
 def try_elect_winner(state: State, register: Register) -> None:
@@ -103,22 +120,9 @@ def try_elect_winner(state: State, register: Register) -> None:
         if winner is None or completes:
             _catch_up(state, register, cast, *found)
             return
-    if winner is None and state.postgres.damaged_wal:
-        return
-    if winner is None and waits:
-        state.why = waits
-        return
     if winner is None:
-        if state.server.vote is not None:
-            have = ", ".join(sorted(m.name for m in cast))
-            state.why = (
-                f"election is waiting for more votes (round {register.round}); so far: {have}"
-            )
-            if {m.name for m in register.named} <= {m.name for m in cast}:
-                state.why += (
-                    "; all members have voted, but some have lost WAL: restore their data, or "
-                    "run `pgregent failover --accept-loss`"
-                )
+        if not state.postgres.damaged_wal:
+            state.why = waits or _why_no_winner(state, register, cast)
         return
     if winner == state.me:
         turn = NEWS_WITHIN if _may_have_lost_wal(state, register, cast) else 0.0
@@ -132,6 +136,20 @@ def try_elect_winner(state: State, register: Register) -> None:
             behind = missing_wal_bytes(state, register, cast)
             why = f"{winner.name} was elected, lacking {behind} bytes of WAL as far as is known"
         write_register(state, with_winner(state, register, winner, cast, why))
+
+
+def _why_no_winner(state: State, register: Register, cast: Mapping[Incarnation, Vote]) -> Reason:
+    if state.server.vote is None:
+        return state.why
+    have = sorted(m.name for m in cast)
+    text = f"election is waiting for more votes (round {register.round}); so far: {', '.join(have)}"
+    if any(m.name not in have for m in register.named):
+        return Reason("waiting_for_votes", text)
+    return Reason(
+        "all_lost_wal",
+        f"{text}; all members have voted, but some have lost WAL: restore their data, or run "
+        "`pgregent failover --accept-loss`",
+    )
 
 
 def _may_have_lost_wal(state: State, register: Register, cast: Mapping[Incarnation, Vote]) -> bool:
@@ -153,7 +171,10 @@ def _catch_up(
     vote = cast[source]
     if state.postgres.damaged_wal:
         return
-    state.why = f"only {source.name} has all commits, but cannot be promoted: {vote.reason}"
+    state.explain(
+        "completing_wal",
+        f"only {source.name} has all commits, but cannot be promoted: {vote.reason}",
+    )
     if state.me not in candidates:
         return
     turn = candidates.index(state.me) * FAILOVER_TIME
@@ -188,9 +209,9 @@ def is_silent(state: State, limit: float) -> bool:
 
 
 def stop_if_silent(state: State, limit: float) -> None:
-    state.why = "waiting for PostgreSQL to respond"
+    state.explain("unresponsive", "waiting for PostgreSQL to respond")
     if is_silent(state, limit):
-        state.why = "PostgreSQL has not responded for too long; stopping it"
+        state.explain("unresponsive", "PostgreSQL has not responded for too long; stopping it")
         state.process.start_failures += 1
         request(state, Stop(immediate=True))
 

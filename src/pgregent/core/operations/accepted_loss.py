@@ -37,6 +37,7 @@ from pgregent.core.failover.election import (
     with_election,
     with_winner,
 )
+from pgregent.core.reasons import NO_CLUSTER, Reason
 from pgregent.core.requests import why_dcs_unavailable, write_register
 from pgregent.core.state import State
 from pgregent.core.state.operations import AcceptingLoss
@@ -86,17 +87,19 @@ def loss_refusal(state: State, asked: AcceptLoss) -> str:
     """Why this member is not made primary as the operator asks; empty if it is."""
     register = state.register
     if register is None or register.term == 0:
-        return "there is no cluster yet"
+        return NO_CLUSTER
     if register.seq != asked.seq:
-        return (
+        return Reason(
+            "state_changed",
             f"the cluster's state has changed in the meantime ({register.why}): run the command "
-            "again"
+            "again",
         )
     names = tuple(m.name for m in missing_members(state, register))
     if names != asked.missing:
-        return (
+        return Reason(
+            "state_changed",
             f"the list of unreachable members has changed ({', '.join(names) or 'nobody'}): run "
-            "the command again"
+            "the command again",
         )
     return why_no_loss(state)
 
@@ -105,15 +108,15 @@ def why_no_loss(state: State) -> str:
     """Why nobody can accept a loss on this member now; empty if the operator can."""
     register = state.register
     if register is None or register.term == 0:
-        return "there is no cluster yet"
+        return NO_CLUSTER
     damaged = state.postgres.damaged_wal
     if state.is_primary and not damaged:
-        return f"{state.me.name} is already the primary: {state.why}"
+        return Reason("is_primary", f"{state.me.name} is already the primary: {state.why}")
     if state.is_withdrawing:
-        return "the member is shutting down or being reinitialized"
+        return Reason("shutting_down", "the member is shutting down or being reinitialized")
     eligible, reason = vote_is_eligible(state)
     if not eligible and (state.settings.nofailover or not damaged):
-        return f"{state.me.name} cannot be promoted: {reason}"
+        return Reason("not_eligible", f"{state.me.name} cannot be promoted: {reason}")
     return why_dcs_unavailable(state) or _objection(state, register)
 
 
@@ -123,7 +126,10 @@ def _objection(state: State, register: Register) -> str:
     if state.postgres.damaged_wal:
         mine = replayable_end(state.postgres)
     if mine is None:
-        return f"{state.me.name} has not found the end of its WAL yet: run the command again"
+        return Reason(
+            "state_changed",
+            f"{state.me.name} has not found the end of its WAL yet: run the command again",
+        )
     answering = [r for n in sorted(state.peers) if (r := _answering(state, n)) is not None]
     for record in answering:
         is_kept = record.incarnation.name == register.kept_member
@@ -131,9 +137,10 @@ def _objection(state: State, register: Register) -> str:
             return why
     if not unsatisfied_sync_sets(state, register):
         when = "once the cluster is resumed" if state.settings.paused else "automatically"
-        return (
+        return Reason(
+            "no_loss",
             "no commits need to be lost: the reachable members have all of them, and will elect "
-            f"a primary {when}"
+            f"a primary {when}",
         )
     return _why_still_alive(state, (m.name for m in missing_members(state, register)))
 
@@ -152,14 +159,19 @@ def _why_other_is_better(record: Record, mine: Position) -> str:
     if record.state is PgState.ABSENT:
         return ""
     if record.state is not PgState.STANDBY:
-        return (
+        return Reason(
+            "better_candidate",
             f"the agent of {name} is running, and its PostgreSQL ({record.state.value}) may have "
-            f"all commits: start PostgreSQL there, or stop the agent of {name} permanently"
+            f"all commits: start PostgreSQL there, or stop the agent of {name} permanently",
         )
     if (end := replayable_end(record)) is None:
-        return f"{name} has not found the end of its WAL yet: run the command again"
+        return Reason(
+            "state_changed", f"{name} has not found the end of its WAL yet: run the command again"
+        )
     if end > mine:
-        return f"{name} has more WAL: make {name} the primary, or stop its agent"
+        return Reason(
+            "better_candidate", f"{name} has more WAL: make {name} the primary, or stop its agent"
+        )
     return ""
 
 
@@ -170,7 +182,10 @@ def _why_still_alive(state: State, missing: Iterable[str]) -> str:
             continue
         ago = state.now - max(peer.beat_changed_at, peer.probed_ok_at)
         if ago < ALIVE_WITHIN:
-            return f"{name} was still alive {ago:.0f} s ago: stop it, then run the command again"
+            return Reason(
+                "still_running",
+                f"{name} was still alive {ago:.0f} s ago: stop it, then run the command again",
+            )
     return ""
 
 
@@ -227,9 +242,9 @@ def plan_accepted_loss(state: State) -> None:
         state.operations.accepted_loss = None
         return
     if register.seq > asked.seq + 1 or (register.seq > asked.seq and not register.electing):
-        _cancel(state, f"the cluster's state has changed: {register.why}")
+        _cancel(state, Reason("state_changed", f"the cluster's state has changed: {register.why}"))
     elif state.now - operation.since > (limit := GONE_AFTER + _longest_lease(register)):
-        _cancel(state, f"not finished within {limit:.0f} s: {state.why}")
+        _cancel(state, Reason("timeout", f"not finished within {limit:.0f} s: {state.why}"))
     elif state.postgres.damaged_wal:
         operation.restarts = True
         give_up_damaged_wal(state)
@@ -239,8 +254,9 @@ def plan_accepted_loss(state: State) -> None:
         if why := why_no_loss(state):
             _cancel(state, why)
             return
-        state.why = (
-            "failover with accepted loss: starting an election, which a live primary can cancel"
+        state.explain(
+            "accepting_loss",
+            "failover with accepted loss: starting an election, which a live primary can cancel",
         )
         write_register(state, with_election(register, _describe_loss(operation)))
     elif state.server.vote is not None and state.server.vote.round == register.round:
@@ -269,8 +285,9 @@ def _elect_self(state: State, register: Register, operation: AcceptingLoss) -> N
     if operation.automatic and register.seq == operation.request.seq:
         expired_at = 0.0  # It began only after that lease had expired.
     if max(state.dcs.register_seen_at + DCS_FRESH, expired_at) > state.now:
-        state.why = (
-            "failover with accepted loss: waiting in case a live primary cancels the election"
+        state.explain(
+            "accepting_loss",
+            "failover with accepted loss: waiting in case a live primary cancels the election",
         )
     elif choose_winner(register, cast := votes(state, register)) is None:
         write_register(state, with_loss_accepted(state, register, cast, _describe_loss(operation)))
@@ -284,10 +301,10 @@ def _why_not_best(state: State, register: Register) -> str:
     best = choose_winner(only_mine, cast)
     if best is None:
         unknown = "this member's WAL is on a timeline that no known primary wrote"
-        return state.server.vote.reason or unknown
+        return Reason("not_eligible", state.server.vote.reason or unknown)
     if state.server.vote.eligible and cast[best].position == state.server.vote.position:
         return ""
-    return f"{best.name} has more WAL: make {best.name} the primary"
+    return Reason("better_candidate", f"{best.name} has more WAL: make {best.name} the primary")
 
 
 def _cancel(state: State, why: str) -> None:

@@ -8,15 +8,12 @@ from pgregent.core.failover.replay_lag import is_behind
 from pgregent.core.failover.slot_preference import missing_slots
 from pgregent.core.heartbeat import serving
 from pgregent.core.poolers import ensure_paused
+from pgregent.core.reasons import Reason
 from pgregent.core.requests import request, write_register
 from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
-from pgregent.core.synchronous_standbys import (
-    make_sync_set,
-    reserves,
-    with_sync_set,
-)
+from pgregent.core.synchronous_standbys import make_sync_set, reserves, with_sync_set
 from pgregent.core.timelines import MAX_TERMS
 from pgregent.core.timing import SETTLE_TIME, STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
@@ -83,13 +80,13 @@ def may_stop(state: State, operation: Shutdown) -> bool:
     return paused and ensure_before_stop(state)
 
 
-def stop_to_hand_over(state: State, operation: Shutdown, doing: str) -> None:
+def stop_to_hand_over(state: State, operation: Shutdown, doing: Reason) -> None:
     """Shut the primary down after a checkpoint; the entry point holds new sessions meanwhile."""
     if not operation.checkpointed:
-        state.why = f"{doing}: running a checkpoint to shorten the shutdown"
+        state.why = doing + ": running a checkpoint to shorten the shutdown"
         request(state, Checkpoint())
     else:
-        state.why = f"{doing}: holding new connections at the entry point and stopping PostgreSQL"
+        state.why = doing + ": holding new connections at the entry point and stopping PostgreSQL"
         operation.holding = True
         request(state, Stop(immediate=False), preempt=True)
 
@@ -110,7 +107,9 @@ def hand_over(state: State, register: Register, operation: Shutdown) -> bool:
     complete = postgres.clean and postgres.checkpoint_lsn
     if not complete or postgres.disk_timeline != register.term or target is None:
         return False
-    state.why = f"waiting for {target.incarnation.name} to replay the shutdown checkpoint"
+    state.explain(
+        "switchover", f"waiting for {target.incarnation.name} to replay the shutdown checkpoint"
+    )
     if target.replay_lsn > postgres.checkpoint_lsn:
         if state.durable.handing != register.seq:
             # The write may take effect without an answer.

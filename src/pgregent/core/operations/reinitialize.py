@@ -3,6 +3,7 @@
 from pgregent.core.effects import Clone, Rewind, Stop
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.shutdown import is_still_in_sync_set
+from pgregent.core.reasons import ELECTED, NO_CLUSTER, SHUTTING_DOWN, Reason, not_possible
 from pgregent.core.requests import request
 from pgregent.core.retries import reset_pauses
 from pgregent.core.standby.base_backup import ensure_clone
@@ -18,34 +19,42 @@ def reinitialize_refusal(state: State) -> str:
     """Why this member cannot be reinitialized; empty if it can."""
     register = state.register
     if register is None or (register.term == 0 and not register.follows):
-        return "there is no cluster yet"
+        return NO_CLUSTER
     if state.is_primary:
-        return f"{state.me.name} is the primary, and only a standby can be reinitialized"
+        return Reason(
+            "is_primary", f"{state.me.name} is the primary, and only a standby can be reinitialized"
+        )
     if state.operations.leaving is not None:
-        return "the member is shutting down"
+        return SHUTTING_DOWN
     if state.is_kept:
-        return f"not possible in this state: {state.why}"
+        return not_possible(state.why)
     if state.has_foreign_data:
-        return "the data directory belongs to another cluster: move it away, or correct data_dir"
+        return Reason(
+            "foreign_data",
+            "the data directory belongs to another cluster: move it away, or correct data_dir",
+        )
     if state.operations.reinit or isinstance(state.pg, Clone | Rewind):
-        return "a clone or rewind is already in progress"
+        return Reason("busy", "a clone or rewind is already in progress")
     if state.operations.restart is not None and not state.operations.restart.stopped:
-        return "PostgreSQL is being restarted"
+        return Reason("busy", "PostgreSQL is being restarted")
     return _why_not_now(state, register)
 
 
 def _why_not_now(state: State, register: Register) -> str:
     if register.follows:
-        return why_upstream_unavailable(state, register)
+        return why_upstream_unavailable(state, register) or ""
     if register.electing:
-        return f"an election is in progress: {register.why}"
+        return Reason("election", f"an election is in progress: {register.why}")
     if not primary_serves(state, register):
         name = register.primary.name
-        return f"cannot clone from the primary {name}, which is not accepting writes"
+        return Reason(
+            "no_primary", f"cannot clone from the primary {name}, which is not accepting writes"
+        )
     if not can_be_spared(state, register):
-        return (
+        return Reason(
+            "still_needed",
             "commits or a failover may depend on this member's WAL: wait until the primary and "
-            "the DCS are available"
+            "the DCS are available",
         )
     return ""
 
@@ -56,7 +65,7 @@ def begin_reinitialize(state: State, from_leader: bool) -> None:
         state.announce("refused", f"reinitialize: {refusal}")
         return
     # A restart may still be waiting to start the data directory that is replaced now.
-    end_restart(state, "the member is being reinitialized")
+    end_restart(state, Reason("reinitializing", "the member is being reinitialized"))
     state.operations.reinit, state.rejoining.clone_failure = (
         Reinitializing(state.now, from_leader),
         "",
@@ -72,8 +81,7 @@ def plan_reinitialize(state: State, register: Register) -> bool:
     finds a standby that was stopped."""
     if (reinit := state.operations.reinit) is None:
         return False
-    elected = "the member was elected as the new primary"
-    why = elected if state.is_primary else _why_not_now(state, register)
+    why = ELECTED if state.is_primary else _why_not_now(state, register)
     if (
         why
         and state.rejoining.clone_in_progress is not None
@@ -89,11 +97,13 @@ def plan_reinitialize(state: State, register: Register) -> bool:
         reinit.since = state.now
         return False
     if is_still_in_sync_set(state, register, reinit.since):
-        state.why = "reinitializing: waiting to be removed from the synchronous standbys"
+        state.explain(
+            "reinitializing", "reinitializing: waiting to be removed from the synchronous standbys"
+        )
         return True
     state.allow_start(True)
     if state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
         return False
-    state.why = "reinitializing: stopping PostgreSQL"
+    state.explain("reinitializing", "reinitializing: stopping PostgreSQL")
     request(state, Stop(immediate=False), preempt=True)
     return True

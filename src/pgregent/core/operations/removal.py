@@ -11,6 +11,7 @@ from dataclasses import replace
 from pgregent.core.effects import RemoveMember
 from pgregent.core.events import Remove
 from pgregent.core.heartbeat import serving
+from pgregent.core.reasons import NO_CLUSTER, Reason
 from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import streaming_members
@@ -22,22 +23,28 @@ def removal_refusal(state: State, asked: Remove) -> str:
     """Why this member refuses to take another one out; empty if it does not refuse."""
     register, name = state.register, asked.name
     if register is not None and register.follows:
-        return f"this is a standby cluster: just stop the agent of {name}"
+        return Reason(
+            "standby_cluster", f"this is a standby cluster: just stop the agent of {name}"
+        )
     if register is None or register.term == 0:
-        return "there is no cluster yet"
+        return NO_CLUSTER
     if name == register.primary.name:
-        return f"{name} is the primary: run `pgregent switchover` first"
+        return Reason("is_primary", f"{name} is the primary: run `pgregent switchover` first")
     if not serving(state):
-        return (
-            f"removing a member needs a primary that accepts writes; {state.me.name}: {state.why}"
+        return Reason(
+            "no_primary",
+            f"removing a member needs a primary that accepts writes; {state.me.name}: {state.why}",
         )
     peer = state.peers.get(name)
     if peer is None or peer.record is None:
-        return f"{state.me.name} knows no member {name!r}"
+        return Reason("unknown_member", f"{state.me.name} knows no member {name!r}")
     if why := _why_still_running(state, name):
         return why
     if peer.record.beat != asked.beat:
-        return f"{name} has sent a heartbeat in the meantime: check that it is stopped"
+        return Reason(
+            "state_changed",
+            f"{name} has sent a heartbeat in the meantime: check that it is stopped",
+        )
     return why_dcs_unavailable(state) or _why_needed(state, register, name)
 
 
@@ -46,12 +53,13 @@ def _why_still_running(state: State, name: str) -> str:
     assert peer.record is not None
     names = {peer.record.incarnation.label.lower(), name.lower()}
     if any(w.application_name.lower() in names for w in state.postgres.walsenders):
-        return f"PostgreSQL on {name} is still streaming: stop it first"
+        return Reason("still_running", f"PostgreSQL on {name} is still streaming: stop it first")
     last = max(peer.heard_at, peer.beat_changed_at, peer.probed_ok_at)
     if state.now - last < ALIVE_WITHIN:
-        return (
+        return Reason(
+            "still_running",
             f"{name} was still alive {state.now - last:.0f} s ago: stop its agent, then run the "
-            "command again"
+            "command again",
         )
     return ""
 
@@ -60,15 +68,17 @@ def _why_needed(state: State, register: Register, name: str) -> str:
     if not is_named(register, name):
         return ""
     if len(register.rules) > 1:
-        return (
+        return Reason(
+            "still_needed",
             f"the synchronous standbys are changing, and a failover would still need {name}: run "
-            "the command again"
+            "the command again",
         )
     least = state.settings.minimum_k
     if len([m for m in streaming_members(state) if m.name != name]) < least:
-        return (
+        return Reason(
+            "still_needed",
             f"synchronous_mode_strict needs {least} streaming standby(s), and too few are left "
-            f"without {name}"
+            f"without {name}",
         )
     return ""
 

@@ -8,6 +8,14 @@ from pgregent.core.effects import Checkpoint, Clone, Rewind, Stop
 from pgregent.core.events import Restart
 from pgregent.core.operations.handover import may_stop
 from pgregent.core.poolers import pause_refusal
+from pgregent.core.reasons import (
+    ELECTED,
+    ELECTION_STARTED,
+    NO_CLUSTER,
+    SHUTTING_DOWN,
+    Reason,
+    not_possible,
+)
 from pgregent.core.requests import request, why_dcs_unavailable
 from pgregent.core.retries import reset_pauses
 from pgregent.core.state import State
@@ -24,21 +32,21 @@ def restart_refusal(state: State) -> str:
     """Why this member does not restart its PostgreSQL now; empty if it does."""
     register = state.register
     if register is None or (register.term == 0 and not register.follows):
-        return "there is no cluster yet"
+        return NO_CLUSTER
     if state.operations.leaving is not None:
-        return "the member is shutting down"
+        return SHUTTING_DOWN
     if state.operations.restart is not None:
-        return "a restart is already in progress"
+        return Reason("busy", "a restart is already in progress")
     if state.operations.upgrade is not None or register.pending_upgrade is not None:
-        return "an upgrade is in progress"
+        return Reason("busy", "an upgrade is in progress")
     if state.operations.switchover is not None or state.operations.reinit or state.is_kept:
-        return f"not possible in this state: {state.why}"
+        return not_possible(state.why)
     if register.electing:
-        return f"an election is in progress: {register.why}"
+        return Reason("election", f"an election is in progress: {register.why}")
     unusable = state.durable.stage is not Stage.NONE or isinstance(state.pg, Clone | Rewind)
     opening = state.is_primary and state.running and not state.server.opened
     if unusable or opening or state.postgres.state not in _RESTARTABLE:
-        return f"not possible in this state: {state.why}"
+        return not_possible(state.why)
     return why_dcs_unavailable(state) if state.is_primary else ""
 
 
@@ -65,7 +73,7 @@ def plan_restart(state: State, register: Register, restart: Restarting) -> bool:
     """Stop PostgreSQL for the restart. False before and after the stop, when the member goes on as
     usual: it then also starts the stopped server."""
     if register.electing:
-        end_restart(state, "an election has started")
+        end_restart(state, ELECTION_STARTED)
         return False
     if restart.stopped:
         return False
@@ -78,7 +86,8 @@ def plan_restart(state: State, register: Register, restart: Restarting) -> bool:
     elif state.running or isinstance(state.pg, Stop):
         if not may_stop(state, restart):
             return False
-        state.why, restart.holding = "restarting: stopping PostgreSQL", True
+        state.explain("restarting", "restarting: stopping PostgreSQL")
+        restart.holding = True
         request(state, Stop(immediate=False), preempt=True)
         return True
     elif not isinstance(state.pg, Checkpoint):
@@ -92,7 +101,7 @@ def _why_not_to_stop(state: State) -> str:
         return ""
     if state.server.opened:
         return why_dcs_unavailable(state)
-    return "the member was elected as the new primary"
+    return ELECTED
 
 
 def end_restart(state: State, why: str) -> None:

@@ -24,6 +24,7 @@ from pgregent.core.lease import has_deadline_passed
 from pgregent.core.operations.accepted_loss import missing_members
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.switchover import end_switchover
+from pgregent.core.reasons import NO_CLUSTER, PAUSED, SHUTTING_DOWN, Reason
 from pgregent.core.requests import new_incarnation, request, why_dcs_unavailable, write_register
 from pgregent.core.state import State
 from pgregent.core.state.operations import CuttingOver
@@ -57,20 +58,23 @@ def restore_refusal(state: State, stopped: Collection[str]) -> str:
     that the `stopped` members run no PostgreSQL."""
     register = state.register
     if register is not None and (register.follows or state.settings.follows):
-        return "this is a standby cluster: restore its upstream, or run `pgregent promote-cluster`"
+        return Reason(
+            "standby_cluster",
+            "this is a standby cluster: restore its upstream, or run `pgregent promote-cluster`",
+        )
     if register is None or register.term == 0:
-        return "there is no cluster yet"
+        return NO_CLUSTER
     committed = register.committed_upgrade
     if (
         register.pending_upgrade
         or register.kept_member
         or (committed and committed.phase == ANALYZING)
     ):
-        return "an upgrade is in progress"
+        return Reason("busy", "an upgrade is in progress")
     if state.operations.leaving is not None:
-        return "the member is shutting down"
+        return SHUTTING_DOWN
     if state.settings.paused:
-        return "the cluster is paused: run `pgregent resume`"
+        return PAUSED
     return why_dcs_unavailable(state) or _why_members_object(state, register, stopped)
 
 
@@ -78,16 +82,20 @@ def _why_members_object(state: State, register: Register, stopped: Collection[st
     silent = {member.name for member in missing_members(state, register)}
     records = {n: p.record for n, p in state.peers.items() if p.record and n not in silent}
     if older := sorted(name for name, record in records.items() if record.restored is None):
-        return f"first upgrade pgregent on {', '.join(older)}, which would not keep its data"
+        return Reason(
+            "old_release",
+            f"first upgrade pgregent on {', '.join(older)}, which would not keep its data",
+        )
     if running := sorted({state.me.name, *records} & {*stopped}):
-        return f"--stopped: the agent of {', '.join(running)} is running"
+        return Reason("still_running", f"--stopped: the agent of {', '.join(running)} is running")
     reached = {state.me.name, *records, *stopped}
     for sync_set in _unfenced(register):
         if not sync_set.can_elect(_named(sync_set, reached)):
             name = sync_set.writer.name
-            return (
+            return Reason(
+                "still_running",
                 f"{name} does not answer, and may go on acknowledging commits: start its agent, or "
-                f"stop PostgreSQL there and add --stopped {name}"
+                f"stop PostgreSQL there and add --stopped {name}",
             )
     return ""
 
@@ -110,9 +118,12 @@ def cut_over_refusal(state: State, asked: CutOver) -> str:
         return why
     assert register is not None
     if asked.after != (register.restore.id if register.restore else 0):
-        return "another restore has replaced the cluster in the meantime"
+        return Reason("state_changed", "another restore has replaced the cluster in the meantime")
     if asked.timeline <= newest_term(register):
-        return f"the cluster has reached timeline {asked.timeline} in the meantime: restore again"
+        return Reason(
+            "state_changed",
+            f"the cluster has reached timeline {asked.timeline} in the meantime: restore again",
+        )
     return ""
 
 
@@ -135,7 +146,7 @@ def _store(state: State, register: Register, operation: CuttingOver) -> None:
         return
     why = cut_over_refusal(state, operation.request)
     if not why and state.now - operation.since > GONE_AFTER:
-        why = f"the DCS has not stored it within {GONE_AFTER:.0f} s"
+        why = Reason("timeout", f"the DCS has not stored it within {GONE_AFTER:.0f} s")
     if why:
         work.request, work.failure = None, why
         state.announce("refused", f"restore: {why}")
@@ -191,11 +202,17 @@ def plan_cut_over(state: State, register: Register) -> bool:
     if state.postgres.state is not PgState.ABSENT:
         work.is_emptied = False
     elif register.primary == restore.member != state.me and restore.member.name == state.me.name:
-        state.why = "the restored data is missing: run `pgregent restore` again, or with --undo"
+        state.explain(
+            "restored_data_missing",
+            "the restored data is missing: run `pgregent restore` again, or with --undo",
+        )
         return True
     waits = work.is_emptied and state.pg is None and not primary_serves(state, register)
     if restore.unfenced or waits:
-        state.why = f"restore: waiting for {register.primary.name} to start the restored cluster"
+        state.explain(
+            "restoring",
+            f"restore: waiting for {register.primary.name} to start the restored cluster",
+        )
     return bool(restore.unfenced or waits)
 
 
@@ -212,7 +229,7 @@ def _replace_data(state: State, register: Register, restore: Restore) -> bool:
     if state.has_foreign_data and postgres.system_id not in restore.former_system_ids:
         return False
     _end_operations(state)
-    state.why = "restore: stopping the old cluster's PostgreSQL"
+    state.explain("restoring", "restore: stopping the old cluster's PostgreSQL")
     unseen = postgres.state is PgState.STOPPED and not (
         postgres.disk_timeline or postgres.control_error
     )
@@ -229,7 +246,7 @@ def _replace_data(state: State, register: Register, restore: Restore) -> bool:
     elif installs and restore.unfenced:
         _await_fence(state, register, restore)
     else:
-        state.why = "restore: setting the old data aside"
+        state.explain("restoring", "restore: setting the old data aside")
         request(state, SetAside(restore, installs, postgres.state is not PgState.ABSENT))
     return True
 
@@ -255,7 +272,7 @@ def _cannot_shut_down(state: State) -> bool:
 
 
 def _end_operations(state: State) -> None:
-    why = "the cluster is being restored"
+    why = Reason("restoring", "the cluster is being restored")
     end_restart(state, why)
     if state.operations.switchover is not None:
         end_switchover(state, why)
@@ -269,29 +286,35 @@ def _await_fence(state: State, register: Register, restore: Restore) -> None:
     done |= {state.me.name, *restore.stopped}
     open_sets = [s for s in restore.unfenced if s.writer.name not in done]
     reasons = (_why_unfenced(state, restore, sync_set, done) for sync_set in open_sets)
-    if why := next(filter(None, reasons), ""):
-        state.why = f"restore: {why}"
+    if why := next(filter(None, reasons), None):
+        state.explain(why.code, f"restore: {why}")
         return
-    state.why = "restore: recording in the DCS that the old cluster has stopped"
+    state.explain("restoring", "restore: recording in the DCS that the old cluster has stopped")
     fenced = replace(restore, unfenced=())
     write_register(state, replace(register, seq=register.seq + 1, restore=fenced))
 
 
-def _why_unfenced(state: State, restore: Restore, sync_set: SyncSet, done: set[str]) -> str:
+def _why_unfenced(
+    state: State, restore: Restore, sync_set: SyncSet, done: set[str]
+) -> Reason | None:
     name = sync_set.writer.name
     if not sync_set.can_elect(_named(sync_set, done)):
-        return (
+        return Reason(
+            "waiting_for_old_primary",
             f"waiting for the old primary {name} to stop; if its agent is gone, stop PostgreSQL "
-            f"there and restore again with --stopped {name}"
+            f"there and restore again with --stopped {name}",
         )
     if not sync_set.lease:
-        return ""
+        return None
     since = state.operations.restore_work.unrenewed_since.setdefault(
         (restore.id, sync_set), state.now
     )
     over = since + surely_expired(sync_set.lease)
     if state.now < over:
-        return f"waiting for the old primary {name} to stop, or for its lease to expire"
+        return Reason(
+            "waiting_for_old_primary",
+            f"waiting for the old primary {name} to stop, or for its lease to expire",
+        )
     return probe_old_primary(state, sync_set.writer, over)
 
 

@@ -3,13 +3,9 @@
 from pgregent.core.effects import Clone, Exit, Initdb, Rewind, Stop
 from pgregent.core.failover.election import renew_eligibility
 from pgregent.core.lease import has_deadline_passed, has_lease
-from pgregent.core.operations.handover import (
-    candidate,
-    hand_over,
-    may_stop,
-    stop_to_hand_over,
-)
+from pgregent.core.operations.handover import candidate, hand_over, may_stop, stop_to_hand_over
 from pgregent.core.poolers import is_pausing
+from pgregent.core.reasons import Reason
 from pgregent.core.requests import request
 from pgregent.core.state import State
 from pgregent.core.state.operations import Leaving, Pause
@@ -41,7 +37,7 @@ def plan_leaving(state: State, leaving: Leaving) -> None:
         hands_over = state.is_primary and not state.stays_stopped
         if hands_over and register is not None and hand_over(state, register, leaving):
             return
-        state.why = "shutting down: PostgreSQL is stopped"
+        state.explain("shutting_down", "shutting down: PostgreSQL is stopped")
         state.agent.exiting = True
         state.out.append(Exit())
         return
@@ -49,27 +45,37 @@ def plan_leaving(state: State, leaving: Leaving) -> None:
     silent = state.postgres.state is PgState.UNKNOWN and state.now - since > STEP_TIMEOUT
     suspended = state.is_primary and has_deadline_passed(state) and not has_lease(state)
     if silent or (suspended and state.now - leaving.since > STEP_TIMEOUT):
-        state.why = "shutting down: PostgreSQL does not respond, stopping it immediately"
+        state.explain(
+            "shutting_down", "shutting down: PostgreSQL does not respond, stopping it immediately"
+        )
         request(state, Stop(immediate=True), preempt=True)
         return
     if register is None or leaving.cluster or not state.is_primary:
         if register is not None and is_still_in_sync_set(state, register, leaving.since):
-            state.why = "shutting down: waiting to be removed from the synchronous standbys"
+            state.explain(
+                "shutting_down",
+                "shutting down: waiting to be removed from the synchronous standbys",
+            )
             return
         if register is not None and _is_voter(state, register, leaving):
-            state.why = "shutting down: waiting for the election, which may need this member's vote"
+            state.explain(
+                "shutting_down",
+                "shutting down: waiting for the election, which may need this member's vote",
+            )
             return
-        state.why = "shutting down: stopping PostgreSQL"
+        state.explain("shutting_down", "shutting down: stopping PostgreSQL")
         request(state, Stop(immediate=False), preempt=True)
         return
     alone = candidate(state) is None
     if (alone or leaving.checkpointed) and not may_stop(state, leaving):
-        state.why = "shutting down: pausing the poolers"
+        state.explain("shutting_down", "shutting down: pausing the poolers")
     elif alone:
-        state.why = "shutting down: no standby can take over, stopping PostgreSQL"
+        state.explain(
+            "shutting_down", "shutting down: no standby can take over, stopping PostgreSQL"
+        )
         request(state, Stop(immediate=False), preempt=True)
     else:
-        stop_to_hand_over(state, leaving, "shutting down")
+        stop_to_hand_over(state, leaving, Reason("shutting_down", "shutting down"))
 
 
 def _is_voter(state: State, register: Register, leaving: Leaving) -> bool:

@@ -19,18 +19,18 @@ from pgregent.core.operations.switchover_readiness import (
 )
 from pgregent.core.poolers import is_pausing, pause_refusal
 from pgregent.core.primary.plan import plan_primary
+from pgregent.core.reasons import CANDIDATE_LOST, ELECTION_STARTED, Reason, not_possible
 from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.scripts import has_before_stop_begun
 from pgregent.core.state import State
 from pgregent.core.state.operations import SwitchingOver
 from pgregent.core.state.roles import Primary
-from pgregent.core.synchronous_standbys import (
-    is_outranked,
-    streaming_members,
-)
+from pgregent.core.synchronous_standbys import is_outranked, streaming_members
 from pgregent.core.timing import STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
+
+_SWITCHOVER = Reason("switchover", "switchover")
 
 
 def switchover_refusal(state: State, asked: Switchover) -> str:
@@ -40,21 +40,23 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
         return _lead_refusal(state, register, asked)
     if register is None or register.term == 0 or not state.is_primary:
         name = register.primary.name if register is not None and register.term else "nobody"
-        return f"{state.me.name} is not the primary, {name} is"
+        return Reason("not_primary", f"{state.me.name} is not the primary, {name} is")
     if asked.term != register.term:
-        return (
+        return Reason(
+            "state_changed",
             f"the primary has changed in the meantime: {register.primary.name} is primary of term "
-            f"{register.term}"
+            f"{register.term}",
         )
     if register.electing or not state.server.opened or state.operations.leaving is not None:
-        return f"not possible in this state: {state.why}"
+        return not_possible(state.why)
     if state.operations.switchover is not None:
-        return "a switchover is already in progress"
+        return Reason("busy", "a switchover is already in progress")
     if state.operations.restart is not None or state.operations.upgrade is not None:
-        return (
+        return Reason(
+            "busy",
             "PostgreSQL is being restarted"
             if state.operations.restart
-            else "an upgrade is in progress"
+            else "an upgrade is in progress",
         )
     if why := why_dcs_unavailable(state):
         return why
@@ -66,18 +68,20 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
     members = [m.name for m in register.sync_set.members]
     if asked.candidate and asked.candidate not in members + able:
         could = ", ".join(able) or "nobody"
-        return (
+        return Reason(
+            "not_synchronous",
             f"{asked.candidate} is not a synchronous standby, so it may lack commits; {could} "
-            "could take over"
+            "could take over",
         )
     if candidate(state, asked) is None:
         others = [r for r in possible if asked.candidate in ("", r.incarnation.name)]
         if why := slots_refusal(state, [r for r in others if r.dcs_ok]):
             return why
         who = f"{asked.candidate} cannot" if asked.candidate else "no standby can"
-        return (
+        return Reason(
+            "no_candidate",
             f"{who} take over now: a candidate must be running, eligible, reachable and connected "
-            "to the DCS"
+            "to the DCS",
         )
     return ""
 
@@ -97,17 +101,22 @@ def _lead_refusal(state: State, register: Register, asked: Switchover) -> str:
     """Why this member of a standby cluster does not hand over; empty if it does."""
     if not state.is_standby_leader:
         leader = register.primary.name
-        return f"{state.me.name} is not the leader of this standby cluster, {leader} is"
+        return Reason(
+            "not_primary", f"{state.me.name} is not the leader of this standby cluster, {leader} is"
+        )
     if asked.term or state.operations.leaving is not None or state.settings.promotes:
-        return f"not possible in this state: {state.why}"
+        return not_possible(state.why)
     if state.operations.switchover is not None:
-        return "a switchover is already in progress"
+        return Reason("busy", "a switchover is already in progress")
     if why := why_dcs_unavailable(state):
         return why
     able = sorted(leader_candidates(state).keys() - {state.me.name})
     if not able or (asked.candidate and asked.candidate not in able):
         could = ", ".join(able) or "nobody"
-        return f"the new leader must be a running, eligible standby; {could} could take over"
+        return Reason(
+            "no_candidate",
+            f"the new leader must be a running, eligible standby; {could} could take over",
+        )
     return ""
 
 
@@ -135,7 +144,7 @@ def plan_switchover(state: State, register: Register, switchover: SwitchingOver)
     if not isinstance(role, Primary) or register.term != asked.term:
         return end_switchover(state, "")
     if register.electing:
-        return end_switchover(state, "an election has started")
+        return end_switchover(state, ELECTION_STARTED)
     stopping = isinstance(state.pg, Stop)
     serves = state.postgres.state is PgState.PRIMARY and not stopping
     if serves and (why := why_dcs_unavailable(state) or pause_refusal(state, switchover)):
@@ -145,10 +154,10 @@ def plan_switchover(state: State, register: Register, switchover: SwitchingOver)
         case PgState.PRIMARY if joins:
             if state.now - switchover.since > STEP_TIMEOUT:
                 why = f"{asked.candidate} has not become a synchronous standby in time"
-                end_switchover(state, why)
+                end_switchover(state, Reason("not_synchronous", why))
             return False
         case PgState.PRIMARY if stopping:
-            stop_to_hand_over(state, switchover, "switchover")
+            stop_to_hand_over(state, switchover, _SWITCHOVER)
             return True
         case PgState.PRIMARY if (target := candidate(state)) is not None:
             return _stop_when_ready(state, role, register, switchover, target.incarnation.name)
@@ -157,7 +166,7 @@ def plan_switchover(state: State, register: Register, switchover: SwitchingOver)
         case PgState.STOPPED if hand_over(state, register, switchover):
             return True
         case PgState.PRIMARY:
-            return end_switchover(state, "the candidate can no longer take over")
+            return end_switchover(state, CANDIDATE_LOST)
         case _:
             return end_switchover(state, state.why)
 
@@ -173,17 +182,19 @@ def _stop_when_ready(
             behind = f"{lag >> 20} MB of WAL"
             if is_overdue(state, switchover):
                 why = f"{name} has not caught up in time: it has yet to replay {behind}"
-                return end_switchover(state, why)
+                return end_switchover(state, Reason("candidate_lags", why))
             plan_primary(state, role, register)
-            state.why = f"switchover: still accepting writes while {name} replays {behind}"
+            state.explain(
+                "switchover", f"switchover: still accepting writes while {name} replays {behind}"
+            )
             switchover.checkpointed, switchover.checkpoints = False, 0
             return True
         plan_checkpoint(state, switchover)
     if switchover.checkpointed and not may_stop(state, switchover):
         plan_primary(state, role, register)
-        state.why = "switchover: pausing the poolers"
+        state.explain("switchover", "switchover: pausing the poolers")
         return True
-    stop_to_hand_over(state, switchover, "switchover")
+    stop_to_hand_over(state, switchover, _SWITCHOVER)
     return True
 
 

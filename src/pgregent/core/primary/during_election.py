@@ -1,19 +1,12 @@
 """A primary cancels the election against it if it is healthy, and otherwise votes."""
 
 from pgregent.core.failover.asynchronous import votes_from_disk
-from pgregent.core.failover.election import (
-    with_election_cancelled,
-)
-from pgregent.core.failover.voting import (
-    seal_and_vote,
-    try_elect_winner,
-)
+from pgregent.core.failover.election import with_election_cancelled
+from pgregent.core.failover.voting import seal_and_vote, try_elect_winner
 from pgregent.core.primary.giving_way import others_could_take_over
 from pgregent.core.primary.restart import wal_end_while_starting
 from pgregent.core.primary.serving import apply_sync_set
-from pgregent.core.requests import (
-    write_register,
-)
+from pgregent.core.requests import write_register
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.suspension import is_suspended
@@ -38,7 +31,10 @@ def plan_during_election(state: State, role: Primary, register: Register) -> Non
     postgres = state.postgres
     waited = state.now - state.dcs.register_seen_at
     if postgres.state is PgState.PRIMARY and _may_reclaim(state, role, register):
-        state.why = "this primary is healthy: cancelling the election that was started against it"
+        state.explain(
+            "election",
+            "this primary is healthy: cancelling the election that was started against it",
+        )
         if state.server.applied is None:
             apply_sync_set(state, register)
         elif postgres.answered_at > state.dcs.register_seen_at or is_suspended(state):
@@ -58,7 +54,9 @@ def plan_during_election(state: State, role: Primary, register: Register) -> Non
     gone = postgres.state in (PgState.PRIMARY, PgState.STOPPED)
     gone = gone and not votes_from_disk(state, register)
     if gone and waited < SETTLE_TIME:
-        state.why = "election in progress: waiting for the standbys to elect a new primary"
+        state.explain(
+            "election", "election in progress: waiting for the standbys to elect a new primary"
+        )
         return
     seal_and_vote(state, register)
     try_elect_winner(state, register)

@@ -1,17 +1,10 @@
 """A primary that cannot serve asks another member to take over."""
 
-from pgregent.core.failover.election import (
-    with_election,
-)
-from pgregent.core.requests import (
-    write_register,
-)
+from pgregent.core.failover.election import with_election
+from pgregent.core.requests import write_register
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
-from pgregent.core.synchronous_standbys import (
-    can_elect,
-    satisfies_all,
-)
+from pgregent.core.synchronous_standbys import can_elect, satisfies_all
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register
 

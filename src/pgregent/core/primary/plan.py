@@ -1,9 +1,7 @@
 """Chooses a primary's next step from the state of its server."""
 
 from pgregent.core.damaged_wal import repair_wal
-from pgregent.core.effects import (
-    Stop,
-)
+from pgregent.core.effects import Stop
 from pgregent.core.health import (
     has_healthy_candidate,
     is_still_committing,
@@ -20,11 +18,8 @@ from pgregent.core.primary.restart import (
     wal_end_while_starting,
 )
 from pgregent.core.primary.serving import serve
-from pgregent.core.requests import (
-    new_incarnation,
-    request,
-    restart_if_sessions_fail,
-)
+from pgregent.core.reasons import Reason
+from pgregent.core.requests import new_incarnation, request, restart_if_sessions_fail
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.timing import GIVE_WAY_AFTER, stop_server_after
@@ -49,8 +44,9 @@ def plan_primary(state: State, role: Primary, register: Register) -> None:
     match postgres.state:
         case PgState.PRIMARY if postgres.position and postgres.position.timeline != register.term:
             timeline = role.fenced_on = postgres.position.timeline
-            state.why = (
-                f"PostgreSQL runs on timeline {timeline} instead of {register.term}; stopping it"
+            state.explain(
+                "fenced",
+                f"PostgreSQL runs on timeline {timeline} instead of {register.term}; stopping it",
             )
             state.announce("fenced", state.why)
             request(state, Stop(immediate=True))
@@ -66,27 +62,30 @@ def plan_primary(state: State, role: Primary, register: Register) -> None:
         case PgState.STOPPED:
             restart_server(state, role, register)
         case PgState.ABSENT:
-            state.why = "the data directory is missing: requesting a failover"
+            state.explain(
+                "requesting_failover", "the data directory is missing: requesting a failover"
+            )
             request_failover(state, role, register)
         case PgState.STARTING if (end := wal_end_while_starting(state, register)) is not None:
             restart_if_wal_complete(state, role, end)
         case PgState.STARTING:
-            state.why = "waiting for PostgreSQL to finish recovery"
+            state.explain("recovering", "waiting for PostgreSQL to finish recovery")
         case PgState.UNKNOWN:
             _stop_if_unresponsive(state)
 
 
 def _stop_if_unresponsive(state: State) -> None:
     silent = state.now - max(state.postgres.answered_at, state.observing_since)
-    state.why = "waiting for PostgreSQL to respond"
+    state.explain("unresponsive", "waiting for PostgreSQL to respond")
     limit = state.settings.primary_start_timeout
     if state.server.opened:
         limit = stop_server_after(state.settings.suspect_after)
     if is_still_committing(state):
         limit = max(limit, slow_limit(state.postgres.problems))
     if silent > limit and state.pg is None and not state.settings.paused:
-        state.why = (
-            f"PostgreSQL has not responded to a new connection for {silent:.0f} s; stopping it"
+        state.explain(
+            "unresponsive",
+            f"PostgreSQL has not responded to a new connection for {silent:.0f} s; stopping it",
         )
         request(state, Stop(immediate=True), preempt=True)
 
@@ -98,6 +97,6 @@ def _handle_fault(state: State, role: Primary, register: Register) -> bool:
     if fault is None or state.settings.paused:
         return False
     if has_healthy_candidate(state, register, fault):
-        role.down, state.why = True, fault.text
+        role.down, state.why = True, Reason("requesting_failover", fault.text)
         return True
     return state.dcs.ok and restart_if_sessions_fail(state)

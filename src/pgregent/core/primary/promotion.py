@@ -3,23 +3,14 @@
 from dataclasses import replace
 
 from pgregent.core.cascading import ensure_timeline_verified
-from pgregent.core.effects import (
-    Checkpoint,
-    Promote,
-)
-from pgregent.core.failover.election import (
-    cannot_be_promoted,
-)
+from pgregent.core.effects import Checkpoint, Promote
+from pgregent.core.failover.election import cannot_be_promoted
 from pgregent.core.failover.slot_preference import sent_by_earlier_primaries
-from pgregent.core.failover.voting import (
-    end_catching_up,
-)
+from pgregent.core.failover.voting import end_catching_up
 from pgregent.core.lease import has_lease
 from pgregent.core.primary.giving_way import others_could_take_over, request_failover
 from pgregent.core.primary.restart import resume_as_primary
-from pgregent.core.requests import (
-    request,
-)
+from pgregent.core.requests import request
 from pgregent.core.scripts import ensure_pre_promote, pre_promote_failure
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
@@ -34,50 +25,56 @@ def promote(state: State, role: Primary, register: Register) -> None:
     end_catching_up(state, register)
     role.down, postgres = False, state.postgres
     if postgres.position is None:
-        state.why = "finding the end of WAL before the promotion"
+        state.explain("promoting", "finding the end of WAL before the promotion")
         return
     if not ensure_timeline_verified(state, register, state.me):
         return
     durable = state.durable
     if durable.stage is not Stage.NONE:
-        state.why = "the data directory is unusable: requesting a failover"
+        state.explain(
+            "requesting_failover", "the data directory is unusable: requesting a failover"
+        )
         request_failover(state, role, register)
         return
     if _may_be_promoted(state, register):
-        state.why = "checking whether the interrupted promotion has completed"
+        state.explain("promoting", "checking whether the interrupted promotion has completed")
         return
     if reset_if_wal_lost(state, postgres.position):
-        state.why = "this member has lost WAL, so it can no longer be the primary"
+        state.explain("lost_wal", "this member has lost WAL, so it can no longer be the primary")
         return
     if max(postgres.position.timeline, postgres.newest_history) >= register.term:
         if durable.promoted == register.term:
             resume_as_primary(state, role, register)
             return
-        state.why = (
-            f"the promotion to term {register.term} was interrupted: a new election is needed"
+        state.explain(
+            "requesting_failover",
+            f"the promotion to term {register.term} was interrupted: a new election is needed",
         )
         request_failover(state, role, register)
         return
     if postgres.replay_paused:
-        state.why = "cannot promote while WAL replay is paused: requesting a failover"
+        state.explain(
+            "requesting_failover",
+            "cannot promote while WAL replay is paused: requesting a failover",
+        )
         request_failover(state, role, register)
         return
     if cannot_be_promoted(state) and others_could_take_over(state, register, state.me):
-        state.why = "the promotion failed: requesting a failover"
+        state.explain("requesting_failover", "the promotion failed: requesting a failover")
         request_failover(state, role, register)
         return
     if failure := pre_promote_failure(state):
-        state.why = failure
+        state.explain("requesting_failover", failure)
         request_failover(state, role, register)
         return
     if not has_lease(state):
-        state.why = "elected as the new primary: confirming the election in the DCS"
+        state.explain("promoting", "elected as the new primary: confirming the election in the DCS")
         return
     if not ensure_pre_promote(state, register):
         return
     if durable.promoting != register.term:
         state.durable = replace(durable, promoting=register.term)
-    state.why = f"elected as the primary of term {register.term}: promoting"
+    state.explain("promoting", f"elected as the primary of term {register.term}: promoting")
     standbys = tuple(member.name for member in register.sync_set.members)
     timeline = postgres.position.timeline
     sent = sent_by_earlier_primaries(state, timeline)

@@ -2,26 +2,14 @@
 
 from dataclasses import replace
 
-from pgregent.core.effects import (
-    ReadWalEnd,
-    Start,
-    Stop,
-)
-from pgregent.core.failover.election import (
-    vote_is_eligible,
-    with_election,
-)
+from pgregent.core.effects import ReadWalEnd, Start, Stop
+from pgregent.core.failover.election import vote_is_eligible, with_election
 from pgregent.core.lease import lease_end
 from pgregent.core.primary.giving_way import others_could_take_over, request_failover
-from pgregent.core.requests import (
-    request,
-    write_register,
-)
+from pgregent.core.requests import request, write_register
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
-from pgregent.core.synchronous_standbys import (
-    satisfies_all,
-)
+from pgregent.core.synchronous_standbys import satisfies_all
 from pgregent.core.timing import CLIENT_WAIT, FAILOVER_TIME, NEWS_WITHIN
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
@@ -39,13 +27,14 @@ def resume_as_primary(state: State, role: Primary, register: Register) -> None:
     long = not role.wal_verified and state.now - role.wal_check_started_at > CLIENT_WAIT
     able = vote_is_eligible(state)[0] and satisfies_all(register, frozenset({state.me}))
     if long and able and not state.settings.paused:
-        state.why = (
-            "local WAL is complete; starting an election, which is faster than a second recovery"
+        state.explain(
+            "election",
+            "local WAL is complete; starting an election, which is faster than a second recovery",
         )
         write_register(state, with_election(register, state.why))
         return
     role.wal_verified = True
-    state.why = "local WAL is complete: restarting as the primary"
+    state.explain("restarting", "local WAL is complete: restarting as the primary")
     request(state, Stop(immediate=False))
 
 
@@ -60,13 +49,15 @@ def restart_if_wal_complete(state: State, role: Primary, end: Position) -> None:
     it accepts no connections: it waits for the end of transactions that died with the primary."""
     if not reset_if_wal_lost(state, end):
         role.wal_verified = True
-        state.why = "local WAL is complete: restarting as the primary"
+        state.explain("restarting", "local WAL is complete: restarting as the primary")
         request(state, Stop(immediate=False))
 
 
 def restart_server(state: State, role: Primary, register: Register) -> None:
     if state.durable.stage is not Stage.NONE:
-        state.why = "the data directory is unusable: requesting a failover"
+        state.explain(
+            "requesting_failover", "the data directory is unusable: requesting a failover"
+        )
         request_failover(state, role, register)
         return
     at_once = state.operations.restart_is_starting or state.settings.paused or role.wal_verified
@@ -74,31 +65,38 @@ def restart_server(state: State, role: Primary, register: Register) -> None:
     # In asynchronous mode a standby can take what it lacks from this member's disk.
     voters = (state.me,) if register.sync_set.asynchronous else ()
     if not at_once and waited < FAILOVER_TIME and others_could_take_over(state, register, *voters):
-        state.why = "PostgreSQL is down: waiting for a standby to take over"
+        state.explain(
+            "requesting_failover", "PostgreSQL is down: waiting for a standby to take over"
+        )
         role.down = True
         return
     role.down = False
     if state.postgres.disk_timeline == 0 or state.pg is not None:
-        state.why = "checking the data directory (pg_controldata)"
+        state.explain("checking_data", "checking the data directory (pg_controldata)")
         return
     if state.durable.promoted != register.term:
-        state.why = "starting PostgreSQL as a standby, to promote it"
+        state.explain("promoting", "starting PostgreSQL as a standby, to promote it")
         request(state, Start(register.term, None, None))
         return
     if not state.dcs.ok:
-        state.why = _READING
+        state.explain("restarting", _READING)
         return
     if not (role.wal_verified or state.process.has_served) and state.me.id in state.wal.high_water:
         _check_wal_complete(state, role, register)
         return
     if _awaits_standbys(state, register):
-        state.why = _READING
+        state.explain("restarting", _READING)
         return
     if state.server.written_seq != register.seq:
-        state.why = "confirming in the DCS that this member is still the primary before it starts"
+        state.explain(
+            "restarting",
+            "confirming in the DCS that this member is still the primary before it starts",
+        )
         write_register(state, replace(register, seq=register.seq + 1))
         return
-    state.why = "no standby has taken over: starting PostgreSQL as the primary again"
+    state.explain(
+        "restarting", "no standby has taken over: starting PostgreSQL as the primary again"
+    )
     role.restarted = True
     request(state, Start(register.term, register.sync_set, None, lease_end(state)))
 
@@ -117,9 +115,12 @@ def _check_wal_complete(state: State, role: Primary, register: Register) -> None
     if state.postgres.position is not None:
         role.wal_verified = not reset_if_wal_lost(state, state.postgres.position)
     elif started and not state.server.wal_end_unreadable:
-        state.why = "checking that local WAL is complete"
+        state.explain("restarting", "checking that local WAL is complete")
         request(state, ReadWalEnd(register.round))
     else:
-        state.why = "starting PostgreSQL as a standby first, to check that local WAL is complete"
+        state.explain(
+            "restarting",
+            "starting PostgreSQL as a standby first, to check that local WAL is complete",
+        )
         if request(state, Start(register.term, None, None)):
             role.wal_check_started_at = state.now

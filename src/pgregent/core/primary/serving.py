@@ -2,19 +2,10 @@
 
 from dataclasses import replace
 
-from pgregent.core.effects import (
-    AdmitClients,
-    ApplySyncSet,
-    Checkpoint,
-)
+from pgregent.core.effects import AdmitClients, ApplySyncSet, Checkpoint
 from pgregent.core.lease import has_lease
 from pgregent.core.primary.giving_way import others_could_take_over
-from pgregent.core.requests import (
-    commit_barrier,
-    probe,
-    request,
-    write_register,
-)
+from pgregent.core.requests import commit_barrier, probe, request, write_register
 from pgregent.core.slots import maintain_slots
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
@@ -43,38 +34,50 @@ def serve(state: State, role: Primary, register: Register) -> None:
     changing = len(register.rules) > 1
     if sync_set.asynchronous and changing and not _deadline_is_confirmed(state, sync_set):
         # From here on, others rely on the guard.
-        state.why = "waiting for the guard to confirm the lease"
+        state.explain("changing_sync_set", "waiting for the guard to confirm the lease")
     elif state.server.applied != sync_set:
-        state.why = f"setting synchronous_standby_names, so that {sync_set.effect}"
+        state.explain(
+            "changing_sync_set", f"setting synchronous_standby_names, so that {sync_set.effect}"
+        )
         apply_sync_set(state, register)
     elif state.server.confirmed != sync_set and sync_set.strict:
         # A barrier would wait for a standby. None is needed: this primary has all that it
         # acknowledged.
         state.server.confirmed = sync_set
     elif state.server.confirmed != sync_set:
-        state.why = f"waiting for a test commit (barrier) to confirm that {sync_set.effect}"
+        state.explain(
+            "waiting_for_standby",
+            f"waiting for a test commit (barrier) to confirm that {sync_set.effect}",
+        )
         commit_barrier(state, sync_set, register.term)
     elif len(register.rules) > 1 and not _deadline_is_confirmed(state, sync_set):
-        state.why = "waiting for the guard to confirm the lease"
+        state.explain("changing_sync_set", "waiting for the guard to confirm the lease")
     elif len(register.rules) > 1:
-        state.why = f"the change of synchronous standbys is complete: {sync_set.effect}"
+        state.explain(
+            "changing_sync_set",
+            f"the change of synchronous standbys is complete: {sync_set.effect}",
+        )
         write_register(state, _with_fork_point(role, with_old_sets_dropped(register, state.why)))
     elif state.server.closed_to_clients:
-        state.why = "all local commits are replicated: opening PostgreSQL to clients"
+        state.explain(
+            "promoting", "all local commits are replicated: opening PostgreSQL to clients"
+        )
         request(state, AdmitClients())
     elif not state.server.opened:
         _open(state, role, register)
     else:
-        state.why = f"primary of term {register.term}; {sync_set.effect}"
+        state.explain("primary", f"primary of term {register.term}; {sync_set.effect}")
         if not has_lease(state):
-            state.why = (
+            state.explain(
+                "suspended",
                 "the lease has expired: PostgreSQL is suspended until the DCS or the standbys "
-                "respond"
+                "respond",
             )
         elif has_short_lease_expired(state):
-            state.why = (
+            state.explain(
+                "suspended",
                 "the short lease has expired: PostgreSQL is suspended until all standbys respond, "
-                "or the DCS accepts a write"
+                "or the DCS accepts a write",
             )
     for member in sync_set.members:
         if state.peer(member.name).closed:
@@ -137,7 +140,7 @@ def _open(state: State, role: Primary, register: Register) -> None:
     is_new = register.restore is not None and register.seq == register.restore.id + 2
     if role.restarted and not (is_new or (upgrade is not None and upgrade.phase == ANALYZING)):
         why = "restarted as the primary, because no standby had taken over"
-    state.why = f"primary of term {register.term}; {register.sync_set.effect}"
+    state.explain("primary", f"primary of term {register.term}; {register.sync_set.effect}")
     if state.process.is_own:
         state.announce("primary", why, outage=outage)
     else:

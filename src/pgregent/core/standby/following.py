@@ -1,32 +1,17 @@
 """Has a running standby stream from its upstream, once its WAL is known to be a prefix of that."""
 
-from pgregent.core.cascading import (
-    application_name,
-    choose_upstream,
-    ensure_timeline_verified,
-)
+from pgregent.core.cascading import application_name, choose_upstream, ensure_timeline_verified
 from pgregent.core.effects import Checkpoint, Follow, Stop
-from pgregent.core.failover.voting import (
-    end_catching_up,
-    needs_parameter_restart,
-)
+from pgregent.core.failover.voting import end_catching_up, needs_parameter_restart
 from pgregent.core.requests import address, request
 from pgregent.core.slots import maintain_slots
-from pgregent.core.standby.when_to_clone import (
-    clone_if_stuck,
-    repair_or_clone,
-    stop_if_past_fork,
-)
+from pgregent.core.standby.when_to_clone import clone_if_stuck, repair_or_clone, stop_if_past_fork
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
 from pgregent.core.timelines import Rejoin, fork_from, fork_is_final, rejoin
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register
-from pgregent.core.upstream import (
-    LOST_STATE,
-    NO_UPSTREAM,
-    has_upstream,
-)
+from pgregent.core.upstream import LOST_STATE, NO_UPSTREAM, has_upstream
 
 
 def follow(state: State, role: Standby, register: Register) -> None:
@@ -37,9 +22,10 @@ def follow(state: State, role: Standby, register: Register) -> None:
     if not register.follows and not _may_follow_primary(state, register):
         return
     if needs_parameter_restart(state):
-        state.why = (
+        state.explain(
+            "restarting",
             "WAL replay has paused because parameters are lower than the primary's; restarting "
-            "PostgreSQL"
+            "PostgreSQL",
         )
         request(state, Stop(immediate=False))
         return
@@ -50,20 +36,25 @@ def follow(state: State, role: Standby, register: Register) -> None:
     if not _is_configured_for(state, source, register.term, name):
         if ensure_timeline_verified(state, register, source):
             what = "primary" if source == register.primary else "cascading upstream"
-            state.why = f"connecting to {what} {source.name} (term {register.term})"
+            state.explain(
+                "connecting", f"connecting to {what} {source.name} (term {register.term})"
+            )
             if register.follows:
-                state.why = f"connecting to {source.name}"
+                state.explain("connecting", f"connecting to {source.name}")
             effect = Follow(source, register.term, name)
             request(state, effect, preempt=isinstance(state.pg, Checkpoint))
         return
-    state.why = f"streaming from {source.name}"
+    state.explain("streaming", f"streaming from {source.name}")
     if not register.follows:
-        state.why = f"streaming from {source.name} in term {register.term}"
+        state.explain("streaming", f"streaming from {source.name} in term {register.term}")
     if state.settings.nostream:
-        state.why = "replaying WAL from the archive (tagged nostream)"
+        state.explain("streaming", "replaying WAL from the archive (tagged nostream)")
     elif not state.postgres.streaming:
         error = state.postgres.upstream_error
-        state.why = f"waiting to stream from {source.name}" + (f": {error}" if error else "")
+        state.explain(
+            "not_streaming",
+            f"waiting to stream from {source.name}" + (f": {error}" if error else ""),
+        )
     if state.postgres.replay_paused:
         state.why += (
             "; replay paused (manually, or because parameters are lower than the primary's)"
@@ -81,18 +72,21 @@ def _may_follow_primary(state: State, register: Register) -> bool:
     rewound."""
     position = state.postgres.position
     if position is None:
-        state.why = "finding the end of WAL"
+        state.explain("connecting", "finding the end of WAL")
         return False
     if register.primary.name == state.me.name:
         state.why = LOST_STATE
         return False
     if state.peer(register.primary.name).record is None:
-        state.why = f"waiting to learn the address of the primary {register.primary.name}"
+        state.explain(
+            "primary_unknown",
+            f"waiting to learn the address of the primary {register.primary.name}",
+        )
         return False
     needed = rejoin(register, position)
     is_early = _history_may_be_wrong(state, register) or _wal_may_be_damaged(state, register)
     if needed is Rejoin.FOLLOW and is_early:
-        state.why = f"waiting for the promotion of {register.primary.name}"
+        state.explain("connecting", f"waiting for the promotion of {register.primary.name}")
         return False
     if needed is Rejoin.FOLLOW:
         return True

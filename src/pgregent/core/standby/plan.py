@@ -1,15 +1,9 @@
 """Chooses a standby's next step from the state of its server. Standby clusters use it too."""
 
-from pgregent.core.cascading import (
-    choose_upstream,
-)
+from pgregent.core.cascading import choose_upstream
 from pgregent.core.effects import Start, Stop
 from pgregent.core.failover.detection import watch_primary
-from pgregent.core.failover.voting import (
-    seal_and_vote,
-    stop_if_silent,
-    try_elect_winner,
-)
+from pgregent.core.failover.voting import seal_and_vote, stop_if_silent, try_elect_winner
 from pgregent.core.requests import address, request, restart_if_sessions_fail
 from pgregent.core.standby.following import follow
 from pgregent.core.standby.replacing_data import replace_data, try_restore_backup
@@ -28,9 +22,7 @@ from pgregent.core.timing import STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
-from pgregent.core.upstream import (
-    has_upstream,
-)
+from pgregent.core.upstream import has_upstream
 
 
 def plan_standby(state: State, role: Standby, register: Register) -> None:
@@ -57,15 +49,18 @@ def run_standby(state: State, role: Standby, register: Register) -> None:
         return
     match state.postgres.state:
         case PgState.PRIMARY:
-            state.why = (
+            state.explain(
+                "fenced",
                 f"{register.primary.name} is the primary of term {register.term}; stopping this "
-                "old primary"
+                "old primary",
             )
             if register.follows:
-                state.why = "a standby cluster has no primary"
+                state.explain("fenced", "a standby cluster has no primary")
             request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if state.durable.promoting:
-            state.why = "another member became primary during this promotion; stopping PostgreSQL"
+            state.explain(
+                "fenced", "another member became primary during this promotion; stopping PostgreSQL"
+            )
             request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if restart_if_sessions_fail(state):
             pass
@@ -77,9 +72,14 @@ def run_standby(state: State, role: Standby, register: Register) -> None:
         case PgState.STOPPED | PgState.STARTING if _waits_for_former_upstream(
             state, role, register
         ):
-            state.why = "PostgreSQL is waiting for WAL from a former primary; restarting it"
+            state.explain(
+                "restarting", "PostgreSQL is waiting for WAL from a former primary; restarting it"
+            )
             if register.follows:
-                state.why = "PostgreSQL is waiting for WAL from a former leader; restarting it"
+                state.explain(
+                    "restarting",
+                    "PostgreSQL is waiting for WAL from a former leader; restarting it",
+                )
             request(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
         case PgState.STOPPED:
             start_standby(state, role, register)
@@ -88,7 +88,7 @@ def run_standby(state: State, role: Standby, register: Register) -> None:
         case PgState.ABSENT:
             replace_data(state, register, Rejoin.CLONE, "the data directory is empty")
         case PgState.STARTING if register.follows or state.durable.stage is not Stage.REWOUND:
-            state.why = "waiting for PostgreSQL to finish recovery"
+            state.explain("recovering", "waiting for PostgreSQL to finish recovery")
         case PgState.STARTING | PgState.UNKNOWN:
             stop_if_silent(state, state.settings.primary_start_timeout)
 

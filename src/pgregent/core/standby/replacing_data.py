@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from pgregent.core.effects import Clone, Rewind
+from pgregent.core.reasons import Reason
 from pgregent.core.requests import new_incarnation, request
 from pgregent.core.standby.base_backup import awaits_donor, clone_donor, ensure_clone
 from pgregent.core.state import State
@@ -10,12 +11,7 @@ from pgregent.core.timelines import Rejoin, fork_from, fork_is_final
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
-from pgregent.core.upstream import (
-    REMOTE,
-    clone_upstream,
-    primary_serves,
-    why_upstream_unavailable,
-)
+from pgregent.core.upstream import REMOTE, clone_upstream, primary_serves, why_upstream_unavailable
 
 
 def can_be_spared(state: State, register: Register) -> bool:
@@ -46,7 +42,9 @@ def try_restore_backup(state: State, register: Register) -> bool:
             new_incarnation(state.durable, state.durable.stage),
             "",
         )
-        state.why = "the data directory is empty, and there is no primary: restoring a backup"
+        state.explain(
+            "cloning", "the data directory is empty, and there is no primary: restoring a backup"
+        )
         state.announce("rejoin", state.why, how=Rejoin.CLONE.value)
     return state.pg == effect
 
@@ -56,11 +54,12 @@ def replace_data(state: State, register: Register, how: Rejoin, because: str) ->
     if isinstance(state.pg, Clone):
         return
     source, term = clone_upstream(state, register), register.term
+    cause = Reason("rewinding" if how is Rejoin.REWIND else "cloning", because)
     if register.follows:
         away = why_upstream_unavailable(state, register)
-        state.why, ready = away or because, not away
+        state.why, ready = away or cause, not away
     else:
-        state.why = f"{because}; will {how.value} once {source.name} accepts writes in term {term}"
+        state.why = cause + f"; will {how.value} once {source.name} accepts writes in term {term}"
         ready = can_be_spared(state, register) and primary_serves(state, register)
         ready = ready and not (how is Rejoin.CLONE and awaits_donor(state))
     if not ready or state.operations.leaving is not None or state.pg is not None:
@@ -68,7 +67,7 @@ def replace_data(state: State, register: Register, how: Rejoin, because: str) ->
     before = state.durable
     keeps = before.stage is Stage.NONE and state.postgres.state is not PgState.ABSENT
     if how is Rejoin.CLONE and keeps and not ensure_clone(state, register):
-        state.why = f"{because}; taking a base backup of {source.name}"
+        state.explain("cloning", f"{because}; taking a base backup of {source.name}")
         return
     if how is Rejoin.REWIND:
         effect = _rewind(state, register)
@@ -82,15 +81,14 @@ def replace_data(state: State, register: Register, how: Rejoin, because: str) ->
         # is there after a failure can be started, and may be all that is left of the cluster.
         state.durable = replace(state.durable, stage=Stage.NONE, promoted=before.promoted)
     if not request(state, effect):
-        state.durable, state.why = before, because
+        state.durable, state.why = before, cause
         return
     state.operations.reinit, state.rejoining.diverged_at, state.rejoining.clone_failure = (
         None,
         0,
         "",
     )
-    action = "rewinding" if how is Rejoin.REWIND else "cloning"
-    state.why = f"{because}; {action} from {donor.name}"
+    state.why = cause + f"; {cause.code} from {donor.name}"
     state.announce("rejoin", state.why, how=how.value)
 
 

@@ -1,35 +1,24 @@
 """Starts a stopped standby."""
 
-from pgregent.core.cascading import (
-    application_name,
-    choose_upstream,
-    verify_timeline,
-)
+from pgregent.core.cascading import application_name, choose_upstream, verify_timeline
 from pgregent.core.effects import Start
 from pgregent.core.requests import request
 from pgregent.core.standby.replacing_data import replace_data
-from pgregent.core.standby.when_to_clone import (
-    keep_data_without_upstream,
-    new_data_needed,
-)
+from pgregent.core.standby.when_to_clone import keep_data_without_upstream, new_data_needed
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
 from pgregent.core.timing import CLIENT_WAIT, CLIENTS_RECONNECT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.register import Register
-from pgregent.core.upstream import (
-    LOST_STATE,
-    NO_UPSTREAM,
-    has_upstream,
-    primary_serves,
-)
+from pgregent.core.upstream import LOST_STATE, NO_UPSTREAM, has_upstream, primary_serves
 
 
 def start_standby(state: State, role: Standby, register: Register) -> None:
     replaced = state.operations.reinit or state.durable.stage is Stage.CLONE
     unknown = state.postgres.disk_timeline == 0 and not replaced
     if state.pg is not None or unknown:
-        state.why = state.why if state.pg else "checking the data directory (pg_controldata)"
+        if state.pg is None:
+            state.explain("checking_data", "checking the data directory (pg_controldata)")
         return
     if not register.follows and _wait_for_primary(state, register):
         return
@@ -37,7 +26,10 @@ def start_standby(state: State, role: Standby, register: Register) -> None:
     reached = max(state.postgres.disk_timeline, state.postgres.newest_history)
     keep_data_without_upstream(state, register)
     if stage is Stage.NONE and not verify_timeline(state, reached):
-        state.why = f"checking the timeline received from the cascading upstream {cascade}"
+        state.explain(
+            "checking_timeline",
+            f"checking the timeline received from the cascading upstream {cascade}",
+        )
     elif (needed := new_data_needed(state, register)) is not None:
         replace_data(state, register, *needed)
     elif not has_upstream(state):
@@ -47,13 +39,15 @@ def start_standby(state: State, role: Standby, register: Register) -> None:
         register.follows or stage is Stage.REWOUND or state.postgres.disk_timeline == register.term
     ):
         source = choose_upstream(state, role, register) if register.follows else register.primary
-        state.why = f"starting as a standby of {source.name}"
+        state.explain("starting", f"starting as a standby of {source.name}")
         if stage is Stage.REWOUND:
-            state.why = f"pg_rewind has finished: starting as a standby of {source.name}"
+            state.explain(
+                "starting", f"pg_rewind has finished: starting as a standby of {source.name}"
+            )
         name = application_name(state, register)
         request(state, Start(register.term, None, source, application_name=name))
     else:
-        state.why = "starting PostgreSQL without an upstream, to find the end of WAL"
+        state.explain("starting", "starting PostgreSQL without an upstream, to find the end of WAL")
         request(state, Start(register.term, None, None))
 
 
@@ -72,9 +66,12 @@ def _wait_for_primary(state: State, register: Register) -> bool:
         if state.durable.stage is Stage.NONE:
             request(state, Start(register.term, None, None))
     elif opens and (reconnect or not primary_serves(state, register)):
-        state.why = f"delaying the start of PostgreSQL until the new primary {name} accepts writes"
+        state.explain(
+            "starting",
+            f"delaying the start of PostgreSQL until the new primary {name} accepts writes",
+        )
     elif state.peer(name).record is None:
-        state.why = f"waiting to learn the address of the primary {name}"
+        state.explain("primary_unknown", f"waiting to learn the address of the primary {name}")
         if state.durable.stage is Stage.NONE and state.now - state.started_at >= CLIENT_WAIT:
             request(state, Start(register.term, None, None))
     else:

@@ -10,15 +10,11 @@ operations/reinitialize.py.
 from dataclasses import replace
 
 from pgregent.core.backoff import next_attempt_at
-from pgregent.core.cascading import (
-    avoid_stuck_cascade,
-)
+from pgregent.core.cascading import avoid_stuck_cascade
 from pgregent.core.damaged_wal import give_up_damaged_wal, repair_wal
 from pgregent.core.divergence import diverged_at
 from pgregent.core.effects import Start, Stop
-from pgregent.core.failover.voting import (
-    is_silent,
-)
+from pgregent.core.failover.voting import is_silent
 from pgregent.core.requests import request
 from pgregent.core.standby.base_backup import ensure_clone
 from pgregent.core.standby.replacing_data import can_be_spared
@@ -30,10 +26,7 @@ from pgregent.core.timing import RECLONING, RECOVERY_LIMIT, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import NEEDS_CLONE, PgState
 from pgregent.core.types.register import Register
-from pgregent.core.upstream import (
-    primary_serves,
-    why_upstream_unavailable,
-)
+from pgregent.core.upstream import primary_serves, why_upstream_unavailable
 
 START_ATTEMPTS = 5
 """Failed starts after which a data directory is set aside, and replaced by a clone."""
@@ -45,7 +38,7 @@ DAMAGED_WAL = "local WAL is damaged, and could not be repaired"
 def stop_for_clone(state: State) -> bool:
     if state.durable.stage is not Stage.CLONE or state.postgres.state is not PgState.STANDBY:
         return False
-    state.why = "the data directory must be recloned; stopping PostgreSQL"
+    state.explain("cloning", "the data directory must be recloned; stopping PostgreSQL")
     request(state, Stop(immediate=False), preempt=True)
     return True
 
@@ -68,7 +61,8 @@ def stop_if_diverged(state: State, register: Register) -> bool:
     how, because = _rejoin_method(state, lsn)
     if how is Rejoin.CLONE and stage is Stage.NONE and not ensure_clone(state, register):
         return False
-    state.rejoining.diverged_at, state.why = lsn, f"{because}; stopping PostgreSQL"
+    state.rejoining.diverged_at = lsn
+    state.explain("diverged", f"{because}; stopping PostgreSQL")
     request(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
     return True
 
@@ -81,7 +75,7 @@ def stop_if_wal_is_gone(state: State, register: Register) -> bool:
         return False
     if not (primary_serves(state, register) and can_be_spared(state, register)):
         return False
-    state.why = f"{LACKS_WAL}; stopping PostgreSQL"
+    state.explain("cloning", f"{LACKS_WAL}; stopping PostgreSQL")
     state.rejoining.cannot_follow = CannotFollow(register.term, LACKS_WAL)
     request(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
     return True
@@ -132,7 +126,7 @@ def reclone_if_source_replaced(state: State, register: Register) -> bool:
         return False
     if state.postgres.state in (PgState.UNKNOWN, PgState.STANDBY):
         return False
-    state.why = "the primary changed during pg_rewind; this member will be recloned"
+    state.explain("cloning", "the primary changed during pg_rewind; this member will be recloned")
     state.durable = replace(state.durable, stage=Stage.CLONE)
     request(state, Stop(immediate=True), preempt=True)
     return True
@@ -148,7 +142,7 @@ def repair_or_clone(state: State, register: Register) -> None:
     if state.rejoining.restarted_for_damage_at != state.postgres.replay_lsn:
         give_up_damaged_wal(state)
     elif not register.follows:
-        state.why = f"{DAMAGED_WAL}; taking a base backup of {register.primary.name}"
+        state.explain("cloning", f"{DAMAGED_WAL}; taking a base backup of {register.primary.name}")
         if ensure_clone(state, register):
             state.rejoining.cannot_follow = CannotFollow(register.term, DAMAGED_WAL)
             request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop))
@@ -156,7 +150,9 @@ def repair_or_clone(state: State, register: Register) -> None:
 
 def stop_if_past_fork(state: State, register: Register, needed: Rejoin) -> None:
     """Stop a server whose WAL goes on behind the primary's fork, once it can be rewound."""
-    state.why = f"local WAL has diverged from term {register.term}: waiting to run pg_rewind"
+    state.explain(
+        "diverged", f"local WAL has diverged from term {register.term}: waiting to run pg_rewind"
+    )
     if state.settings.paused:
         state.why += ", once the cluster is resumed"
     elif state.recent_record(register.primary.name) is None:
@@ -193,10 +189,12 @@ def clone_if_stuck(state: State, role: Standby, register: Register) -> None:
     )
     if waited > STEP_TIMEOUT and state.process.started_at < state.dcs.register_seen_at:
         # Its recovery may wait for a timeline of a promotion that came to nothing.
-        state.why = f"{state.why}; restarting PostgreSQL"
+        state.explain("not_streaming", f"{state.why}; restarting PostgreSQL")
         request(state, Stop(immediate=False))
     elif waited > limit and can_be_spared(state, register):
-        state.why = f"no WAL from {register.primary.name} for {limit:.0f} s; recloning"
+        state.explain(
+            "cloning", f"no WAL from {register.primary.name} for {limit:.0f} s; recloning"
+        )
         if ensure_clone(state, register):
             state.rejoining.cannot_follow = CannotFollow(register.term, LACKS_WAL)
             if request(state, Stop(immediate=False)):

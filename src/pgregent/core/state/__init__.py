@@ -6,11 +6,8 @@ when that ends. The last paragraph of a core module's docstring names the parts 
 
 from dataclasses import dataclass, field, replace
 
-from pgregent.core.effects import (
-    Announce,
-    Effect,
-    PostgresEffect,
-)
+from pgregent.core.effects import Announce, Effect, PostgresEffect
+from pgregent.core.reasons import Reason
 from pgregent.core.state.agent import (
     AgentRun,
     Heartbeats,
@@ -22,9 +19,7 @@ from pgregent.core.state.agent import (
     WalMarks,
 )
 from pgregent.core.state.dcs import DcsView
-from pgregent.core.state.operations import (
-    Operations,
-)
+from pgregent.core.state.operations import Operations
 from pgregent.core.state.peer import Peer
 from pgregent.core.state.rejoining import Rejoining
 from pgregent.core.state.roles import Primary, Standby
@@ -48,7 +43,7 @@ class State:
     started_at: float
     now: float = 0.0
     epoch: float = 0.0
-    why: str = "starting"
+    why: Reason = Reason("starting", "starting")  # noqa: RUF009
     out: list[Effect] = field(default_factory=list[Effect])
 
     # replaced as a whole
@@ -234,6 +229,10 @@ class State:
             fresh = self.now - peer.beat_changed_at <= 1.5 * READ_EVERY
             return peer.record if fresh else None
         return record
+
+    def explain(self, code: str, text: str) -> None:
+        """Say what this member is doing, or waiting for."""
+        self.why = Reason(code, text)
 
     def announce(self, event: str, why: str, *, outage: float = 0.0, how: str = "") -> None:
         """Add an event for people: what was decided, and why in one sentence."""

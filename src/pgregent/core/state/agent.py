@@ -4,9 +4,8 @@ from collections import deque
 from dataclasses import dataclass, field
 
 from pgregent.core.backoff import Retry
-from pgregent.core.effects import (
-    RunScript,
-)
+from pgregent.core.effects import RunScript
+from pgregent.core.reasons import Reason
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.record import PoolerReport, Record, Vote
 from pgregent.core.types.register import Incarnation, Position
@@ -23,8 +22,8 @@ class AgentRun:
     exiting: bool = False
     settled: bool = False
     """The result of `pace.is_settled` after the last decision."""
-    why_annotated: tuple[str, str] = ("", "")
-    """The last decision's `why`, before and after errors were added to it."""
+    plain_why: Reason | None = None
+    """The last decision's `why`, before errors were added to it."""
     problems_seen: dict[Problem, float] = field(default_factory=dict[Problem, float])
     """The problems that were announced, and when each was last observed."""
 

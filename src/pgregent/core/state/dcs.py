@@ -2,9 +2,7 @@
 
 from dataclasses import dataclass
 
-from pgregent.core.effects import (
-    WriteRegister,
-)
+from pgregent.core.effects import WriteRegister
 from pgregent.core.types.record import Record
 
 

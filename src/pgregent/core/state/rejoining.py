@@ -2,9 +2,7 @@
 
 from dataclasses import dataclass
 
-from pgregent.core.effects import (
-    PrepareClone,
-)
+from pgregent.core.effects import PrepareClone
 from pgregent.core.types.register import Position
 
 

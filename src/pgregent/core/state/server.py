@@ -2,10 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from pgregent.core.effects import (
-    Barrier,
-    Suspend,
-)
+from pgregent.core.effects import Barrier, Suspend
 from pgregent.core.timing import MIN_SHORT_LEASE
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.record import Vote

@@ -56,7 +56,7 @@ def plan_install(state: State, register: Register, upgrade: Upgrade) -> bool:
     if state.running and postgres.system_id == register.system_id:
         state.durable = replace(state.durable, upgrade=0, upgraded=upgrade.id)
         return False
-    state.why = f"upgrade: changing to PostgreSQL {upgrade.major}"
+    state.explain("upgrading", f"upgrade: changing to PostgreSQL {upgrade.major}")
     if postgres == Postgres() and state.now - state.started_at < state.settings.startup_grace:
         pass  # This agent has yet to see whether a server runs.
     elif postgres.state not in (PgState.STOPPED, PgState.ABSENT) or state.pg is not None:
@@ -81,7 +81,7 @@ def plan_revert(state: State) -> bool:
     """Remove the files of a cancelled upgrade; False if the server runs, which they cannot harm."""
     work(state, RevertUpgrade())
     if not state.running:
-        state.why = "upgrade: restoring the old cluster"
+        state.explain("upgrading", "upgrade: restoring the old cluster")
     return not state.running
 
 

@@ -19,6 +19,7 @@ from pgregent.core.effects import (
 from pgregent.core.events import AbortUpgrade, FinishUpgrade, StartUpgrade, Upgraded
 from pgregent.core.heartbeat import serving
 from pgregent.core.poolers import ensure_paused, pause_refusal
+from pgregent.core.reasons import PAUSED, Reason, not_possible
 from pgregent.core.requests import request, why_dcs_unavailable, write_register
 from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.state import State
@@ -50,20 +51,23 @@ def upgrade_refusal(state: State, kept: str = "") -> str:
     version; empty if it does."""
     register = state.register
     if register is not None and register.follows:
-        return (
+        return Reason(
+            "standby_cluster",
             "a standby cluster has the version of its upstream cluster: upgrade that one, and "
-            "create this one again"
+            "create this one again",
         )
     if register is None or not state.is_primary:
-        return f"{state.me.name} is not the primary"
+        return Reason("not_primary", f"{state.me.name} is not the primary")
     if state.operations.upgrade is not None or state.durable.upgrade or register.pending_upgrade:
-        return "an upgrade is already in progress"
+        return Reason("busy", "an upgrade is already in progress")
     if register.upgrade is not None and register.upgrade.phase in (ANALYZING, UPGRADED):
-        return "the last upgrade is not finished: run `pgregent upgrade --finish`"
+        return Reason(
+            "not_finished", "the last upgrade is not finished: run `pgregent upgrade --finish`"
+        )
     if state.settings.paused:
-        return "the cluster is paused: run `pgregent resume`"
+        return PAUSED
     if not serving(state) or state.operations.shutdowns or register.sync_set.strict:
-        return f"not possible in this state: {state.why}"
+        return not_possible(state.why)
     return why_dcs_unavailable(state) or (kept and keep_refusal(state, register, kept))
 
 
@@ -128,7 +132,7 @@ def plan_pending(state: State, register: Register, upgrade: Upgrade) -> bool:
             state.operations.upgrade_work.effect, DrainConsumers
         )
         if holds := holds or isinstance(state.pg, Stop):
-            state.why = f"upgrade: cancelling: {why}"
+            state.explain("upgrading", f"upgrade: cancelling: {why}")
         elif operation is not None:
             # PostgreSQL was never stopped, so it serves again, with or without the DCS.
             operation.holding, operation.pause = False, Pause()
@@ -139,7 +143,7 @@ def plan_pending(state: State, register: Register, upgrade: Upgrade) -> bool:
     if upgrade.phase == PREPARING:
         _store_shutdown(state, register, operation, upgrade)
     elif operation.result is None:
-        state.why = "upgrade: running pg_upgrade"
+        state.explain("upgrading", "upgrade: running pg_upgrade")
         work(state, RunUpgrade(upgrade))
     else:
         _commit_when_ready(state, register, operation, upgrade, operation.result)
@@ -180,10 +184,12 @@ def _plan_shutdown(state: State, operation: Upgrading, upgrade: Upgrade) -> bool
     # Both steps end the clients' sessions.
     operation.holding = state.server.closed_to_clients = True
     if operation.drained:
-        state.why = "upgrade: stopping PostgreSQL"
+        state.explain("upgrading", "upgrade: stopping PostgreSQL")
         request(state, Stop(immediate=False), preempt=True)
     elif state.pg is None:
-        state.why = "upgrade: waiting for logical consumers to confirm the last commit"
+        state.explain(
+            "upgrading", "upgrade: waiting for logical consumers to confirm the last commit"
+        )
         state.server.applied = state.server.confirmed = None
         work(state, DrainConsumers(upgrade))
     return True
@@ -194,7 +200,7 @@ def _store_shutdown(
 ) -> None:
     """Tell the standbys which checkpoint they have to replay."""
     postgres = state.postgres
-    state.why = "upgrade: stopping PostgreSQL"
+    state.explain("upgrading", "upgrade: stopping PostgreSQL")
     if postgres.checkpoint_lsn and postgres.disk_timeline == register.term:
         stopped = replace(upgrade, phase=UPGRADING, checkpoint_lsn=postgres.checkpoint_lsn)
         _write(state, register, stopped, "has stopped the primary")
@@ -226,9 +232,14 @@ def _commit_when_ready(
     enough = is_kept and len(counted) >= needed
     operation.enough_at = min(operation.enough_at, state.now) if enough else float("inf")
     if working and waited < UPGRADE_WAIT and state.now < operation.enough_at + CATCH_UP_LIMIT:
-        state.why = f"upgrade: waiting for {', '.join(working)} to link the new cluster's files"
+        state.explain(
+            "upgrading",
+            f"upgrade: waiting for {', '.join(working)} to link the new cluster's files",
+        )
         if working == [upgrade.kept]:
-            state.why = f"upgrade: waiting for {upgrade.kept} to receive the last checkpoint"
+            state.explain(
+                "upgrading", f"upgrade: waiting for {upgrade.kept} to receive the last checkpoint"
+            )
         return
     if not enough:
         causes = "; ".join([*failures, *(f"{name} takes too long" for name in working)])
@@ -236,7 +247,7 @@ def _commit_when_ready(
         if not is_kept:
             operation.failure = f"the old version cannot be kept: {causes}"
         return
-    state.why = "upgrade: storing the new cluster in the DCS"
+    state.explain("upgrading", "upgrade: storing the new cluster in the DCS")
     if state.durable.handing != register.seq:
         # The write may take effect without an answer.
         state.durable = replace(state.durable, handing=register.seq)

@@ -13,6 +13,7 @@ from dataclasses import replace
 from pgregent.core.effects import Start, Stop
 from pgregent.core.events import RollBackUpgrade
 from pgregent.core.operations.accepted_loss import with_loss_accepted
+from pgregent.core.reasons import PAUSED, SHUTTING_DOWN, Reason
 from pgregent.core.requests import request, why_dcs_unavailable, write_register
 from pgregent.core.state import State
 from pgregent.core.state.operations import RollingBack
@@ -26,13 +27,18 @@ from pgregent.core.types.register import ANALYZING, Position, Register, Upgrade
 def keep_refusal(state: State, register: Register, name: str) -> str:
     """Why this primary does not leave that member on the old version; empty if it does."""
     if name == state.me.name:
-        return f"{name} is the primary, and only a standby can be kept"
+        return Reason("is_primary", f"{name} is the primary, and only a standby can be kept")
     record = state.recent_record(name)
     if record is None or not record.streaming:
-        return f"{name} is not a streaming standby, so it would lack the last commits"
+        return Reason(
+            "no_candidate", f"{name} is not a streaming standby, so it would lack the last commits"
+        )
     others = [member for member in register.sync_set.members if member.name != name]
     if len(others) < state.settings.minimum_k:
-        return f"without {name}, commits would block: add a standby, or see synchronous_mode_strict"
+        return Reason(
+            "still_needed",
+            f"without {name}, commits would block: add a standby, or see synchronous_mode_strict",
+        )
     return ""
 
 
@@ -52,15 +58,18 @@ def rollback_refusal(state: State) -> str:
     """Why this member cannot become the primary of the old version now; empty if it can."""
     upgrade = state.register.committed_upgrade if state.register is not None else None
     if upgrade is None or not state.is_kept:
-        return f"{state.me.name} does not keep the old version"
+        return Reason("not_kept", f"{state.me.name} does not keep the old version")
     if state.postgres.system_id != upgrade.old_system_id or state.durable.stage is not Stage.NONE:
-        return "the data directory is not the old cluster's, or postgresql.bin_dir has changed"
+        return Reason(
+            "unusable_data",
+            "the data directory is not the old cluster's, or postgresql.bin_dir has changed",
+        )
     if state.postgres.was_primary:
-        return "the kept data directory was promoted manually"
+        return Reason("unusable_data", "the kept data directory was promoted manually")
     if state.operations.leaving is not None:
-        return "the member is shutting down"
+        return SHUTTING_DOWN
     if state.settings.paused:
-        return "the cluster is paused: run `pgregent resume`"
+        return PAUSED
     return why_dcs_unavailable(state)
 
 
@@ -84,7 +93,7 @@ def plan_kept(state: State, register: Register, upgrade: Upgrade) -> None:
             return
         own.rollback, own.rollback_failure = None, why
         state.announce("refused", f"upgrade: no rollback: {why}")
-    state.why = "kept on the old version, and stopped until `pgregent upgrade --finish`"
+    state.explain("kept", "kept on the old version, and stopped until `pgregent upgrade --finish`")
     if state.running or state.postgres.state is PgState.STARTING or state.pg is not None:
         request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop))
 
@@ -96,8 +105,8 @@ def _plan_rollback(
     has proved that it starts, and has all its commits."""
     postgres = state.postgres
     if state.now - operation.since > state.settings.primary_start_timeout:
-        return f"not finished within primary_start_timeout: {state.why}"
-    state.why = "upgrade: starting the old version for a rollback"
+        return Reason("timeout", f"not finished within primary_start_timeout: {state.why}")
+    state.explain("upgrading", "upgrade: starting the old version for a rollback")
     if state.pg is not None or postgres.state in (PgState.STARTING, PgState.UNKNOWN):
         return ""
     if why := rollback_refusal(state):
@@ -106,11 +115,13 @@ def _plan_rollback(
         operation.started = request(state, Start(register.term, None, None))
     elif postgres.state is not PgState.STANDBY:
         cause = state.process.start_error or "see the PostgreSQL log"
-        return f"the old version does not start: {cause}"
+        return Reason("unusable_data", f"the old version does not start: {cause}")
     elif postgres.position is not None:
         if not _has_all_commits(state, upgrade):
-            return "the kept data directory lacks commits from before the upgrade"
-        state.why = "upgrade: storing the rollback in the DCS"
+            return Reason(
+                "unusable_data", "the kept data directory lacks commits from before the upgrade"
+            )
+        state.explain("upgrading", "upgrade: storing the rollback in the DCS")
         if state.durable.handing != register.seq:
             # The write may take effect without an answer.
             state.durable = replace(state.durable, handing=register.seq)
@@ -147,6 +158,8 @@ def awaits_new_version(state: State, upgrade: Upgrade) -> bool:
             informed = record.register is not None and record.register.seq >= upgrade.id
             may_write = not informed or record.state in (PgState.PRIMARY, PgState.UNKNOWN)
         if may_write:
-            state.why = f"upgrade: rolling back: waiting for {name} to stop the new version"
+            state.explain(
+                "upgrading", f"upgrade: rolling back: waiting for {name} to stop the new version"
+            )
             return True
     return False
