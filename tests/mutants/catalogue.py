@@ -233,8 +233,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="term reused from a voter's disk",
         file="core/failover/election.py",
-        old="term = 1 + max([newest, *(v.newest_history for v in cast.values())])",
-        new="term = 1 + newest",
+        old="max([register.newest_term, *(v.newest_history for v in cast.values())])",
+        new="register.newest_term",
         why="Two timelines get the same number.",
         caught_by=ELECTIONS + "test_a_manually_promoted_member_is_not_elected",
         says="timeline 2 is on n2's disk",
@@ -389,11 +389,11 @@ names = {h.name for h in holders}
         name="vote after a requested promotion without stopping",
         file="core/failover/voting.py",
         old="""\
-to abort its promotion"
-            request(state, Stop(immediate=True), preempt=True)""",
+            request(state, Stop(immediate=True), preempt=True)
+        case PgState.STANDBY if needs_par""",
         new="""\
-to abort its promotion"
-            request(state, Seal(register.round), preempt=True)""",
+            request(state, Seal(register.round), preempt=True)
+        case PgState.STANDBY if needs_par""",
         why="A promotion cannot be canceled, so the voter's server starts to write.",
         caught_by=PROMOTIONS + "test_a_server_that_may_still_promote_is_stopped_before_it_votes",
         says="is about to promote",
@@ -411,11 +411,11 @@ to abort its promotion"
         name="superseded promotion left to complete",
         file="core/standby/plan.py",
         old="""\
-this promotion; stopping PostgreSQL"
-            request(state, Stop(immediate=True), preempt=True)""",
+            request(state, Stop(immediate=True), preempt=True)
+        case PgState.STANDBY if restart_if""",
         new="""\
-this promotion; stopping PostgreSQL"
-            _follow(state, register)""",
+            follow(state, role, register)
+        case PgState.STANDBY if restart_if""",
         why="A standby of the new term becomes a primary of the old one.",
         caught_by=PROMOTIONS + "test_a_server_that_may_still_promote_follows_no_primary",
         says="not within 1.0 s: it is stopped",
@@ -423,7 +423,7 @@ this promotion; stopping PostgreSQL"
     Mutant(
         name="one of two members elects on silence alone",
         file="core/failover/election.py",
-        old="if not decided and not _beat_stopped(state):",
+        old="if not decided and not _beat_stopped(state, register.primary.name):",
         new="if False:",
         why="The standby itself may be cut off: the primary's heartbeat in the DCS continues.",
         caught_by=ELECTIONS + "test_a_standby_of_two_nodes_does_not_elect_on_silence_alone",
@@ -460,12 +460,8 @@ this promotion; stopping PostgreSQL"
     Mutant(
         name="lost CAS settled by a read",
         file="core/primary/restart.py",
-        old="""\
-    if state.server.written_seq != register.seq:
-        state.why = "confirming in the DCS that this member is still the primary before it starts"
-        write_register(state, replace(register, seq=register.seq + 1))
-""",
-        new="    if state.dcs.read_at < state.started_at:\n",
+        old="if state.server.written_seq != register.seq:",
+        new="if state.dcs.read_at < state.started_at:",
         why="The write can still succeed after the old primary has resumed acknowledging.",
         caught_by=REGISTER
         + "test_a_pending_switchover_write_is_overtaken_before_the_old_primary_restarts",
@@ -503,8 +499,8 @@ this promotion; stopping PostgreSQL"
     Mutant(
         name="lost register restored although copies differ",
         file="core/dcs_restore.py",
-        old="if not record.register.is_copy_of(register):",
-        new="if record.register.term != register.term:",
+        old="and record.register.is_copy_of(register)",
+        new="and record.register.term == register.term",
         why="A newer copy may name another primary or sync set.",
         caught_by=DCS_RESTORE + "test_a_member_with_a_different_copy_does_not_agree_to_the_restore",
         says="assert not [WriteRegister",
@@ -512,8 +508,8 @@ this promotion; stopping PostgreSQL"
     Mutant(
         name="lost register restored on old heartbeats",
         file="core/dcs_restore.py",
-        old=">= loss.beat:",
-        new=">= 0:",
+        old=">= loss.beat",
+        new=">= 0",
         why="The members may have elected a primary since those heartbeats.",
         caught_by=DCS_RESTORE
         + "test_a_heartbeat_from_before_the_loss_does_not_agree_to_the_restore",
@@ -628,11 +624,8 @@ state.dcs.read_at = state.now
         file="core/standby/plan.py",
         old="""\
             request(state, Stop(immediate=True), preempt=True)
-        case PgState.STANDBY if state.durable.promoting:
-            state.why = "another member""",
-        new="""\
-        case PgState.STANDBY if state.durable.promoting:
-            state.why = "another member""",
+        case PgState.STANDBY if state.durable.promoting:""",
+        new="        case PgState.STANDBY if state.durable.promoting:",
         why="The old primary serves stale reads until its lease expires.",
         caught_by=PROMOTIONS + "test_a_superseded_primary_is_stopped_before_its_lease_expires",
         says="not within 3.0 s: n1 is stopped",
@@ -856,8 +849,8 @@ state.dcs.read_at = state.now
     # Written by a reviewer who had not seen the tests
     Mutant(
         name="only an agent's first switchover remembered",
-        file="core/operations/handover.py",
-        old="if state.durable.handing != register.seq:",
+        file="core/requests.py",
+        old="if state.durable.handing != replaced:",
         new="if not state.durable.handing:",
         why="A primary restores a lost register, although its second switchover succeeded.",
         caught_by=READER + "test_a_second_switchover_write_may_also_succeed_without_a_reply",
@@ -888,8 +881,8 @@ state.dcs.read_at = state.now
     Mutant(
         name="term reused from a losing voter's disk",
         file="core/failover/election.py",
-        old="max([newest, *(v.newest_history for v in cast.values())])",
-        new="max(newest, vote.newest_history)",
+        old="max([register.newest_term, *(v.newest_history for v in cast.values())])",
+        new="max(register.newest_term, vote.newest_history)",
         why="Two timelines get the same number, and the longer one is not the newer one.",
         caught_by=ELECTIONS + "test_a_term_is_above_the_timelines_of_all_voters",
         says="n3 has timeline 4",
@@ -1200,8 +1193,8 @@ state.dcs.read_at = state.now
     Mutant(
         name="new cluster installed under a running server",
         file="core/upgrade/member.py",
-        old="postgres.state not in (PgState.STOPPED, PgState.ABSENT) or state.pg is not None",
-        new="False",
+        old="elif not state.stopped or state.pg is not None",
+        new="elif False",
         why="Servers of both versions write to the same files.",
         caught_by=UPGRADE + "test_all_members_come_along[3-settings2]",
         says="S9: ",
@@ -1218,8 +1211,8 @@ state.dcs.read_at = state.now
     Mutant(
         name="unanswered commit of an upgrade forgotten",
         file="core/upgrade/primary.py",
-        old="    if state.durable.handing != register.seq:",
-        new="    if False:",
+        old="    write_new_term(state, _comm",
+        new="    write_register(state, _comm",
         why="After DCS data loss, members go on with both versions.",
         caught_by=UPGRADE + "test_an_unanswered_commit_blocks_the_restore_of_the_dcs",
         says="restored without the commit",

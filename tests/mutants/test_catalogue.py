@@ -42,7 +42,7 @@ def test_the_mutated_copy_is_tested() -> None:
     ("mutant", "why"),
     [
         (of_gate("    if newest.electing:", "    if bool(newest.electing):"), "no test failed"),
-        (of_gate("import PgState,", "import Nothing, PgState,"), "not an assertion: "),
+        (of_gate("import PgState", "import Nothing, PgState"), "not an assertion: "),
         (of_gate("    if newest.electing:", "    if newest.elect:"), "not an assertion: Attribute"),
         (of_gate("    if newest.electing:", "    if not newest.electing:", "S1: "), "expected 'S1"),
     ],

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pgregent.core.events import CutOver
-from pgregent.core.operations.restore import cut_over_refusal, newest_term
+from pgregent.core.operations.restore import cut_over_refusal
 from pgregent.core.types.observation import PgState
 from tests.sim.fake_wal import Disk, Wal
 from tests.stories.story import Story
@@ -22,7 +22,7 @@ def prepare(
 ) -> CutOver:
     """Recover the first records of n1, or the data that `name` has set aside, on a new timeline."""
     register, node = story.register, story[name]
-    timeline = newest_term(register) + 10
+    timeline = register.newest_term + 10
     source = node.set_aside.pop() if undo else next(iter(story["n1"].set_aside), story["n1"].disk)
     log = source.log if undo else source.log[:3]
     node.prepared = Disk(

@@ -44,7 +44,7 @@ def plan_bootstrap(state: State) -> None:
 def _exit_after_release(state: State, register: Register) -> None:
     """Stop this agent and its server, which still ran when the cluster was released to Patroni."""
     state.explain("released", f"{register.why}; this agent exits")
-    if state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
+    if state.stopped:
         state.agent.exiting = True
         state.out.append(Exit())
     else:

@@ -25,8 +25,8 @@ from pgregent.core.upstream import root_upstream
 def application_name(state: State, register: Register) -> str:
     """The application_name of this standby: the member's name, as with Patroni. If commits wait for
     the member, it also identifies the incarnation, and no other program can have it."""
-    peer = state.peers.get(register.primary.name)
-    plain = peer is not None and peer.record is not None and peer.record.plain_names
+    record = state.last_record(register.primary.name)
+    plain = record is not None and record.plain_names
     counts = any(sync_set.waits_for(state.me) for sync_set in register.rules)
     return state.me.name if register.follows or (plain and not counts) else state.me.label
 
@@ -143,13 +143,12 @@ def _follows_timeline(state: State, cascade: Incarnation, timeline: int) -> bool
 def configured_upstream(state: State, register: Register) -> Record | None:
     """The standby that the tag replicatefrom names, unless the tags form a cycle."""
     name, seen = state.settings.replicate_from, {state.me.name}
-    first = state.peers[name].record if name in state.peers else None
+    first = state.last_record(name)
     while name and name != register.primary.name:
-        peer = state.peers.get(name)
-        if name in seen or peer is None or peer.record is None:
+        if name in seen or (record := state.last_record(name)) is None:
             return None
         seen.add(name)
-        name = peer.record.relay
+        name = record.relay
     return first if first is not None and first.incarnation != register.primary else None
 
 

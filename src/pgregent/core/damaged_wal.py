@@ -9,7 +9,7 @@ WAL behind the damage only if a primary serves, or if the operator accepts the l
 from dataclasses import replace
 
 from pgregent.core.effects import RepairWal, Stop
-from pgregent.core.requests import new_incarnation, request
+from pgregent.core.requests import renew_incarnation, request
 from pgregent.core.state import State
 from pgregent.core.state.server import WalRepair
 from pgregent.core.timelines import fork_from
@@ -94,6 +94,5 @@ def give_up_damaged_wal(state: State) -> None:
     state.explain("damaged_wal", f"{text}; restarting PostgreSQL without the WAL from there on")
     if request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop)):
         state.announce("restart", state.why)
-        renewed = new_incarnation(state.durable, state.durable.stage)
-        state.durable = replace(renewed, promoted=state.durable.promoted)
-        state.server.vote, state.rejoining.restarted_for_damage_at = None, state.postgres.replay_lsn
+        renew_incarnation(state)
+        state.rejoining.restarted_for_damage_at = state.postgres.replay_lsn

@@ -61,7 +61,7 @@ def restore_by_operator(state: State, seq: int) -> None:
     if register is None or register.seq != seq or loss is None or state.dcs.cas is not None:
         return
     why = "the DCS lost data; its keys were restored by `pgregent dcs restore`"
-    newest = max([register.term, *(t.term for t in register.terms)])
+    newest = register.newest_term
     # A primary that is missing may have acknowledged commits alone: its WAL must not be rewound.
     primary, end = state.recent_record(register.primary.name), state.postgres.position
     is_there = state.is_primary or (primary is not None and primary.incarnation == register.primary)
@@ -104,13 +104,11 @@ def _members_confirming_loss(
     state: State, loss: RegisterLoss, register: Register
 ) -> set[Incarnation]:
     """The members that confirmed the loss after this member had seen it, and hold the same copy."""
-    found = {state.me}
-    for name in state.peers:
-        record = state.recent_record(name)
-        if record is None or not record.dcs_lost or record.register is None:
-            continue
-        if not record.register.is_copy_of(register):
-            continue
-        if record.heard.get(state.me.name, -1) >= loss.beat:
-            found.add(record.incarnation)
-    return found
+    return {state.me} | {
+        record.incarnation
+        for record in state.recent_records()
+        if record.dcs_lost
+        and record.register is not None
+        and record.register.is_copy_of(register)
+        and record.heard.get(state.me.name, -1) >= loss.beat
+    }

@@ -48,8 +48,7 @@ def handle_server_exit(state: State, why: str, *, data_at_fault: bool = True) ->
     if state.running or state.pg is not None:
         state.announce("postgres_exited", why)
         end_restart(state, why)
-    nothing_ran = state.postgres.state in (PgState.STOPPED, PgState.ABSENT)
-    if not nothing_ran or isinstance(state.pg, Start):
+    if not state.stopped or isinstance(state.pg, Start):
         state.allow_start(False)
     state.process.exited_at = state.now
     if isinstance(state.pg, Promote):

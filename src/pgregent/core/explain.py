@@ -84,9 +84,7 @@ def _without_primary(register: Register | None) -> str:
 
 def explain_silence(state: State, name: str) -> str:
     """A sentence that says how long a member has been silent, and what depends on it."""
-    peer, register = state.peer(name), state.register
-    ago = state.now - max(peer.heard_at, peer.beat_changed_at, state.started_at)
-    why = f"no heartbeat for {ago:.0f} s"
+    register, why = state.register, f"no heartbeat for {state.silent_for(name):.0f} s"
     if register is None or register.term == 0:
         return why
     if register.primary.name == name:

@@ -282,7 +282,7 @@ def _beat_decides(register: Register | None) -> bool:
 def _may_be_unheard(state: State) -> bool:
     """Whether a member that may be running has not confirmed a recent heartbeat of this one."""
     for peer in state.peers.values():
-        if state.now - max(peer.heard_at, peer.beat_changed_at, state.started_at) > 3 * PUT_EVERY:
+        if state.now - max(peer.seen_at, state.started_at) > 3 * PUT_EVERY:
             continue  # It is down, or does not reach the DCS either.
         confirmed = peer.record.heard.get(state.me.name, -1) if peer.record is not None else -1
         sent = min(state.heartbeats.sent_at.get(confirmed, float("-inf")), peer.heard_at)

@@ -21,13 +21,12 @@ def unfit_for_locale(state: State) -> tuple[Problem, ...]:
     if register.electing and not can_wait_for_better(state, register):
         return ()
     has_better = any(
-        (record := state.recent_record(name)) is not None
-        and record.state is PgState.STANDBY
+        record.state is PgState.STANDBY
         and record.incarnation != register.primary
         and record.eligible
         and record.dcs_ok
         and not (record.leaving or _lacks_locale(record.problems))
-        for name in state.peers
+        for record in state.recent_records()
     )
     text = "a database's locale is missing here, so another standby is preferred"
     return (Problem(MEMBER_UNFIT, text),) if has_better else ()

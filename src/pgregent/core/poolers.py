@@ -84,10 +84,8 @@ def _cannot_be_refused(operation: Shutdown) -> bool:
 
 def _known_poolers(state: State) -> list[str]:
     """The poolers that any member knows: this agent may have just started."""
-    records = (state.recent_record(name) for name in state.peers)
-    return sorted(
-        {*state.poolers.reports, *(name for r in records if r for name in r.poolers or ())}
-    )
+    records = state.recent_records()
+    return sorted({*state.poolers.reports, *(name for r in records for name in r.poolers or ())})
 
 
 def _recent_report(state: State, name: str) -> PoolerReport | None:

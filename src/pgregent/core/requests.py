@@ -39,6 +39,15 @@ def write_register(state: State, register: Register) -> None:
     state.out.append(state.dcs.cas)
 
 
+def write_new_term(state: State, register: Register) -> None:
+    """As `write_register`, for a new term that no election has led to. The write may take effect
+    without an answer, so the member first saves that it has tried; see core/dcs_restore.py."""
+    replaced = state.register.seq if state.register is not None else 0
+    if state.durable.handing != replaced:
+        state.durable = replace(state.durable, handing=replaced)
+    write_register(state, register)
+
+
 def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> bool:
     """Ask for a PostgreSQL effect if none is in progress; with `preempt`, also in place of that
     one. Returns whether the effect was asked for."""
@@ -87,8 +96,7 @@ def _note_source(state: State, source: Incarnation, term: int) -> None:
 
 def address(state: State, member: Incarnation) -> tuple[str, int]:
     """The address that the member has published for its PostgreSQL."""
-    peer = state.peers.get(member.name)
-    record = peer.record if peer is not None else None
+    record = state.last_record(member.name)
     return ("", 0) if record is None else (record.host, record.port)
 
 
@@ -132,6 +140,13 @@ def new_incarnation(durable: Durable, stage: Stage) -> Durable:
         promoting=0,
         promoted=0,
     )
+
+
+def renew_incarnation(state: State) -> None:
+    """Have this member go on as one that has lost WAL: no election relies on it for earlier
+    commits. Without `promoted`, it would seem to have been promoted manually."""
+    renewed = new_incarnation(state.durable, state.durable.stage)
+    state.durable, state.server.vote = replace(renewed, promoted=state.durable.promoted), None
 
 
 def restart_if_sessions_fail(state: State) -> bool:

@@ -119,8 +119,9 @@ def _is_wanted(state: State, script: Script, asked_at: float) -> bool:
     if script.effect.name == PRE_PROMOTE:
         elected = register is not None and register.term == script.term and not register.electing
         return elected and state.operations.leaving is None and (script.ended or has_lease(state))
-    stopped = state.postgres.state in (PgState.STOPPED, PgState.ABSENT)
-    return not stopped and (bool(state.operations.shutdowns) or state.now - asked_at < RETRY_AFTER)
+    return not state.stopped and (
+        bool(state.operations.shutdowns) or state.now - asked_at < RETRY_AFTER
+    )
 
 
 def _running(state: State, script: Script) -> str:

@@ -45,7 +45,7 @@ def renew_short_lease(state: State) -> None:
     lease.holders = ()
     if register is None or not state.is_primary:
         return
-    if state.postgres.state in (PgState.STOPPED, PgState.ABSENT) or _is_standby(state, register):
+    if state.stopped or _is_standby(state, register):
         return
     if lease.suspend_at is None:
         lease.seconds = short_lease_seconds(state.settings)
@@ -166,7 +166,7 @@ def promised_suspension(state: State, register: Register) -> float:
         or state.dcs.register_seen_at > promise.until
     ):
         return float("inf")
-    granted = min(max(peer.heard_at, peer.beat_changed_at), state.dcs.register_seen_at)
+    granted = min(peer.seen_at, state.dcs.register_seen_at)
     return granted + promise.seconds * DRIFT
 
 

@@ -69,7 +69,7 @@ def plan_standby_cluster(state: State, role: Standby, register: Register) -> Non
         return
     if plan_reinitialize(state, register):
         return
-    if state.stays_stopped and state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
+    if state.stays_stopped and state.stopped:
         state.why = STAYS_STOPPED
         return
     run_standby(state, role, register)

@@ -163,7 +163,7 @@ def _decide(state: State) -> None:
         plan_bootstrap(state)
     elif _plan_operation(state, register):
         pass
-    elif state.stays_stopped and _is_stopped(state) and not register.electing:
+    elif state.stays_stopped and state.stopped and state.pg is None and not register.electing:
         role.stop_requesting_failover()
         state.why = STAYS_STOPPED
     elif isinstance(role, Primary):
@@ -196,10 +196,6 @@ def _plan_operation(state: State, register: Register) -> bool:
     if state.is_primary and (state.settings.follows or state.operations.demotion):
         return plan_demotion(state, register)
     return plan_reinitialize(state, register)
-
-
-def _is_stopped(state: State) -> bool:
-    return state.postgres.state in (PgState.STOPPED, PgState.ABSENT) and state.pg is None
 
 
 def _apply_event(state: State, event: Event) -> None:

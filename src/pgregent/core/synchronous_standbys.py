@@ -60,8 +60,8 @@ def _asynchronous_set(
 ) -> SyncSet:
     """A sync set under which commits wait for nobody. A writer whose agent knows no leases could go
     on for too long, so nobody can take over from it without its WAL."""
-    peer = state.peers.get(writer.name)
-    knows = peer is not None and peer.record is not None and peer.record.knows_leases
+    record = state.last_record(writer.name)
+    knows = record is not None and record.knows_leases
     if not members or not (writer == state.me or knows):
         return SyncSet(writer, 0, ())
     restarts = writer == state.me and state.now >= state.agent.restart_since
@@ -227,12 +227,10 @@ def reserves(state: State, register: Register) -> list[Record]:
     alone."""
     members = register.sync_set.members if register.sync_set.k else ()
     highest = max((_sync_priority(state, m) for m in members), default=0)
-    heard = (state.recent_record(name) for name in sorted(state.peers))
     return [
         record
-        for record in heard
-        if record is not None
-        and record.sync_priority < highest
+        for record in state.recent_records()
+        if record.sync_priority < highest
         and record.incarnation not in (register.primary, *members)
         and record.state is PgState.STANDBY
         and may_count(state, record)
@@ -243,8 +241,8 @@ def reserves(state: State, register: Register) -> list[Record]:
 def _sync_priority(state: State, member: Incarnation) -> int:
     if member.name == state.me.name:
         return state.settings.sync_priority
-    peer = state.peers.get(member.name)
-    return peer.record.sync_priority if peer is not None and peer.record is not None else 1
+    record = state.last_record(member.name)
+    return record.sync_priority if record is not None else 1
 
 
 def _is_dependable(state: State, member: Incarnation) -> bool:
@@ -268,21 +266,16 @@ def _surely_gone(state: State, members: list[Incarnation]) -> bool:
 def _without_agent(state: State, streaming: frozenset[Incarnation]) -> frozenset[Incarnation]:
     """The streaming members whose agents have been silent for `standby_grace`, if enough others
     stream. The sync set does without them, since a member without an agent cannot vote."""
-    silent = frozenset(m for m in streaming if _silent(state, m) >= state.settings.standby_grace)
+    silent = frozenset(
+        m for m in streaming if state.silent_for(m.name) >= state.settings.standby_grace
+    )
     enough = len(streaming - silent) >= max(1, state.settings.synchronous_node_count)
     return silent if enough else frozenset()
 
 
-def _silent(state: State, member: Incarnation) -> float:
-    """Seconds since the member's agent was heard, over the channel or through the DCS."""
-    peer = state.peer(member.name)
-    return state.now - max(peer.heard_at, peer.beat_changed_at, state.started_at)
-
-
 def _may_be_synchronous(state: State, member: Incarnation) -> bool:
-    peer = state.peers.get(member.name)
-    synced = peer is None or peer.record is None or peer.record.sync
-    return synced or not state.settings.synchronous
+    record = state.last_record(member.name)
+    return record is None or record.sync or not state.settings.synchronous
 
 
 def _streams_elsewhere(state: State, record: Record) -> bool:
@@ -316,8 +309,7 @@ def _is_connecting(state: State, member: Incarnation) -> bool:
 
 def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
     missing = state.now - state.server.missing_since.setdefault(member, state.now)
-    peer = state.peers.get(member.name)
-    record = peer.record if peer is not None else None
+    record = state.last_record(member.name)
     if record is not None and (record.incarnation != member or record.leaving):
         return True
     if record is not None and _streams_elsewhere(state, record):
@@ -326,7 +318,7 @@ def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
         return True
     if explains_silence(state, member.name):
         return False
-    if met and _silent(state, member) >= state.settings.standby_grace:
+    if met and state.silent_for(member.name) >= state.settings.standby_grace:
         return True
     if met or _is_connecting(state, member) or (record and _starts_new_version(state, record)):
         return missing >= state.settings.standby_grace

@@ -9,9 +9,7 @@ The evidence is the complete records that standbys have flushed, which their pri
 before. A position within a record proves nothing, since recovery discards that record.
 """
 
-from dataclasses import replace
-
-from pgregent.core.requests import new_incarnation
+from pgregent.core.requests import renew_incarnation
 from pgregent.core.state import State
 from pgregent.core.timelines import timeline_at
 from pgregent.core.types.observation import PgState
@@ -73,8 +71,5 @@ def reset_if_wal_lost(state: State, end: Position) -> bool:
         "writes; failovers no longer rely on it for earlier commits (if the disk is faulty, run "
         "`pgregent reinit`)",
     )
-    # Without `promoted`, the member would seem to have been promoted manually.
-    renewed = new_incarnation(state.durable, state.durable.stage)
-    state.durable = replace(renewed, promoted=state.durable.promoted)
-    state.server.vote = None
+    renew_incarnation(state)
     return True

@@ -31,7 +31,7 @@ from pgregent.api.node import Node
 from pgregent.api.responses import json_errors, started_response
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import CutOver, Event
-from pgregent.core.operations.restore import cut_over_refusal, newest_term, restore_refusal
+from pgregent.core.operations.restore import cut_over_refusal, restore_refusal
 from pgregent.ports.keyring import Key
 
 _POLL_S = 0.5
@@ -181,7 +181,7 @@ class SignedRestore:
             raise Refused(why)
         check_replaceable(self._server.config)
         assert state.register is not None
-        return newest_term(state.register)
+        return state.register.newest_term
 
     def _old_data(self) -> Path:
         register = self._node.state.register

@@ -121,7 +121,7 @@ def can_fetch_from(state: State, source: Incarnation) -> bool:
     """Whether a candidate may still get what it lacks from this voter, which cannot be the primary
     itself. Only asynchronous elections have to choose between that and a loss."""
     heard = source == state.me or state.recent_record_or_dcs(source.name) is not None
-    lease = max((r.lease for r in state.register.rules), default=0.0) if state.register else 0.0
+    lease = state.register.longest_lease if state.register else 0.0
     return heard and state.now - state.dcs.register_seen_at < lease + CATCH_UP_LIMIT
 
 

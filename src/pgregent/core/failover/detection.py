@@ -16,10 +16,10 @@ def watch_primary(state: State, role: Standby, register: Register) -> None:
         # After a pause, the primary has the full time to start again.
         primary.not_primary_since = max(primary.not_primary_since, state.now)
         return
-    if wants_probe(state):
+    if wants_probe(state, register):
         probe(state, register.primary.name)
     before = role.suspicion
-    found = suspicion(state)
+    found = suspicion(state, register)
     if found is None:
         role.suspicion = None
         return
@@ -28,7 +28,7 @@ def watch_primary(state: State, role: Standby, register: Register) -> None:
         state.announce("suspect", found.why)
     if before is None or (before.term, before.positive) != (found.term, found.positive):
         role.suspicion = found
-    holders = pre_vote(state)
+    holders = pre_vote(state, register, found)
     if holders is None:
         return
     turn = rank(state, holders - {register.primary})

@@ -34,11 +34,8 @@ _NOT_RUNNING = (PgState.STOPPED, PgState.ABSENT, PgState.STARTING)
 PROMOTIONS_TRIED = 2
 
 
-def suspicion(state: State) -> Suspicion | None:
+def suspicion(state: State, register: Register) -> Suspicion | None:
     """This member's evidence that the primary is down; None if it has none."""
-    register = state.register
-    if register is None or register.electing or register.term == 0 or state.is_primary:
-        return None
     name, term = register.primary.name, register.term
     peer = state.peer(name)
     record = peer.record
@@ -98,17 +95,14 @@ def _asks_for_failover(register: Register, record: Record) -> bool:
     return record.down and known is not None and known.term == register.term
 
 
-def wants_probe(state: State) -> bool:
+def wants_probe(state: State, register: Register) -> bool:
     """Whether to connect to the primary's PostgreSQL: its agent's channel closed, or is silent."""
-    register = state.register
-    if register is None or register.electing or register.term == 0 or state.is_primary:
-        return False
     peer = state.peer(register.primary.name)
     late = state.now - max(peer.heard_at, state.started_at) > 3 * HEARTBEAT
     return peer.closed or late
 
 
-def pre_vote(state: State) -> frozenset[Incarnation] | None:
+def pre_vote(state: State, register: Register, mine: Suspicion) -> frozenset[Incarnation] | None:
     """The members who agree that the primary is down, if they could elect; else None.
 
     If the primary is only silent, a majority of the nodes in the sync set in force has to agree.
@@ -116,10 +110,6 @@ def pre_vote(state: State) -> frozenset[Incarnation] | None:
     the heartbeat has to have stopped unless the primary's agent is heard, since a primary that
     reaches only the DCS could go on.
     """
-    register, mine = state.register, state.suspicion
-    assert register is not None
-    if mine is None:
-        return None
     agree = {state.me}
     positive = mine.positive
     eligible = not state.settings.nofailover
@@ -145,20 +135,14 @@ def pre_vote(state: State) -> frozenset[Incarnation] | None:
     decided = positive or len(holders & nodes) * 2 > len(nodes)
     if register.sync_set.asynchronous:
         decided = positive and state.recent_record(register.primary.name) is not None
-    if not decided and not _beat_stopped(state):
+    if not decided and not _beat_stopped(state, register.primary.name):
         return None
     return holders
 
 
-def _beat_stopped(state: State) -> bool:
-    register = state.register
-    assert register is not None
-    peer = state.peer(register.primary.name)
-    if not state.dcs.ok:
-        return False
+def _beat_stopped(state: State, name: str) -> bool:
     # While the channel works, the primary writes its heartbeat to the DCS only rarely.
-    since = max(peer.beat_changed_at, peer.heard_at, state.started_at)
-    return state.now - since >= state.settings.suspect_after
+    return state.dcs.ok and state.silent_for(name) >= state.settings.suspect_after
 
 
 def rank(state: State, holders: frozenset[Incarnation]) -> int:
@@ -251,8 +235,7 @@ def with_winner(
     that need no rewind, is appended: the older ones stay until a barrier of the new term is
     acknowledged."""
     vote = cast[winner]
-    newest = max([register.term, *(t.term for t in register.terms)])
-    term = 1 + max([newest, *(v.newest_history for v in cast.values())])
+    term = 1 + max([register.newest_term, *(v.newest_history for v in cast.values())])
     followers = tuple(
         m
         for m, v in cast.items()

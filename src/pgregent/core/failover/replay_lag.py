@@ -1,10 +1,8 @@
 """Prefers a new primary that can open soon: a standby is promoted only once it has replayed."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 
-from pgregent.core.failover.slot_preference import awaited_voters
-from pgregent.core.preference import can_wait_for_better
+from pgregent.core.preference import awaited_voters, can_wait_for_better, passed_over
 from pgregent.core.state import State
 from pgregent.core.types.record import Record, Vote
 from pgregent.core.types.register import Incarnation, Register
@@ -40,12 +38,8 @@ def prefer_replayed(
     candidate that is ahead then streams the WAL that it lacks."""
     if not can_wait_for_better(state, register):
         return cast
-    heard = (state.heartbeats.published, *(state.recent_record(name) for name in state.peers))
+    heard = (state.heartbeats.published, *state.recent_records())
     able = [r for r in heard if r and r.incarnation in cast and cast[r.incarnation].eligible]
     rivals = [*able, *awaited_voters(state, cast)]
     behind = {record.incarnation for record in able if is_behind(record, rivals)}
-    reason = "WAL replay is far behind"
-    return {
-        m: replace(vote, eligible=False, reason=reason) if m in behind else vote
-        for m, vote in cast.items()
-    }
+    return passed_over(cast, behind, "WAL replay is far behind")

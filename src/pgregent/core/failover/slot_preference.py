@@ -1,12 +1,10 @@
 """Prefers a new primary that has the logical slots: elsewhere their consumers miss changes."""
 
 from collections.abc import Mapping
-from dataclasses import replace
 
-from pgregent.core.preference import can_wait_for_better
+from pgregent.core.preference import awaited_voters, can_wait_for_better, passed_over
 from pgregent.core.reasons import Reason
 from pgregent.core.state import State
-from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record, Vote
 from pgregent.core.types.register import Incarnation, Register
 
@@ -47,29 +45,7 @@ def prefer_slots(
     voted = any(vote.eligible and vote.priority > 0 for vote in cast.values())
     if not voted and not awaited_voters(state, cast):
         return cast
-    reason = "copies of logical slots are missing"
-    return {
-        m: replace(vote, eligible=False, reason=reason) if m in lacking else vote
-        for m, vote in cast.items()
-    }
-
-
-def awaited_voters(state: State, cast: Mapping[Incarnation, Vote]) -> list[Record]:
-    """The running, eligible standbys with the slots, perhaps this one, that have yet to vote."""
-    return [
-        record
-        for record in (
-            state.heartbeats.published,
-            *(state.recent_record(name) for name in state.peers),
-        )
-        if record is not None
-        and record.incarnation not in cast
-        and record.state is PgState.STANDBY
-        and record.eligible
-        and record.dcs_ok
-        and not record.leaving
-        and record.priority > 0
-    ]
+    return passed_over(cast, lacking, "copies of logical slots are missing")
 
 
 def sent_by_earlier_primaries(state: State, timeline: int) -> int:

@@ -16,8 +16,7 @@ def as_standby_cluster(state: State, register: Register | None, why: str) -> Reg
     if register is None:
         return led_by(state.me, 1, 0, "", why)
     led = led_by(state.me, register.seq + 1, register.round, register.system_id, why)
-    last = max(register.last_term, register.term, *(t.term for t in register.terms))
-    return replace(led, plain_slots=register.plain_slots, last_term=last)
+    return replace(led, plain_slots=register.plain_slots, last_term=register.newest_term)
 
 
 def led_by(leader: Incarnation, seq: int, election: int, system_id: str, why: str) -> Register:
@@ -41,18 +40,17 @@ def led_by(leader: Incarnation, seq: int, election: int, system_id: str, why: st
 def replace_leader(state: State, role: Standby, register: Register) -> None:
     """Replace a failed leader, if this member has the most WAL."""
     name = register.primary.name
-    record, peer = state.recent_record_or_dcs(name), state.peer(name)
+    record, silent = state.recent_record_or_dcs(name), state.silent_for(name)
     if record is not None and record.state is PgState.STANDBY and not record.leaving:
         role.leader_ran_at = state.now
     ran_at = max(role.leader_ran_at, state.started_at, state.dcs.register_seen_at)
-    silent_since = max(peer.heard_at, peer.beat_changed_at, state.started_at)
     ends = leader_candidates(state)
     if record is not None and not record.leaving:
         # A member that has diverged could not stream from the upstream cluster either.
         gone = bool(ends) and not diverged_at(state.postgres) and state.now - ran_at >= RESTART_TIME
     else:
         limit = state.settings.suspect_after if ends else GONE_AFTER
-        gone = state.now - silent_since >= limit or (record is not None and record.leaving)
+        gone = silent >= limit or (record is not None and record.leaving)
     if not gone or state.settings.paused or state.operations.leaving is not None:
         return
     others = [n for n in state.peers if n != name and state.recent_record_or_dcs(n) is not None]

@@ -76,7 +76,7 @@ def _missing(state: State, name: str) -> Missing:
     peer = state.peers.get(name)
     if peer is None or peer.record is None:
         return Missing(name, None, None)
-    last = max(peer.heard_at, peer.beat_changed_at)
+    last = peer.seen_at
     seconds = state.now - last if last > float("-inf") else None
     # A standby's own key in the DCS may be much older than its high-water mark.
     ends = (peer.record.position, state.wal.high_water.get(peer.record.incarnation.id))
@@ -243,7 +243,7 @@ def plan_accepted_loss(state: State) -> None:
         return
     if register.seq > asked.seq + 1 or (register.seq > asked.seq and not register.electing):
         _cancel(state, Reason("state_changed", f"the cluster's state has changed: {register.why}"))
-    elif state.now - operation.since > (limit := GONE_AFTER + _longest_lease(register)):
+    elif state.now - operation.since > (limit := GONE_AFTER + register.longest_lease):
         _cancel(state, Reason("timeout", f"not finished within {limit:.0f} s: {state.why}"))
     elif state.postgres.damaged_wal:
         operation.restarts = True
@@ -261,10 +261,6 @@ def plan_accepted_loss(state: State) -> None:
         write_register(state, with_election(register, _describe_loss(operation)))
     elif state.server.vote is not None and state.server.vote.round == register.round:
         _elect_self(state, register, operation)
-
-
-def _longest_lease(register: Register) -> float:
-    return max((sync_set.lease for sync_set in register.rules), default=0.0)
 
 
 def _describe_loss(operation: AcceptingLoss) -> str:
@@ -318,8 +314,7 @@ def with_loss_accepted(
     """The register with this member as the primary and a term skipped, under two sync sets that
     only it satisfies. The write that drops the first one also records where the new timeline really
     begins."""
-    known = [register.term, *(t.term for t in register.terms)]
-    skipped = 1 + max([*known, *(v.newest_history for v in cast.values())])
+    skipped = 1 + max([register.newest_term, *(v.newest_history for v in cast.values())])
     mark = accepted_loss(skipped, cast[state.me].position.lsn, f"term skipped: {why}", state.epoch)
     marked = replace(register, terms=(*register.terms, mark))
     alone = make_sync_set(state, state.me, ())

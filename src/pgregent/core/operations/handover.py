@@ -9,7 +9,7 @@ from pgregent.core.failover.slot_preference import missing_slots
 from pgregent.core.heartbeat import serving
 from pgregent.core.poolers import ensure_paused
 from pgregent.core.reasons import Reason
-from pgregent.core.requests import request, write_register
+from pgregent.core.requests import request, write_new_term
 from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
@@ -43,12 +43,10 @@ def possible_candidates(state: State) -> list[Record]:
     if register is None or not register.rules:
         return []
     members = register.sync_set.members
-    records = (state.recent_record(name) for name in sorted(state.peers))
     return [
         record
-        for record in records
-        if record is not None
-        and (record.incarnation in members or _is_async_cascading(state, register, record))
+        for record in state.recent_records()
+        if (record.incarnation in members or _is_async_cascading(state, register, record))
         and record.eligible
         and record.state is PgState.STANDBY
         and not record.leaving
@@ -111,18 +109,14 @@ def hand_over(state: State, register: Register, operation: Shutdown) -> bool:
         "switchover", f"waiting for {target.incarnation.name} to replay the shutdown checkpoint"
     )
     if target.replay_lsn > postgres.checkpoint_lsn:
-        if state.durable.handing != register.seq:
-            # The write may take effect without an answer.
-            state.durable = replace(state.durable, handing=register.seq)
         switched = with_switchover(state, register, target.incarnation, postgres.checkpoint_lsn)
-        write_register(state, switched)
+        write_new_term(state, switched)
     return True
 
 
 def with_switchover(state: State, register: Register, target: Incarnation, end: int) -> Register:
     """The register with `target` as the primary. The old sync sets stay until its first barrier."""
-    newest = max([register.term, *(t.term for t in register.terms)])
-    term = 1 + max(newest, state.postgres.newest_history)
+    term = 1 + max(register.newest_term, state.postgres.newest_history)
     why = f"switchover from {state.me.name} to {target.name}"
     if state.operations.switchover is None:
         why += f", because {state.me.name} is shutting down"

@@ -102,7 +102,7 @@ def plan_reinitialize(state: State, register: Register) -> bool:
         )
         return True
     state.allow_start(True)
-    if state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
+    if state.stopped:
         return False
     state.explain("reinitializing", "reinitializing: stopping PostgreSQL")
     request(state, Stop(immediate=False), preempt=True)

@@ -54,7 +54,7 @@ def _why_still_running(state: State, name: str) -> str:
     names = {peer.record.incarnation.label.lower(), name.lower()}
     if any(w.application_name.lower() in names for w in state.postgres.walsenders):
         return Reason("still_running", f"PostgreSQL on {name} is still streaming: stop it first")
-    last = max(peer.heard_at, peer.beat_changed_at, peer.probed_ok_at)
+    last = max(peer.seen_at, peer.probed_ok_at)
     if state.now - last < ALIVE_WITHIN:
         return Reason(
             "still_running",

@@ -25,9 +25,16 @@ from pgregent.core.operations.accepted_loss import missing_members
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.switchover import end_switchover
 from pgregent.core.reasons import NO_CLUSTER, PAUSED, SHUTTING_DOWN, Reason
-from pgregent.core.requests import new_incarnation, request, why_dcs_unavailable, write_register
+from pgregent.core.requests import (
+    new_incarnation,
+    request,
+    why_dcs_unavailable,
+    write_new_term,
+    write_register,
+)
 from pgregent.core.state import State
 from pgregent.core.state.operations import CuttingOver
+from pgregent.core.suspension import has_short_lease_expired
 from pgregent.core.synchronous_standbys import make_sync_set
 from pgregent.core.timing import GONE_AFTER, surely_expired
 from pgregent.core.types.durable import Durable, Stage
@@ -37,11 +44,6 @@ from pgregent.core.upstream import primary_serves
 
 FORMER_CLUSTERS = 8
 """How many earlier system identifiers the register keeps, for members that return late."""
-
-
-def newest_term(register: Register) -> int:
-    """The highest timeline that the cluster has used or skipped."""
-    return max(register.term, register.last_term, *(t.term for t in register.terms))
 
 
 def is_cut_over_due(durable: Durable) -> bool:
@@ -119,7 +121,7 @@ def cut_over_refusal(state: State, asked: CutOver) -> str:
     assert register is not None
     if asked.after != (register.restore.id if register.restore else 0):
         return Reason("state_changed", "another restore has replaced the cluster in the meantime")
-    if asked.timeline <= newest_term(register):
+    if asked.timeline <= register.newest_term:
         return Reason(
             "state_changed",
             f"the cluster has reached timeline {asked.timeline} in the meantime: restore again",
@@ -151,9 +153,7 @@ def _store(state: State, register: Register, operation: CuttingOver) -> None:
         work.request, work.failure = None, why
         state.announce("refused", f"restore: {why}")
         return
-    if state.durable.handing != register.seq:
-        state.durable = replace(state.durable, handing=register.seq)
-    write_register(state, _with_restore(state, register, operation))
+    write_new_term(state, _with_restore(state, register, operation))
 
 
 def _with_restore(state: State, register: Register, operation: CuttingOver) -> Register:
@@ -240,7 +240,7 @@ def _replace_data(state: State, register: Register, restore: Restore) -> bool:
         and waited < state.settings.startup_grace
     ):
         return True
-    if postgres.state not in (PgState.STOPPED, PgState.ABSENT) or state.pg is not None:
+    if not state.stopped or state.pg is not None:
         immediate = _cannot_shut_down(state)
         request(state, Stop(immediate), preempt=immediate or not isinstance(state.pg, Stop))
     elif installs and restore.unfenced:
@@ -266,8 +266,7 @@ def _has_new_data(state: State, register: Register, restore: Restore) -> bool:
 
 def _cannot_shut_down(state: State) -> bool:
     """Whether the server does not respond, or is suspended because its lease has ended."""
-    suspend_at = state.server.short_lease.suspend_at
-    is_suspended = suspend_at is not None and float("-inf") < suspend_at <= state.now
+    is_suspended = has_short_lease_expired(state)
     return state.postgres.state is PgState.UNKNOWN or is_suspended or has_deadline_passed(state)
 
 

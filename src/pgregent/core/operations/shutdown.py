@@ -33,7 +33,7 @@ def plan_leaving(state: State, leaving: Leaving) -> None:
     """Do the next step of stopping this member."""
     register = state.register
     idle = state.pg is None or isinstance(state.pg, Clone | Rewind | Initdb)
-    if state.postgres.state in (PgState.STOPPED, PgState.ABSENT) and idle:
+    if state.stopped and idle:
         hands_over = state.is_primary and not state.stays_stopped
         if hands_over and register is not None and hand_over(state, register, leaving):
             return

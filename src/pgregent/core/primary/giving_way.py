@@ -11,13 +11,7 @@ from pgregent.core.types.register import Incarnation, Register
 
 def others_could_take_over(state: State, register: Register, *voters: Incarnation) -> bool:
     """Whether the votes of the standbys and of `voters` suffice to elect a standby."""
-    able = [
-        record
-        for name in state.peers
-        if (record := state.recent_record(name)) is not None
-        and record.state is PgState.STANDBY
-        and not record.leaving
-    ]
+    able = [r for r in state.recent_records() if r.state is PgState.STANDBY and not r.leaving]
     holders = frozenset(r.incarnation for r in able) | frozenset(voters)
     return any(r.eligible for r in able) and satisfies_all(register, holders)
 

@@ -102,8 +102,7 @@ def _cannot_open(state: State, register: Register) -> bool:
     late = state.now - since >= state.settings.startup_grace
     if state.server.opened or not late or state.settings.paused or state.dcs.ok:
         return False
-    heard = (state.recent_record(name) for name in state.peers)
-    others = any(r is not None and r.dcs_ok and r.eligible for r in heard)
+    others = any(r.dcs_ok and r.eligible for r in state.recent_records())
     return others and others_could_take_over(state, register, state.me)
 
 

@@ -205,12 +205,30 @@ class State:
         """Whether PostgreSQL answers here."""
         return self.postgres.state in (PgState.STANDBY, PgState.PRIMARY)
 
+    @property
+    def stopped(self) -> bool:
+        """Whether PostgreSQL is known not to run here."""
+        return self.postgres.state in (PgState.STOPPED, PgState.ABSENT)
+
     def peer(self, name: str) -> Peer:
         """The peer's entry; a new one if the peer was unknown."""
         found = self.peers.get(name)
         if found is None:
             found = self.peers[name] = Peer()
         return found
+
+    def last_record(self, name: str) -> Record | None:
+        """The peer's newest record, however old."""
+        peer = self.peers.get(name)
+        return peer.record if peer is not None else None
+
+    def silent_for(self, name: str) -> float:
+        """Seconds since this agent last heard the peer, over the channel or through the DCS."""
+        return self.now - max(self.peer(name).seen_at, self.started_at)
+
+    def recent_records(self) -> list[Record]:
+        """Each peer's `recent_record`, in the order of their names."""
+        return [r for name in sorted(self.peers) if (r := self.recent_record(name)) is not None]
 
     def recent_record(self, name: str, within: float | None = None) -> Record | None:
         """The peer's record if it was heard within `within` seconds (default suspect_after)."""

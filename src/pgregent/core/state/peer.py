@@ -82,6 +82,11 @@ class Peer:
             self.primary_wal_end = max(wrote, record.vote.position)
 
     @property
+    def seen_at(self) -> float:
+        """When it was last heard, over the channel or through the DCS."""
+        return max(self.heard_at, self.beat_changed_at)
+
+    @property
     def is_down(self) -> bool:
         """Whether there is positive evidence of a failure: its kernel closed the channel, and a
         later connection to its PostgreSQL failed."""

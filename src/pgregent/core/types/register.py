@@ -245,6 +245,16 @@ class Register(Stored):
         return self.rules[-1]
 
     @property
+    def newest_term(self) -> int:
+        """The highest timeline that the cluster has used or skipped."""
+        return max(self.term, self.last_term, *(t.term for t in self.terms))
+
+    @property
+    def longest_lease(self) -> float:
+        """The longest lease of an asynchronous sync set; 0 if there is none."""
+        return max((sync_set.lease for sync_set in self.rules), default=0.0)
+
+    @property
     def is_released_to_patroni(self) -> bool:
         """Whether the cluster was released to Patroni, so that no agent acts on this register."""
         return self.released and not self.follows

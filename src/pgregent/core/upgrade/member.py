@@ -59,7 +59,7 @@ def plan_install(state: State, register: Register, upgrade: Upgrade) -> bool:
     state.explain("upgrading", f"upgrade: changing to PostgreSQL {upgrade.major}")
     if postgres == Postgres() and state.now - state.started_at < state.settings.startup_grace:
         pass  # This agent has yet to see whether a server runs.
-    elif postgres.state not in (PgState.STOPPED, PgState.ABSENT) or state.pg is not None:
+    elif not state.stopped or state.pg is not None:
         # In a rollback, nothing more of this server's is needed.
         stop = Stop(immediate=upgrade.is_rollback)
         request(state, stop, preempt=not isinstance(state.pg, Stop))

@@ -20,7 +20,7 @@ from pgregent.core.events import AbortUpgrade, FinishUpgrade, StartUpgrade, Upgr
 from pgregent.core.heartbeat import serving
 from pgregent.core.poolers import ensure_paused, pause_refusal
 from pgregent.core.reasons import PAUSED, Reason, not_possible
-from pgregent.core.requests import request, why_dcs_unavailable, write_register
+from pgregent.core.requests import request, why_dcs_unavailable, write_new_term, write_register
 from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.state import State
 from pgregent.core.state.operations import Pause, Upgrading
@@ -84,7 +84,7 @@ def handle_upgrade_request(
         case StartUpgrade(seq, bin_dir, major, ends_sessions, kept) if seq == register.seq:
             # A recovery stops looking for newer timelines at the first that has no history file. So
             # if one is skipped, an old backup never follows the new cluster's.
-            term = 2 + max([register.term, *(t.term for t in register.terms)])
+            term = 2 + register.newest_term
             upgrade = Upgrade(
                 *(seq + 1, PREPARING, bin_dir, major, term),
                 *(register.term, register.round, register.system_id),
@@ -153,8 +153,7 @@ def plan_pending(state: State, register: Register, upgrade: Upgrade) -> bool:
 def _note_cut_off(state: State, operation: Upgrading) -> None:
     """Without the DCS, the stopped primary can neither commit nor go back. If that lasts, the
     standbys stop waiting for it, and their election cancels the upgrade."""
-    records = (state.recent_record(name) for name in state.peers)
-    alone = not state.dcs.ok and any(record is not None and record.dcs_ok for record in records)
+    alone = not state.dcs.ok and any(record.dcs_ok for record in state.recent_records())
     waits = alone and not isinstance(state.operations.upgrade_work.effect, RunUpgrade)
     operation.cut_off_since = min(operation.cut_off_since, state.now) if waits else float("inf")
 
@@ -248,11 +247,8 @@ def _commit_when_ready(
             operation.failure = f"the old version cannot be kept: {causes}"
         return
     state.explain("upgrading", "upgrade: storing the new cluster in the DCS")
-    if state.durable.handing != register.seq:
-        # The write may take effect without an answer.
-        state.durable = replace(state.durable, handing=register.seq)
     done = replace(upgrade, start_lsn=result.checkpoint_lsn, members=(state.me, *ready))
-    write_register(state, _committed(state, register, done, result.system_id, counted))
+    write_new_term(state, _committed(state, register, done, result.system_id, counted))
 
 
 def _committed(

@@ -14,7 +14,7 @@ from pgregent.core.effects import Start, Stop
 from pgregent.core.events import RollBackUpgrade
 from pgregent.core.operations.accepted_loss import with_loss_accepted
 from pgregent.core.reasons import PAUSED, SHUTTING_DOWN, Reason
-from pgregent.core.requests import request, why_dcs_unavailable, write_register
+from pgregent.core.requests import request, why_dcs_unavailable, write_new_term
 from pgregent.core.state import State
 from pgregent.core.state.operations import RollingBack
 from pgregent.core.timing import DRIFT, asynchronous_lease
@@ -122,10 +122,7 @@ def _plan_rollback(
                 "unusable_data", "the kept data directory lacks commits from before the upgrade"
             )
         state.explain("upgrading", "upgrade: storing the rollback in the DCS")
-        if state.durable.handing != register.seq:
-            # The write may take effect without an answer.
-            state.durable = replace(state.durable, handing=register.seq)
-        write_register(state, _rolled_back(state, register, operation.request, postgres.position))
+        write_new_term(state, _rolled_back(state, register, operation.request, postgres.position))
     return ""
 
 
