@@ -4,6 +4,8 @@ The agent announces the restart, and each standby confirms that it awaits the ne
 treats the agent's silence as a failure only if PostgreSQL does not respond either. Once k members
 of the sync set have confirmed, the guard lets the server run longer without an agent (lease.py).
 The seals keep commits safe, however long that is.
+
+Changes: agent.
 """
 
 from pgregent.core.effects import Detach

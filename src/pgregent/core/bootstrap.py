@@ -1,6 +1,9 @@
 """Creates the cluster: one member claims the register, creates the data directory, and is the first
 primary. Its term is its timeline: 1 after initdb, a later one after a recovery from a backup. If
-the cluster was released to Patroni, the agents end instead."""
+the cluster was released to Patroni, the agents end instead.
+
+Changes: agent, durable.
+"""
 
 from dataclasses import replace
 

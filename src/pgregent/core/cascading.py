@@ -6,6 +6,8 @@ Somebody may promote a cascading upstream manually, and it then passes its new t
 primary's timeline may get the same number, and PostgreSQL would confuse the two. So before a member
 follows another upstream, or votes, it stops receiving WAL and verifies who wrote its newest
 timeline.
+
+Changes: durable, role, server.
 """
 
 from dataclasses import replace

@@ -1,4 +1,7 @@
-"""Updates the state from the DCS and from peers: the register, lease grants, DCS data loss."""
+"""Updates the state from the DCS and from peers: the register, lease grants, DCS data loss.
+
+Changes: dcs, durable, heartbeats, peers, role, served_at, server.
+"""
 
 from dataclasses import replace
 

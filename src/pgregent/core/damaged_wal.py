@@ -4,6 +4,8 @@ Its end of WAL still says which commits it may have confirmed, so it votes with 
 lower one would let a member win that lacks them. But it is not promoted, and no other voter takes
 WAL from it. It repairs its WAL from a member that has replayed the same records. It gives up the
 WAL behind the damage only if a primary serves, or if the operator accepts the loss.
+
+Changes: durable, rejoining, server.
 """
 
 from dataclasses import replace

@@ -11,6 +11,8 @@ member knows of. In that case, and if members are missing, only the operator can
 nothing is lost, or accept the loss.
 
 tests/model/dcs_restore.py checks this argument.
+
+Changes: dcs, durable.
 """
 
 from dataclasses import replace

@@ -1,4 +1,7 @@
-"""Updates the state when an effect has succeeded or failed, and when the server has exited."""
+"""Updates the state when an effect has succeeded or failed, and when the server has exited.
+
+Changes: durable, operations, pg, postgres, process, rejoining, retries, role, server.
+"""
 
 from dataclasses import replace
 

@@ -1,4 +1,7 @@
-"""Sends this member's heartbeats: over the channel, and through its key in the DCS."""
+"""Sends this member's heartbeats: over the channel, and through its key in the DCS.
+
+Changes: heartbeats, served_at.
+"""
 
 from dataclasses import replace
 

@@ -3,6 +3,8 @@
 After a fault of the whole network, every member has heard nothing for long, and the connections
 return one by one. Whoever acted on the first of them would replace a healthy primary, or stop
 waiting for a healthy standby.
+
+Changes: network.
 """
 
 from pgregent.core.state import State

@@ -2,6 +2,8 @@
 
 When it ends, the guard suspends PostgreSQL. A renewal resumes it with its sessions: that is as safe
 as a renewal in time, since it too shows that nobody had been elected (tests/model/lease.py).
+
+Changes: process, server.
 """
 
 from pgregent.core.effects import Deadline, Promote, Start

@@ -4,6 +4,8 @@ Each pooler's watcher reports to all agents. The primary requests a pause in its
 stops once every pooler has answered that no transaction runs. A watcher resumes its pooler when
 nobody requests a pause and a primary serves, or else at its own deadline. Nothing is stored, and no
 commit's safety depends on any of this.
+
+Changes: operations, poolers.
 """
 
 from pgregent.core.reasons import Reason

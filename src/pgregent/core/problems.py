@@ -1,4 +1,7 @@
-"""What endangers backups, consumers or a failover at this member, and when that is announced."""
+"""What endangers backups, consumers or a failover at this member, and when that is announced.
+
+Changes: agent, server.
+"""
 
 from pgregent.core.backoff import without_next_attempt
 from pgregent.core.health import lasting_fault

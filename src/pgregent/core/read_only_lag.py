@@ -4,6 +4,8 @@ Lag is the age of the oldest WAL that a standby has not replayed. A limit in byt
 standbys in each bulk load, and never a stuck one of a quiet database. Every member measures all
 standbys with its own clock. So the result covers standbys of older releases, and outlasts a
 failover, and the restart of an agent or an entry point.
+
+Changes: replay_lag.
 """
 
 from pgregent.core.state import State

@@ -1,4 +1,7 @@
-"""Requests effects: one CAS, one PostgreSQL effect and one barrier at a time."""
+"""Requests effects: one CAS, one PostgreSQL effect and one barrier at a time.
+
+Changes: dcs, durable, peers, pg, postgres, process, server.
+"""
 
 from dataclasses import replace
 

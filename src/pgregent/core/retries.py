@@ -2,6 +2,8 @@
 
 Each kind of work has its own pause, so that a failure of one delays no other. A success or another
 target ends the pauses. An election, a reload and an operator's request shorten them to the first.
+
+Changes: retries.
 """
 
 import re

@@ -2,6 +2,8 @@
 
 A script runs beside all other effects. So heartbeats, the lease and immediate stops never wait for
 one.
+
+Changes: scripts.
 """
 
 from pgregent.core.backoff import Retry, next_attempt_at

@@ -11,6 +11,8 @@ falls silent, the primary writes the register, and goes on without that standby.
 rejects writes, promises also expire. A standby without a valid promise waits for the full lease.
 
 tests/model/short_lease.py checks this argument.
+
+Changes: peers, process, server.
 """
 
 from dataclasses import replace

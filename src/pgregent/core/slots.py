@@ -1,4 +1,7 @@
-"""Maintains the members' replication slots: a primary keeps them, a standby drops them."""
+"""Maintains the members' replication slots: a primary keeps them, a standby drops them.
+
+Changes: role.
+"""
 
 from pgregent.core.effects import Slots
 from pgregent.core.state import State

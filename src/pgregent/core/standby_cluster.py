@@ -9,6 +9,8 @@ When the operator promotes the cluster, its leader becomes the primary of a new 
 cluster may have had some terms that nobody here has heard of, so the new term skips their numbers:
 two servers must never write one timeline. When a cluster is demoted, its primary first shuts down
 cleanly, and leads from then on.
+
+Changes: durable, operations, role, server.
 """
 
 from dataclasses import replace

@@ -2,6 +2,8 @@
 
 If `state.durable` has changed, the caller has to write it to disk before it begins any effect. An
 answer to an effect that is no longer in progress changes nothing.
+
+Changes: agent, dcs, durable, epoch, now, poolers, postgres, process, rejoining, role, server.
 """
 
 from dataclasses import replace

@@ -1,4 +1,7 @@
-"""What follows when the guard suspends a primary's server, at the end of either lease."""
+"""What follows when the guard suspends a primary's server, at the end of either lease.
+
+Changes: server.
+"""
 
 from pgregent.core.lease import has_deadline_passed, lease_duration
 from pgregent.core.state import State

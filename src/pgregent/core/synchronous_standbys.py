@@ -1,4 +1,7 @@
-"""Which standbys commits wait for (the sync set), and when that changes."""
+"""Which standbys commits wait for (the sync set), and when that changes.
+
+Changes: process, server.
+"""
 
 from dataclasses import replace
 

@@ -7,6 +7,8 @@ earlier commits.
 
 The evidence is the complete records that standbys have flushed, which their primary had flushed
 before. A position within a record proves nothing, since recovery discards that record.
+
+Changes: wal.
 """
 
 from pgregent.core.requests import renew_incarnation

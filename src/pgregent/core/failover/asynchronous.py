@@ -6,6 +6,8 @@ renewed by the DCS, or by all members of its sync set together, and a member tha
 longer renews it (tests/model/lease.py). If the old primary's agent responds, the members wait
 for its vote instead, and nothing is lost. The short lease (core/short_lease.py) usually ends the
 wait much earlier.
+
+Changes: wal.
 """
 
 from collections.abc import Iterable, Mapping

@@ -3,6 +3,8 @@
 After FAILOVERS failovers for mere silence within `damping_period`, the next one needs
 `damped_timeout` of silence. That lasts until the primary's link has had no interruption for a whole
 period. Evidence of a crash is never damped.
+
+Changes: network, peers.
 """
 
 from pgregent.core.state import State

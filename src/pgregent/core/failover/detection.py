@@ -1,4 +1,7 @@
-"""Detects that the primary has failed, and begins an election."""
+"""Detects that the primary has failed, and begins an election.
+
+Changes: peers, role.
+"""
 
 from pgregent.core.failover.election import pre_vote, rank, suspicion, wants_probe, with_election
 from pgregent.core.requests import probe, write_register

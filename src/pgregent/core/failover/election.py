@@ -1,4 +1,7 @@
-"""Suspicion, pre-vote, votes, and who may become the primary."""
+"""Suspicion, pre-vote, votes, and who may become the primary.
+
+Changes: server.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,4 +1,7 @@
-"""Chooses a standby cluster's leader: if it fails, the member with the most WAL replaces it."""
+"""Chooses a standby cluster's leader: if it fails, the member with the most WAL replaces it.
+
+Changes: role.
+"""
 
 from dataclasses import replace
 

@@ -1,4 +1,7 @@
-"""A member's part in an election: it seals, votes, completes its WAL, and names the winner."""
+"""A member's part in an election: it seals, votes, completes its WAL, and names the winner.
+
+Changes: process, rejoining, server.
+"""
 
 from collections.abc import Mapping
 

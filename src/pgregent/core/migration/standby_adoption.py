@@ -1,5 +1,6 @@
 """Adopts a Patroni standby cluster. It accepts no writes, and the upstream cluster has all of its
-data, so the first host that is adopted becomes the leader."""
+data, so the first host that is adopted becomes the leader.
+"""
 
 from pgregent.core.errors import Refused
 from pgregent.core.failover.standby_leader import led_by

@@ -22,6 +22,8 @@ not be that mark: agents of the early 0.1.0 builds drop fields that they do not 
 
 In asynchronous mode, a standby with damaged WAL takes the same steps by itself if nobody else can
 take over, the old primary has certainly stopped, and the loss is within maximum_lag_on_failover.
+
+Changes: operations.
 """
 
 from collections.abc import Iterable, Mapping

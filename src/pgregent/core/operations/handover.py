@@ -1,4 +1,7 @@
-"""A primary shuts down cleanly, and names the standby that has replayed all its WAL as the next."""
+"""A primary shuts down cleanly, and names the standby that has replayed all its WAL as the next.
+
+Changes: operations.
+"""
 
 from dataclasses import replace
 

@@ -1,4 +1,7 @@
-"""Reclones a standby on request (`pgregent reinit`)."""
+"""Reclones a standby on request (`pgregent reinit`).
+
+Changes: durable, operations, rejoining.
+"""
 
 from pgregent.core.effects import Clone, Rewind, Stop
 from pgregent.core.operations.restart import end_restart

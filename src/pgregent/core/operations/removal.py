@@ -3,6 +3,8 @@
 The primary first removes the member from the sync set, as if it were shutting down, and then
 deletes its key in the DCS. Members forget a silent member without a key, and the primary then drops
 its slot. If the member comes back, it joins like a new one.
+
+Changes: operations, peers.
 """
 
 from collections.abc import Collection

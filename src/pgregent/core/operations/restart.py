@@ -2,6 +2,8 @@
 
 A primary stays primary: the standbys wait for its start, up to `primary_start_timeout`. As after
 any stop, it first confirms in the DCS that it is still the primary.
+
+Changes: durable, heartbeats, operations, role.
 """
 
 from pgregent.core.effects import Checkpoint, Clone, Rewind, Stop

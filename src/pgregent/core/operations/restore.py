@@ -11,6 +11,8 @@ One member has recovered a backup beside its data directory, onto an unused time
 
 The old primary is fenced as in an election: it has stopped, or so many of its standbys have that it
 gets no confirmations, or in asynchronous mode no lease.
+
+Changes: durable, operations, process, rejoining, retries, role, server.
 """
 
 from collections.abc import Collection

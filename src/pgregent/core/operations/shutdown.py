@@ -1,4 +1,7 @@
-"""Stops a member: a primary hands over first, and a standby leaves the sync set."""
+"""Stops a member: a primary hands over first, and a standby leaves the sync set.
+
+Changes: agent, operations.
+"""
 
 from pgregent.core.effects import Clone, Exit, Initdb, Rewind, Stop
 from pgregent.core.failover.election import renew_eligibility

@@ -1,4 +1,7 @@
-"""A switchover on request: what refuses or cancels it, and its steps up to the handover."""
+"""A switchover on request: what refuses or cancels it, and its steps up to the handover.
+
+Changes: heartbeats, operations.
+"""
 
 from pgregent.core.effects import Checkpoint, Stop
 from pgregent.core.events import Switchover

@@ -1,5 +1,8 @@
 """What a switchover waits for while the primary still accepts writes: a candidate that has replayed
-nearly all WAL, and a checkpoint that leaves little for the shutdown to write."""
+nearly all WAL, and a checkpoint that leaves little for the shutdown to write.
+
+Changes: operations.
+"""
 
 from pgregent.core.effects import Checkpoint
 from pgregent.core.requests import request

@@ -1,4 +1,7 @@
-"""A primary cancels the election against it if it is healthy, and otherwise votes."""
+"""A primary cancels the election against it if it is healthy, and otherwise votes.
+
+Changes: role, server.
+"""
 
 from pgregent.core.failover.asynchronous import votes_from_disk
 from pgregent.core.failover.election import with_election_cancelled

@@ -1,4 +1,7 @@
-"""A primary that cannot serve asks another member to take over."""
+"""A primary that cannot serve asks another member to take over.
+
+Changes: role.
+"""
 
 from pgregent.core.failover.election import with_election
 from pgregent.core.requests import write_register

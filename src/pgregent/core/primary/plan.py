@@ -1,4 +1,7 @@
-"""Chooses a primary's next step from the state of its server."""
+"""Chooses a primary's next step from the state of its server.
+
+Changes: durable, role, server.
+"""
 
 from pgregent.core.damaged_wal import repair_wal
 from pgregent.core.effects import Stop

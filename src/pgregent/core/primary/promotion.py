@@ -1,4 +1,7 @@
-"""The elected member promotes its server."""
+"""The elected member promotes its server.
+
+Changes: durable, role.
+"""
 
 from dataclasses import replace
 

@@ -1,4 +1,7 @@
-"""A stopped primary starts again if nobody has replaced it, and it has lost no WAL."""
+"""A stopped primary starts again if nobody has replaced it, and it has lost no WAL.
+
+Changes: role.
+"""
 
 from dataclasses import replace
 

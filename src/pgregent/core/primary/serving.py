@@ -1,4 +1,7 @@
-"""A running primary applies its sync set, confirms it by a barrier, and accepts writes."""
+"""A running primary applies its sync set, confirms it by a barrier, and accepts writes.
+
+Changes: durable, process, role, server.
+"""
 
 from dataclasses import replace
 

@@ -1,4 +1,7 @@
-"""Takes a base backup while the member's own data directory stays in use."""
+"""Takes a base backup while the member's own data directory stays in use.
+
+Changes: operations, rejoining.
+"""
 
 from pgregent.core.cascading import can_be_upstream
 from pgregent.core.effects import PrepareClone

@@ -1,4 +1,7 @@
-"""Chooses a standby's next step from the state of its server. Standby clusters use it too."""
+"""Chooses a standby's next step from the state of its server. Standby clusters use it too.
+
+Changes: rejoining, server.
+"""
 
 from pgregent.core.cascading import choose_upstream
 from pgregent.core.effects import Start, Stop

@@ -1,4 +1,7 @@
-"""Carries out a rewind or a clone, once no commit can depend on the WAL that it destroys."""
+"""Carries out a rewind or a clone, once no commit can depend on the WAL that it destroys.
+
+Changes: durable, operations, rejoining.
+"""
 
 from dataclasses import replace
 

@@ -5,6 +5,8 @@ While the server runs, the functions here record the cause and stop it. Once it 
 clone by setting `Durable.stage` to CLONE: after a failed rewind, a timeline that no primary wrote
 (cascading.py), a lost race to create the cluster, or a missed upgrade. `pgregent reinit` is in
 operations/reinitialize.py.
+
+Changes: durable, rejoining, server.
 """
 
 from dataclasses import replace

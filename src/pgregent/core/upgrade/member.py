@@ -2,6 +2,8 @@
 
 `Durable.upgrade` is saved before any file is touched. The primary starts no server before the
 register has decided the upgrade. After that, a member first installs or removes its new cluster.
+
+Changes: durable, operations, postgres, process, rejoining, role.
 """
 
 from dataclasses import replace

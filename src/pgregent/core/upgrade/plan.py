@@ -1,4 +1,7 @@
-"""Chooses a member's next step in a major upgrade, from the register and its own files."""
+"""Chooses a member's next step in a major upgrade, from the register and its own files.
+
+Changes: operations.
+"""
 
 from pgregent.core.effects import Stop
 from pgregent.core.state import State

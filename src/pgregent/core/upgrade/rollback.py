@@ -6,6 +6,8 @@ server stays stopped, until the operator finishes the upgrade or rolls it back.
 A rollback is stored as a committed upgrade to the old version, which no member has built. So the
 others change their programs and are cloned, like members that have missed an upgrade. It gives up
 all commits of the new version, and is marked as an accepted loss.
+
+Changes: operations.
 """
 
 from dataclasses import replace
