@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from pgregent.api.client import Statuses
-from pgregent.cli import restored_primary
-from pgregent.cli.agent_requests import Steps
-from pgregent.cli.restored_primary import PrimarySearch
-from pgregent.cli.target import Target
+from pgregent.client import restored_primary
+from pgregent.client.output import Steps
+from pgregent.client.restored_primary import PrimarySearch
+from pgregent.client.target import Target
 from pgregent.core.codec import plain
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.register import Incarnation, Register, SyncSet
@@ -70,7 +70,8 @@ class Agents:
 @pytest.fixture
 def agents(monkeypatch: pytest.MonkeyPatch) -> Agents:
     found = Agents()
-    monkeypatch.setattr("pgregent.cli.agent_requests.time", found)
+    monkeypatch.setattr("pgregent.client.output.time", found)
+    monkeypatch.setattr("pgregent.client.follow.time", found)
     monkeypatch.setattr(restored_primary, "time", found)
     monkeypatch.setattr(restored_primary, "poll_agents", found.poll)
     monkeypatch.setattr(restored_primary, "call_agent", found.call)

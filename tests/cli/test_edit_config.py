@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from pgregent.cli.edit_config import difference, parse_mapping, read_mapping, with_settings
+from pgregent.cli.edit_config import parse_mapping, read_mapping, with_settings
+from pgregent.client.dynamic_config import difference
 from pgregent.core.errors import Refused
 
 STORED: dict[str, Any] = {

@@ -8,10 +8,11 @@ import pytest
 from click.testing import CliRunner
 
 from pgregent.api.client import Statuses
-from pgregent.cli.agent_requests import ROLES, has_role
 from pgregent.cli.list import NO_ANSWER, columns_of, member_rows
 from pgregent.cli.main import main
-from pgregent.cli.target import Target
+from pgregent.cli.target import ROLES
+from pgregent.client.members import has_role
+from pgregent.client.target import Target
 
 N1: dict[str, Any] = {
     "name": "n1",
@@ -72,7 +73,7 @@ def test_versions_are_shown_last_during_a_rolling_upgrade(monkeypatch: pytest.Mo
         return Statuses({"n1": n1, "n2": {"name": "n2"}, "n3": None})
 
     monkeypatch.setattr("pgregent.cli.target.find_target", find_target)
-    monkeypatch.setattr("pgregent.cli.target.fetch_statuses", fetch_statuses)
+    monkeypatch.setattr("pgregent.client.target.fetch_statuses", fetch_statuses)
 
     def output(*arguments: str) -> str:
         result = CliRunner().invoke(main, arguments)

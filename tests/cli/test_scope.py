@@ -6,8 +6,8 @@ from pathlib import Path
 import yaml
 
 from pgregent.agent.state_file import StateFile
-from pgregent.cli.patroni.scope import Scope
 from pgregent.config.load import check_config
+from pgregent.migration.scope import Scope
 from tests.config.test_seed import SEED
 from tests.conformance.fakes.memory_dcs import MemoryDcs
 

@@ -4,8 +4,8 @@ import json
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
-from pgregent.cli.target import Target
-from pgregent.cli.upgrade.checks import check_members
+from pgregent.client.target import Target
+from pgregent.client.upgrade.checks import check_members
 
 STATUS = {"name": "a", "upgrade": None, "state": "running", "started_at": "now"}
 REPORT = {

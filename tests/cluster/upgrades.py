@@ -9,8 +9,8 @@ from typing import Any
 import psycopg
 
 from pgregent.api.signing import UPGRADE
-from pgregent.cli.agent_requests import call_agent
-from pgregent.cli.target import find_target
+from pgregent.client.agent_requests import call_agent
+from pgregent.client.target import find_target
 from tests.cluster.processes import belonging_to, command_line, wait_for
 from tests.cluster.site import HOST, PASSWORD, WITHIN_S, Site
 from tests.cluster.writers import CREATE, TABLE

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.cli.patroni.scope import load_patroni_config
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.base import NO_EFFECT
 from pgregent.core.errors import Refused
+from pgregent.migration.scope import load_patroni_config
 from tests.config.test_etcd import LOCAL
 from tests.config.test_load import MINIMAL
 from tests.docs.config_tables import rows

@@ -13,10 +13,10 @@ from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.postmaster import postmaster_of, save_pid_file
 from pgregent.adapters.postgres.process.guard_client import is_guard_running
 from pgregent.agent.state_file import StateFile
-from pgregent.cli.patroni import adopt
 from pgregent.core.codec import encode
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.register import NOBODY
+from pgregent.migration import adopt
 from tests.cluster.command import COMMAND, clean_environment, run_cli
 from tests.conformance import pg
 from tests.conformance.test_adopt import Host, etcd, host, servers

@@ -171,7 +171,7 @@ class Cluster:
         code = (
             "import json, sys\n"
             "from pgregent.adapters.entry.haproxy import Node\n"
-            "from pgregent.cli.haproxy_watcher import run_watch\n"
+            "from pgregent.watchers.haproxy import run_watch\n"
             "nodes = [Node(**node) for node in json.loads(sys.argv[1])]\n"
             f"run_watch(nodes, {derive_key(SECRET, SCOPE)!r}, sys.argv[2])\n"
         )

@@ -10,8 +10,8 @@ import yaml
 from psycopg import sql as compose
 
 from pgregent.api.examine import examine
-from pgregent.cli.agent_requests import call_agent
-from pgregent.cli.target import Target, find_target
+from pgregent.client.agent_requests import call_agent
+from pgregent.client.target import Target, find_target
 from pgregent.core.doctor.findings import Finding
 from tests.cluster.cluster import Cluster
 from tests.cluster.processes import wait_for

@@ -19,7 +19,7 @@ import yaml
 
 from pgregent.adapters.entry.pgbouncer_console import Console
 from pgregent.api.examine import examine
-from pgregent.cli.target import find_target
+from pgregent.client.target import find_target
 from pgregent.core.doctor.findings import Finding
 from pgregent.up.cluster_dir import REPLICATION_USER
 from tests import conda

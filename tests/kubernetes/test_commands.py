@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from pgregent.cli.kubernetes.gate import merge_addresses
-from pgregent.cli.kubernetes.release import Members, Pod
-from pgregent.cli.kubernetes.update import Goal, require_leader
 from pgregent.cli.main import main
-from pgregent.cli.target import Target
+from pgregent.client.target import Target
 from pgregent.core.errors import Unavailable
+from pgregent.kubernetes.gate import merge_addresses
+from pgregent.kubernetes.release import Members, Pod
+from pgregent.kubernetes.update import Goal, require_leader
 
 
 def status(**members: tuple[str, int]) -> dict[str, object]:

@@ -7,10 +7,12 @@ from typing import Any
 import click
 
 from pgregent.api.signing import ACCEPT_LOSS
-from pgregent.cli.agent_requests import Progress, call_agent, follow_operation, state_message
 from pgregent.cli.options import confirm
-from pgregent.cli.succession import longest_lease
-from pgregent.cli.target import Target, poll_agents_or_fail
+from pgregent.client.agent_requests import call_agent
+from pgregent.client.follow import Progress, follow_operation
+from pgregent.client.members import state_message
+from pgregent.client.succession import longest_lease
+from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 60.0

@@ -5,11 +5,12 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from pgregent.api.client import Statuses
-from pgregent.cli.agent_requests import Steps
 from pgregent.cli.options import confirm, force_option
-from pgregent.cli.restored_primary import PrimarySearch, describe_refusals, restore_register
-from pgregent.cli.succession import Succession, longest_lease
-from pgregent.cli.target import Target, poll_agents_or_fail, target_options
+from pgregent.cli.target import target_options
+from pgregent.client.output import Steps
+from pgregent.client.restored_primary import PrimarySearch, describe_refusals, restore_register
+from pgregent.client.succession import Succession, longest_lease
+from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.synchronous_standbys import satisfies_all
 

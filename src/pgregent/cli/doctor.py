@@ -9,7 +9,8 @@ import click
 
 from pgregent.api.examine import examine
 from pgregent.cli.options import format_option, print_json
-from pgregent.cli.target import Target, poll_agents, target_options
+from pgregent.cli.target import target_options
+from pgregent.client.target import Target, poll_agents
 from pgregent.config.closest_name import did_you_mean
 from pgregent.core.doctor.findings import CRITICAL, KINDS, OK, UNKNOWN, WARNING
 from pgregent.core.doctor.report import report

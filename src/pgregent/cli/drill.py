@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING
 import click
 
 from pgregent.api.signing import RESET_DAMPING, SWITCHOVER
-from pgregent.cli.agent_requests import call_agent
 from pgregent.cli.options import print_table
-from pgregent.cli.target import Target, poll_agents, target_options
+from pgregent.cli.target import target_options
+from pgregent.client.agent_requests import call_agent
+from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused
 from pgregent.drill.faults import FAULTS
 

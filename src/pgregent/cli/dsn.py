@@ -3,8 +3,9 @@
 import click
 
 from pgregent.api.client import Statuses
-from pgregent.cli.agent_requests import has_role, role_option
-from pgregent.cli.target import Target, cluster_argument, poll_agents_or_fail, target_options
+from pgregent.cli.target import cluster_argument, role_option, target_options
+from pgregent.client.members import has_role
+from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused
 
 

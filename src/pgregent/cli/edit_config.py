@@ -1,20 +1,18 @@
 """`pgregent show-config` and `edit-config`: the dynamic configuration of all members."""
 
-import difflib
 import json
 import sys
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, cast
 
 import click
 
-from pgregent.api.signing import EDIT_CONFIG, SHOW_CONFIG
-from pgregent.cli.agent_requests import TIMEOUT_S, call_agent
-from pgregent.cli.options import as_yaml, confirm, force_option
-from pgregent.cli.rest import call_rest
-from pgregent.cli.target import Target, cluster_argument, poll_agents_or_fail, target_options
+from pgregent.cli.options import confirm, force_option
+from pgregent.cli.target import cluster_argument, target_options
+from pgregent.client.dynamic_config import difference, read_stored, store_config
+from pgregent.client.output import as_yaml
+from pgregent.client.target import Target
 from pgregent.core.errors import Refused
 
 _TIMEOUT_S = 30.0
@@ -27,24 +25,6 @@ _TIMEOUT_S = 30.0
 def show_config(target: Target) -> None:
     """Print the dynamic configuration as YAML."""
     click.echo(as_yaml(read_stored(target).config), nl=False)
-
-
-@dataclass(frozen=True, slots=True)
-class StoredConfig:
-    """The dynamic configuration, its version in the DCS, and the member that returned both."""
-
-    config: dict[str, Any]
-    version: int
-    agent: str
-
-
-def read_stored(target: Target) -> StoredConfig:
-    """Read the configuration via an agent that reaches the DCS. Raises Refused, Unavailable."""
-    statuses = poll_agents_or_fail(target)
-    reaching = (n for n, s in statuses.by_node.items() if s is not None and s["dcs"]["ok"])
-    agent = next(reaching, None) or str(statuses.best_name)
-    answer = call_agent(target, agent, SHOW_CONFIG, {})
-    return StoredConfig(answer["config"], answer["version"], agent)
 
 
 @click.command("edit-config")
@@ -127,29 +107,6 @@ def _open_editor(config: Mapping[str, Any]) -> dict[str, Any]:
     return parse_mapping(text or "", "the edited text")
 
 
-def store_config(
-    target: Target, stored: StoredConfig, config: Mapping[str, Any], limit: float = TIMEOUT_S
-) -> None:
-    """Replace the configuration, unless it has changed since `stored` was read. Patroni's route has
-    no such condition, so it gets only the keys that differ."""
-    if not target.has_secret:
-        call_rest(target, stored.agent, "PATCH", "/config", _patch(stored.config, config))
-        return
-    request = {"config": config, "version": stored.version}
-    call_agent(target, stored.agent, EDIT_CONFIG, request, limit)
-
-
-def _patch(before: Mapping[str, Any], after: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the JSON Merge Patch that turns `before` into `after`."""
-    patch: dict[str, Any] = dict.fromkeys(before.keys() - after.keys())
-    for key, new in after.items():
-        old = before.get(key)
-        if new != old:
-            sections: tuple[Any, Any] = old, new
-            patch[key] = _patch(*sections) if all(isinstance(s, dict) for s in sections) else new
-    return patch
-
-
 def with_settings(config: Mapping[str, Any], pairs: Iterable[str]) -> dict[str, Any]:
     """Return `config` with each KEY=VALUE applied. KEY is a dotted path, VALUE is YAML, and null
     removes the key. Raises Refused."""
@@ -217,9 +174,3 @@ def _as_json_value(value: object, where: str) -> object:
         raise Refused(
             f"{where}: found a date or another value that JSON cannot store; put it in quotes"
         ) from None
-
-
-def difference(before: Mapping[str, Any], after: Mapping[str, Any]) -> str:
-    """Return the changes in the format of `diff -u`."""
-    lines = (as_yaml(config).splitlines(keepends=True) for config in (before, after))
-    return "".join(difflib.unified_diff(*lines, fromfile="stored", tofile="changed"))

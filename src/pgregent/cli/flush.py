@@ -3,10 +3,11 @@
 import click
 
 from pgregent.api.client import Statuses
-from pgregent.cli.agent_requests import role_option, select_members
 from pgregent.cli.options import confirm, force_option
-from pgregent.cli.rest import send
-from pgregent.cli.target import Target, poll_agents_or_fail, target_options
+from pgregent.cli.target import role_option, target_options
+from pgregent.client.members import select_members
+from pgregent.client.rest import send
+from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 
 

@@ -117,7 +117,7 @@ def watch_command(files: tuple[str, ...], socket: str) -> None:
     more write downtime. It runs in the foreground. FILE.yml... are as for `haproxy config`.
     """
     from pgregent.api.tls import client_context
-    from pgregent.cli.haproxy_watcher import run_watch
+    from pgregent.watchers.haproxy import run_watch
 
     configs = load_members(files)
     key = watcher_keys(files[0], configs[0])

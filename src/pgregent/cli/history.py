@@ -6,7 +6,8 @@ from typing import Any
 import click
 
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table
-from pgregent.cli.target import Target, cluster_argument, poll_agents_or_fail, target_options
+from pgregent.cli.target import cluster_argument, target_options
+from pgregent.client.target import Target, poll_agents_or_fail
 
 COLUMNS = ("TL", "LSN", "Reason", "Timestamp", "New Leader", "Term")
 

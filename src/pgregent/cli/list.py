@@ -9,7 +9,8 @@ import click
 from pgregent.api.client import Statuses
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table, watch_options
 from pgregent.cli.problems import warnings
-from pgregent.cli.target import Target, cluster_argument, poll_agents, target_options
+from pgregent.cli.target import cluster_argument, target_options
+from pgregent.client.target import Target, poll_agents
 from pgregent.up.cluster_dir import HOST
 
 Rows = Sequence[dict[str, Any]]

@@ -6,8 +6,9 @@ from typing import Any
 
 import click
 
+from pgregent.client.output import as_yaml
+
 _TABLE_WIDTH_MAX = 500
-_YAML_WIDTH = 200
 FORMATS = ("pretty", "json", "yaml", "yml", "tsv")
 
 dir_option = click.option(
@@ -50,13 +51,6 @@ def watch_options(command: Callable[..., Any]) -> Callable[..., Any]:
     )
     two = click.option("-W", "every", flag_value=2.0, help="Refresh every 2 seconds.")
     return seconds(two(command))
-
-
-def as_yaml(value: object) -> str:
-    """Return the value as YAML for people to read and edit."""
-    import yaml
-
-    return yaml.safe_dump(value, sort_keys=False, allow_unicode=True, width=_YAML_WIDTH)
 
 
 def print_json(value: object) -> None:

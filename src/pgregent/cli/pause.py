@@ -4,8 +4,9 @@ import time
 
 import click
 
-from pgregent.cli.edit_config import read_stored, store_config
-from pgregent.cli.target import Target, cluster_argument, poll_agents, target_options
+from pgregent.cli.target import cluster_argument, target_options
+from pgregent.client.dynamic_config import read_stored, store_config
+from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
 
 _WAIT_S = 15.0

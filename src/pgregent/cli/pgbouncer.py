@@ -121,7 +121,7 @@ def watch_command(files: tuple[str, ...], port: int, socket_dir: str, name: str 
     import socket
 
     from pgregent.api.tls import client_context
-    from pgregent.cli.pgbouncer_watcher import run_watch
+    from pgregent.watchers.pgbouncer import run_watch
 
     name = f"{socket.gethostname()}:{port}" if name is None else name
     _check("--name", name, r"[\w.:-]{1,100}", "at most 100 letters, digits and . : _ -")

@@ -3,9 +3,11 @@
 import click
 
 from pgregent.api.signing import RELOAD
-from pgregent.cli.agent_requests import call_agent, role_option, select_members
 from pgregent.cli.options import confirm, force_option
-from pgregent.cli.target import Target, poll_agents_or_fail, target_options
+from pgregent.cli.target import role_option, target_options
+from pgregent.client.agent_requests import call_agent
+from pgregent.client.members import select_members
+from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 30.0

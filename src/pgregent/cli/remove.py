@@ -6,15 +6,12 @@ from typing import Any
 import click
 
 from pgregent.api.signing import REMOVE
-from pgregent.cli.agent_requests import (
-    Progress,
-    call_agent,
-    find_member,
-    follow_operation,
-    state_message,
-)
 from pgregent.cli.options import confirm, force_option
-from pgregent.cli.target import Target, poll_agents_or_fail, target_options
+from pgregent.cli.target import target_options
+from pgregent.client.agent_requests import call_agent
+from pgregent.client.follow import Progress, follow_operation
+from pgregent.client.members import find_member, state_message
+from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 30.0

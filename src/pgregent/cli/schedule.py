@@ -8,9 +8,10 @@ import click
 
 from pgregent.api.client import Statuses
 from pgregent.api.signing import SCHEDULE
-from pgregent.cli.agent_requests import call_agent, require_status
 from pgregent.cli.options import confirm
-from pgregent.cli.target import Target
+from pgregent.client.agent_requests import call_agent
+from pgregent.client.members import require_status
+from pgregent.client.target import Target
 from pgregent.core.errors import Refused
 
 MaybeStatus = Mapping[str, Any] | None

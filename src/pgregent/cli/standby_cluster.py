@@ -6,11 +6,12 @@ from typing import Any
 
 import click
 
-from pgregent.cli.agent_requests import find_member
-from pgregent.cli.edit_config import read_stored, store_config
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.problems import warnings
-from pgregent.cli.target import Target, cluster_argument, poll_agents, target_options
+from pgregent.cli.target import cluster_argument, target_options
+from pgregent.client.dynamic_config import read_stored, store_config
+from pgregent.client.members import find_member
+from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
 
 KEY = "standby_cluster"

@@ -1,39 +1,14 @@
-"""Finds the cluster that a command acts on, from a directory of `up` or a configuration file."""
+"""The options and arguments that select a cluster and its members."""
 
-import asyncio
-import base64
 import functools
-import os
-import ssl
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import Any
 
 import click
 
-from pgregent.api.client import Statuses, fetch_statuses
 from pgregent.cli.options import dir_option
-from pgregent.core.errors import Refused, Unavailable
-from pgregent.up.cluster_dir import ClusterDir, open_cluster, resolve_dir
-
-if TYPE_CHECKING:
-    from pgregent.config.schema import AgentConfig
-
-CONFIG_VARIABLE = "PGREGENT_CONFIG_FILE"
-PATRONICTL_VARIABLE = "PATRONICTL_CONFIG_FILE"
-INSTALLED_FILE = "/etc/pgregent/agent.yml"
-Agents = Mapping[str, tuple[str, int]]
-"""Each member's REST address by its name."""
-
-
-@dataclass(frozen=True, slots=True)
-class Source:
-    """The options before patronictl's command. Without `path`, only the environment is read."""
-
-    path: Path | None
-    dcs_url: str | None = None
-    insecure: bool = False
+from pgregent.client.target import CONFIG_VARIABLE, Source, Target, find_target, target_from
+from pgregent.core.errors import Refused
 
 
 def target_options(command: Callable[..., Any]) -> Callable[..., Any]:
@@ -72,171 +47,8 @@ def cluster_argument(command: Callable[..., Any]) -> Callable[..., Any]:
     return click.argument("cluster", required=False)(checked)
 
 
-@dataclass(frozen=True, slots=True)
-class Target:
-    """How commands reach a cluster. `directory` is None if `up` did not create the cluster."""
-
-    scope: str
-    origin: Path | str
-    """The directory or file that names the cluster."""
-    agents: Agents
-    secret: Callable[[], str]
-    """Returns the secret from which the cluster's key is derived."""
-    directory: ClusterDir | None = None
-    tls: ssl.SSLContext | None = None
-    """The context for connections to the agents; None if they do not use TLS."""
-    has_secret: bool = True
-    """False for a file without the secret. Commands then use Patroni's routes."""
-    login: str = field(default="", repr=False)
-    """The header line with the credentials for Patroni's routes; empty without any."""
-
-    @property
-    def no_answer_message(self) -> str:
-        return f"no agent answers; {self.hint}"
-
-    @property
-    def hint(self) -> str:
-        """A question for the user when no agent answers."""
-        return "is `pgregent up` running?" if self.directory else "are the agents running?"
-
-    def key(self) -> bytes:
-        """Return the key that signs requests."""
-        from pgregent.adapters.peers.auth import derive_key
-
-        return derive_key(self.secret(), self.scope)
+ROLES = ("leader", "primary", "standby-leader", "replica", "standby", "any")
 
 
-def find_target(directory: str | None, config_file: str | None, named: str | None = None) -> Target:
-    """Return the cluster that -d, -c or the environment selects. `named` is the command's first
-    argument, which names the cluster if the file does not. Raises Refused."""
-    if directory and config_file:
-        raise Refused(f"-d {directory} and -c {config_file} both select a cluster; use only one")
-    chosen = config_file or (None if directory else _file_from_environment())
-    if chosen:
-        path = Path(chosen).absolute()
-        return target_from(Source(path), None if _has_scope(path) else named)
-    cluster = open_cluster(resolve_dir(None, directory))
-    return Target(cluster.scope, cluster.path, cluster.agents, cluster.cluster_secret, cluster)
-
-
-def _file_from_environment() -> str | None:
-    """The fallbacks must not redirect a command that is meant for a cluster of `up`."""
-    is_for_up = os.environ.get("PGREGENT_DIR") or resolve_dir(None, None).exists()
-    installed = INSTALLED_FILE if os.path.exists(INSTALLED_FILE) else None
-    fallback = None if is_for_up else os.environ.get(PATRONICTL_VARIABLE) or installed
-    return os.environ.get(CONFIG_VARIABLE) or fallback
-
-
-def _has_scope(path: Path) -> bool:
-    from pgregent.config.environment import apply_environment
-    from pgregent.config.files import read_document
-
-    document = read_document(path)
-    apply_environment(document, os.environ)
-    return document.at(("scope",)) is not None
-
-
-def target_from(source: Source, cluster: str | None) -> Target:
-    """Return the cluster of this name, or else the one that the source names. Raises Refused."""
-    from pgregent.config.client import load_client
-    from pgregent.core.codec import api_address
-
-    client = load_client(source.path, os.environ, cluster, source.dcs_url)
-    config = client.config
-    agents: dict[str, tuple[str, int]] = {
-        name: (address.host, address.port) for name, address in config.pgregent.peers.items()
-    }
-    try:
-        urls = asyncio.run(_read_urls_from_dcs(config))
-    except Unavailable:
-        if not (agents or client.is_member):
-            raise
-        urls = {}
-    agents |= {name: address for name, url in urls.items() if (address := api_address(url))}
-    if client.is_member:
-        agents[config.name] = (config.restapi.address.host, config.restapi.address.port)
-    uses_tls = config.restapi.certfile is not None
-    if urls and not client.is_member:
-        uses_tls = any(url.startswith("https:") for url in urls.values())
-    tls = _tls_context(config, source.insecure) if uses_tls else None
-    # An unreachable or wiped DCS lists no members, but the agents that answer know the others.
-    agents = {**asyncio.run(_discover_agents(agents, tls)), **agents}
-    return Target(
-        config.scope,
-        source.path or "the environment",
-        agents,
-        lambda: config.secret,
-        tls=tls,
-        has_secret=client.is_member or bool(config.secret),
-        login=_login_header(config),
-    )
-
-
-def _tls_context(config: "AgentConfig", insecure: bool) -> ssl.SSLContext | None:
-    from pgregent.api.tls import client_context
-
-    ctl = config.ctl.model_copy(update={"insecure": insecure or config.ctl.insecure})
-    certfile = config.restapi.certfile or ctl.certfile
-    if certfile is not None:
-        return client_context(config.restapi.model_copy(update={"certfile": certfile}), ctl)
-    cafile = None if ctl.insecure else ctl.cacert or config.restapi.cafile
-    try:
-        context = ssl.create_default_context(cafile=cafile)
-    except OSError as error:
-        raise Refused(
-            f"ctl.cacert: could not load {cafile}: {error.strerror}; expected PEM certificates"
-        ) from None
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # As between agents.
-    if ctl.insecure:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    return context
-
-
-def _login_header(config: "AgentConfig") -> str:
-    login = config.ctl.authentication or config.restapi.authentication
-    if login is None:
-        return ""
-    pair = f"{login.username}:{login.password.get_secret_value()}"
-    return f"Authorization: Basic {base64.b64encode(pair.encode()).decode()}\r\n"
-
-
-async def _read_urls_from_dcs(config: "AgentConfig") -> dict[str, str]:
-    """Return the REST URL of each member that has a key in the DCS. Raises Unavailable."""
-    from pgregent.agent.open_dcs import keys, open_dcs
-    from pgregent.core.codec import decode
-    from pgregent.core.types.record import Record
-
-    dcs = await open_dcs(config, f"cli-{os.getpid()}")
-    try:
-        values = await dcs.read(keys(config).members)
-    finally:
-        await dcs.close()
-    records = (decode(Record, value.value, f"the DCS key {key}") for key, value in values.items())
-    return {record.incarnation.name: record.api_url for record in records}
-
-
-async def _discover_agents(agents: Agents, tls: ssl.SSLContext | None) -> Agents:
-    """Return the agents that these agents know of. Takes at most a second."""
-    from pgregent.core.codec import api_address
-
-    answers = (await fetch_statuses(agents, tls)).by_node.values()
-    members = (m for answer in answers if answer for m in answer.get("members") or ())
-    found = {m["name"]: api_address(str(m.get("api_url"))) for m in members}
-    return {name: address for name, address in found.items() if address is not None}
-
-
-def poll_agents(target: Target) -> Statuses:
-    """Fetch the status of all agents in parallel. Takes at most a second."""
-    return asyncio.run(fetch_statuses(target.agents, target.tls))
-
-
-def poll_agents_or_fail(target: Target) -> Statuses:
-    """Like `poll_agents`, but raises Unavailable if no agent answers."""
-    if not target.agents:
-        why = f"{target.scope} has no members in the DCS; check the name and `namespace`"
-        raise Unavailable("agents", why)
-    statuses = poll_agents(target)
-    if statuses.best is None:
-        names = ", ".join(f"{n} at {host}:{port}" for n, (host, port) in target.agents.items())
-        raise Unavailable("agents", f"no answer within 1 s from {names}; {target.hint}")
-    return statuses
+def role_option(help_text: str, default: str | None = None) -> Any:
+    return click.option("-r", "--role", type=click.Choice(ROLES), default=default, help=help_text)

@@ -10,7 +10,8 @@ import click
 
 from pgregent.api.client import Event, Statuses, fetch_events
 from pgregent.cli.list import member_rows
-from pgregent.cli.target import Target, poll_agents, target_options
+from pgregent.cli.target import target_options
+from pgregent.client.target import Target, poll_agents
 
 if TYPE_CHECKING:
     from rich.console import Group

@@ -7,7 +7,8 @@ import click
 from pgregent.api.client import Statuses
 from pgregent.cli.options import format_option, print_json
 from pgregent.cli.problems import warnings
-from pgregent.cli.target import Target, poll_agents_or_fail, target_options
+from pgregent.cli.target import target_options
+from pgregent.client.target import Target, poll_agents_or_fail
 
 
 @click.command("why")

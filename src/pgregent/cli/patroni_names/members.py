@@ -10,8 +10,8 @@ import yaml
 from pgregent.api.client import Statuses
 from pgregent.cli.options import FORMATS, format_option, watch_options
 from pgregent.cli.patroni_names.output import print_documents, print_separated, print_table
-from pgregent.cli.rest import call_rest
-from pgregent.cli.target import Source, Target, poll_agents, target_from
+from pgregent.client.rest import call_rest
+from pgregent.client.target import Source, Target, poll_agents, target_from
 
 _COLUMNS = (
     *("Cluster", "Member", "Host", "Role", "State", "TL"),

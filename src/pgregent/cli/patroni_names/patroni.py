@@ -63,7 +63,7 @@ def command(
 
 def _validate(file: str | None, ignore_listen_port: bool, show: bool) -> None:
     from pgregent.cli.config.check import check_file
-    from pgregent.cli.options import as_yaml
+    from pgregent.client.output import as_yaml
     from pgregent.config.load import format_errors
 
     result = check_file(file, os.environ)

@@ -14,7 +14,7 @@ import click
 
 from pgregent.cli.main import COMMANDS, Commands
 from pgregent.cli.options import confirm
-from pgregent.cli.target import PATRONICTL_VARIABLE, Source
+from pgregent.client.target import PATRONICTL_VARIABLE, Source
 
 _SHARED = (
     *("topology", "dsn", "history", "switchover", "failover", "restart", "reinit", "reload"),

@@ -7,10 +7,11 @@ from typing import IO, Any
 import click
 import psycopg
 
-from pgregent.cli.agent_requests import has_role, role_option
 from pgregent.cli.options import FORMATS, watch_options
 from pgregent.cli.patroni_names.output import Rows, print_documents, print_separated, print_table
-from pgregent.cli.target import Source, Target, poll_agents, target_from
+from pgregent.cli.target import role_option
+from pgregent.client.members import has_role
+from pgregent.client.target import Source, Target, poll_agents, target_from
 from pgregent.core.errors import Refused
 
 _IN_RECOVERY = {"primary": False, "replica": True, "standby": True, "standby-leader": True}

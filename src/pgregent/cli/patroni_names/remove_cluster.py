@@ -15,7 +15,7 @@ from pgregent.agent.open_dcs import keys, open_dcs
 from pgregent.api.client import Statuses
 from pgregent.cli.options import FORMATS, format_option
 from pgregent.cli.patroni_names.members import print_members
-from pgregent.cli.target import Source, poll_agents, target_from
+from pgregent.client.target import Source, poll_agents, target_from
 from pgregent.config.client import load_client
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused

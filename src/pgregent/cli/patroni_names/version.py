@@ -4,8 +4,8 @@ import click
 
 from pgregent import __version__
 from pgregent.api.patroni_documents import COMPATIBLE_VERSION
-from pgregent.cli.rest import call_rest
-from pgregent.cli.target import Source, target_from
+from pgregent.client.rest import call_rest
+from pgregent.client.target import Source, target_from
 from pgregent.core.errors import Refused, Unavailable
 
 

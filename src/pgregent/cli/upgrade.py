@@ -1,0 +1,113 @@
+"""`pgregent upgrade`: change to another major or minor version of PostgreSQL."""
+
+import os
+from functools import partial
+from pathlib import Path
+
+import click
+
+from pgregent.cli.options import confirm, force_option
+from pgregent.cli.target import cluster_argument, target_options
+from pgregent.client.target import Target
+from pgregent.client.upgrade import major, minor, rollback
+from pgregent.client.upgrade.checks import check_members, print_notes
+from pgregent.core.errors import Refused
+
+
+@click.command("upgrade")
+@target_options
+@cluster_argument
+@click.option("--to", metavar="BIN_DIR", help="The new version's bin directory, on every host.")
+@click.option("--check", is_flag=True, help="Only check, and estimate the downtime.")
+@click.option(
+    "--abort", is_flag=True, help="Go back to the old version, if that is still possible."
+)
+@click.option(
+    "--keep", metavar="MEMBER", help="Leave this standby on the old version until --finish."
+)
+@click.option(
+    "--rollback",
+    "rolls_back",
+    is_flag=True,
+    help="Make the kept member the primary, and give up all commits since the upgrade.",
+)
+@click.option("--finish", is_flag=True, help="Remove the old version's data directories.")
+@click.option("--terminate", is_flag=True, help="End sessions that keep a pooler from pausing.")
+@force_option
+def command(
+    target: Target,
+    *,
+    to: str | None,
+    check: bool,
+    abort: bool,
+    keep: str | None,
+    rolls_back: bool,
+    finish: bool,
+    terminate: bool,
+    force: bool,
+) -> None:
+    """Upgrade PostgreSQL on all members, to a new major or minor version.
+
+    Every upgrade begins with the checks of --check, which change nothing.
+
+    For a major version, the primary stops and runs `pg_upgrade --link`, and the standbys link their
+    own files. Writes wait meanwhile. The agents do the work, so Ctrl-C does not stop it; without
+    options, this command shows the progress again. If anything fails before the new version is
+    started, the cluster continues with the old one. After that, --rollback can go back if the
+    upgrade had --keep.
+
+    For a minor version, the standbys restart one at a time, and the primary switches over once. To
+    continue after an interruption, run the command again.
+
+    Exit code 1 if the upgrade was cancelled or is incomplete, and 2 if a check fails.
+    """
+    if (to is not None) + abort + rolls_back + finish > 1:
+        raise Refused("use only one of --to, --abort, --rollback and --finish")
+    given = {"--check": check, "--keep": keep is not None, "--terminate": terminate}
+    if to is None and any(given.values()):
+        raise Refused(f"{next(name for name in given if given[name])} needs --to BIN_DIR")
+    if abort:
+        major.abort(target)
+    elif rolls_back:
+        rollback.run(target, partial(confirm, force=force))
+    elif finish:
+        major.finish(target, partial(confirm, force=force))
+    elif to is None:
+        major.show(target)
+    else:
+        bin_dir = _bin_dir(target, to)
+        notes = rollback.check_kept(target, keep) if keep is not None else []
+        plan = check_members(target, bin_dir)
+        if keep and not plan.is_major:
+            raise Refused("--keep is for a major upgrade; --to with the old directory undoes this")
+        for note in notes:
+            click.echo(note)
+        if not plan.is_major:
+            minor.warn_of_switchover(target, bin_dir, plan)
+        if check or not plan.members:
+            return
+        confirm(f"{target.scope}: upgrade to PostgreSQL {plan.version}?", force)
+        if plan.is_major:
+            major.run(target, bin_dir, plan.version, terminate, keep or "")
+            print_notes(plan.notes)
+        else:
+            minor.run(target, bin_dir, plan, terminate)
+
+
+def _bin_dir(target: Target, given: str) -> str:
+    """Return the absolute path. As `up` does, copy programs that its servers' user cannot reach."""
+    if not given.strip():
+        raise Refused(
+            "--to: found nothing, expected a directory such as /usr/lib/postgresql/18/bin"
+        )
+    path = Path(os.path.abspath(os.path.expanduser(given)))
+    if target.directory is None:
+        return str(path)
+    from pgregent.adapters.postgres.process import installation
+
+    try:
+        path = installation.find_bin_dir(path)
+    except Refused as refused:
+        raise Refused(f"--to: {refused}") from None
+    owner, copies = installation.service_owner(), target.directory.nodes_dir.parent
+    return str(installation.reachable_bin_dir(path, owner, copies))

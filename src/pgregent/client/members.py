@@ -1,0 +1,59 @@
+"""Reads the members' roles and states from the agents' statuses."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from pgregent.api.client import Statuses
+from pgregent.client.target import Target
+from pgregent.core.errors import Refused, Unavailable
+
+
+def select_members(
+    target: Target, statuses: Statuses, names: Sequence[str], role: str = "any"
+) -> list[str]:
+    """Return the members named by the arguments [CLUSTER] [MEMBER]..., or all if none is named,
+    filtered by `role`. Raises Refused."""
+    known = sorted(target.agents)
+    if names[:1] == (target.scope,) and target.scope not in known:
+        names = names[1:]
+    for name in names:
+        if name not in known:
+            raise Refused(f"no member {name!r}; {target.scope} has {', '.join(known)}")
+    chosen = [
+        n for n in names or known if has_role(n, statuses.primary, role, statuses.standby_leader)
+    ]
+    if not chosen:
+        raise Refused(f"--role {role}: none of {', '.join(names or known)} has this role")
+    return chosen
+
+
+def find_member(status: Mapping[str, Any], name: str) -> Mapping[str, Any]:
+    """Return the entry for member `name` in an agent's status, or an empty one."""
+    return next((m for m in status.get("members") or () if m["name"] == name), dict[str, Any]())
+
+
+def state_message(status: Mapping[str, Any]) -> str:
+    """Return the sentence in which the member explains its own state."""
+    return str(find_member(status, status["name"]).get("why", ""))
+
+
+def require_status(name: str, status: Mapping[str, Any] | None) -> Mapping[str, Any]:
+    """Return the member's status. Raises Unavailable if its agent did not answer."""
+    if status is None:
+        raise Unavailable(f"agent {name}", "no answer; check that this agent is running")
+    return status
+
+
+def has_role(name: str, primary: str | None, role: str, standby_leader: str | None = None) -> bool:
+    """True if the member has the role. A standby cluster has a `standby_leader` and no primary."""
+    match role:
+        case "any":
+            return True
+        case "primary":
+            return name == primary
+        case "leader":
+            return name in (primary, standby_leader)
+        case "standby-leader":
+            return name == standby_leader
+        case _:
+            return name not in (primary, standby_leader)

@@ -1,0 +1,39 @@
+"""Prints an operation's progress."""
+
+import sys
+import time
+
+_YAML_WIDTH = 200
+
+
+def say(text: str) -> None:
+    print(text, flush=True)
+
+
+def warn(text: str) -> None:
+    print(text, file=sys.stderr, flush=True)
+
+
+class Steps:
+    """Prints each new step with the seconds since the request."""
+
+    def __init__(self) -> None:
+        self._began, self.last = time.monotonic(), ""
+
+    @property
+    def seconds(self) -> float:
+        """Seconds since the request."""
+        return time.monotonic() - self._began
+
+    def show(self, text: str) -> None:
+        """Print the step, unless it repeats the previous one."""
+        if text != self.last:
+            say(f"{self.seconds:5.1f} s  {text}")
+            self.last = text
+
+
+def as_yaml(value: object) -> str:
+    """Return the value as YAML for people to read and edit."""
+    import yaml
+
+    return yaml.safe_dump(value, sort_keys=False, allow_unicode=True, width=_YAML_WIDTH)

@@ -1,0 +1,221 @@
+"""`pgregent dcs restore --accept-loss`: restore the register, and go on until there is a primary.
+
+The old primary or an election loses the least, so the command waits for them where they can
+succeed. Otherwise it requests what `failover --accept-loss` does, from the member with the most
+WAL. The agents check that request as usual.
+"""
+
+import contextlib
+import time
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+
+from pgregent.api.client import Statuses
+from pgregent.api.signing import ACCEPT_LOSS, RESTORE_DCS
+from pgregent.client.agent_requests import call_agent
+from pgregent.client.follow import Progress
+from pgregent.client.members import state_message
+from pgregent.client.output import Steps
+from pgregent.client.succession import Status, Succession, longest_lease
+from pgregent.client.target import Target, poll_agents
+from pgregent.core.codec import api_address
+from pgregent.core.errors import Refused, Unavailable
+
+_RESTORE_S = 30.0
+_TIMEOUT_S = 60.0
+"""Seconds to wait for a primary, in addition to the old primary's lease."""
+_STUCK_S = 10.0
+"""Seconds after which the command fails if only the operator can help."""
+_REPEAT_S = 2.0
+_POLL_S = 0.2
+_PROMOTE = "`pgregent failover --candidate {} --accept-loss`"
+
+
+def restore_register(target: Target, name: str, seq: int, steps: Steps) -> None:
+    """Have member `name` write its copy `seq` to the DCS. Raises Refused, Unavailable."""
+    call_agent(target, name, RESTORE_DCS, {"seq": seq})
+    steps.show(f"{name} is restoring the DCS keys")
+    asked_at, why = steps.seconds, ""
+    while steps.seconds < _RESTORE_S:
+        time.sleep(_POLL_S)
+        status = poll_agents(target).by_node.get(name)
+        if status is None:
+            why = "its agent does not answer; start it"
+            continue
+        if not status["dcs"]["lost"]:
+            steps.show("the DCS keys are restored")
+            return
+        if status["register"]["seq"] != seq:
+            why = "its copy of the register has changed; check what could be lost"
+            break
+        why = f"{status['dcs']['why'] or 'the DCS does not store them'}; check the DCS"
+        if steps.seconds - asked_at > _REPEAT_S:
+            # An agent drops the request if it has another write under way, or if the write fails.
+            asked_at = steps.seconds
+            with contextlib.suppress(Refused, Unavailable):
+                call_agent(target, name, RESTORE_DCS, {"seq": seq})
+    raise Unavailable(
+        f"member {name}", f"could not restore the DCS keys: {why}, and run the command again"
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _Wait:
+    """What the command is waiting for, and what the operator can do if that does not come."""
+
+    cause: str
+    remedy: str = "see `pgregent why`; the agents keep trying"
+    is_stuck: bool = False
+    """Nothing will change without the operator."""
+
+
+class PrimarySearch:
+    """Follows a restored cluster. `given_up` are the members whose commits the operator has agreed
+    to lose: no loss is accepted while the candidate misses any other member, or one that answers.
+    """
+
+    def __init__(self, target: Target, given_up: Collection[str], steps: Steps) -> None:
+        self._target, self._given_up, self._steps = target, frozenset(given_up), steps
+        self._promoting: tuple[str, Progress] | None = None
+        self._canceled = ""
+
+    def run(self) -> Succession:
+        """Return the cluster once its primary accepts writes. Raises Unavailable."""
+        steps, lease, has_promoted = self._steps, 0.0, False
+        began = hopeful_at = steps.seconds
+        while True:
+            statuses = self._poll()
+            best = statuses.best
+            if best is None or not best.get("register"):
+                wait = _Wait("no agent answers", "start the agents", is_stuck=True)
+            else:
+                cluster, lease = Succession.of(statuses, best), max(lease, longest_lease(best))
+                if cluster.is_served and not cluster.lacks_standbys:
+                    return cluster
+                wait = self._advance(cluster, best)
+                if self._promoting and not has_promoted:
+                    began, has_promoted = steps.seconds, True  # A promotion gets the full time.
+            steps.show(wait.cause)
+            if not wait.is_stuck:
+                hopeful_at = steps.seconds
+            is_late = steps.seconds - began > _TIMEOUT_S + lease
+            if is_late or steps.seconds - hopeful_at > _STUCK_S:
+                raise Unavailable(
+                    f"cluster {self._target.scope}",
+                    f"the DCS keys are restored, but no primary accepts writes after "
+                    f"{steps.seconds:.0f} s: {wait.cause}; {wait.remedy}",
+                )
+            time.sleep(_POLL_S)
+
+    def _poll(self) -> Statuses:
+        """Poll the agents, and note those whose addresses have become known."""
+        statuses = poll_agents(self._target)
+        members = (m for s in statuses.by_node.values() if s for m in s.get("members") or ())
+        found = {m["name"]: at for m in members if (at := api_address(str(m.get("api_url"))))}
+        self._target = replace(self._target, agents={**found, **self._target.agents})
+        return statuses
+
+    def _advance(self, cluster: Succession, best: Status) -> _Wait:
+        name = cluster.register.primary.name
+        if cluster.is_served:
+            return _Wait(
+                f"{name} is the primary, but its commits wait for a synchronous standby",
+                "start a standby, or turn off synchronous_mode_strict with `pgregent edit-config`",
+                is_stuck=len(cluster.members) == 1,
+            )
+        if wait := self._follow_promotion(cluster):
+            return wait
+        if cluster.needs_accepted_loss:
+            return self._promote(cluster)
+        if cluster.has_old_primary and not cluster.register.electing:
+            return _wait_for_primary(cluster, best)
+        if best.get("paused") and not cluster.register.electing:
+            cause = "the cluster is paused, so no election begins"
+            return _Wait(cause, "run `pgregent resume`", is_stuck=True)
+        return _wait_for_election(cluster, best)
+
+    def _follow_promotion(self, cluster: Succession) -> _Wait | None:
+        if self._promoting is None:
+            return None
+        name, progress = self._promoting
+        status = cluster.answers.get(name)
+        if status is None:
+            return _Wait(f"the agent of {name} does not answer", "start it")
+        if not progress.has_ended(status["loss"]["under_way"]):
+            step = state_message(status).removeprefix("failover with accepted loss: ")
+            return _Wait(f"promoting {name}: {step}")
+        self._promoting = None
+        why = "" if status["primary"] == name else status["loss"].get("given_up", "")
+        # The votes can show what the statuses did not. Anything else may be a live primary's
+        # objection, which a second attempt must not override.
+        may_repeat = "has more WAL" in why or "run the command again" in why
+        if why and (not may_repeat or "was still alive" in why):
+            self._canceled = f"the promotion of {name} was canceled: {why}"
+        return None
+
+    def _promote(self, cluster: Succession) -> _Wait:
+        """Request the promotion of the best member, if nothing forbids it."""
+        if not cluster.candidates:
+            return _Wait(
+                f"no member can be promoted ({describe_refusals(cluster)})",
+                f"correct that, then run {_PROMOTE.format('NAME')}",
+            )
+        name = cluster.candidates[0]
+        status, command = cluster.answers[name], _PROMOTE.format(name)
+        missing = [str(member["name"]) for member in status["loss"]["missing"]]
+        if self._canceled:
+            remedy = f"make sure that the old primary is stopped, then run {command}"
+            return _Wait(self._canceled, remedy, is_stuck=True)
+        # One that answers by now is not stopped, as the operator was asked to ensure.
+        if others := sorted(set(missing) - self._given_up.difference(cluster.answers)):
+            return _Wait(
+                f"{name} does not hear from {' and '.join(others)}, which may have more commits",
+                f"bring that back, or give up its commits too, with {command}",
+            )
+        if cluster.refusals[name]:
+            cause = f"{name} cannot be promoted yet ({describe_refusals(cluster)})"
+            return _Wait(cause, f"correct that, then run {command}")
+        payload = {"seq": status["register"]["seq"], "missing": missing}
+        try:
+            call_agent(self._target, name, ACCEPT_LOSS, payload)
+        except (Refused, Unavailable) as error:
+            return _Wait(f"{name} cannot be promoted yet ({error})", f"run {command}")
+        self._promoting = name, Progress()
+        return _Wait(f"no election can succeed: promoting {name}, which has the most WAL")
+
+
+def describe_refusals(cluster: Succession) -> str:
+    """Return what the members say against an accepted loss."""
+    said = (
+        why if why.startswith(f"{name} cannot") else f"{name}: {why}"
+        for name, why in cluster.refusals.items()
+        if why
+    )
+    return "; ".join(said) or "no member reports the end of its WAL"
+
+
+def _wait_for_primary(cluster: Succession, best: Status) -> _Wait:
+    name = cluster.register.primary.name
+    member = cluster.members[name]
+    cause = f"waiting for {name}: {member['why']}"
+    if best.get("paused") and member["state"] == "stopped":
+        return _Wait(cause, "the cluster is paused: run `pgregent resume`", is_stuck=True)
+    if not cluster.register.term:
+        return _Wait(cause)
+    return _Wait(
+        cause,
+        f"see PostgreSQL's log on {name}; if it cannot start, stop the agent of {name}, and unless "
+        f"a standby then takes over, run {_PROMOTE.format('NAME')}",
+    )
+
+
+def _wait_for_election(cluster: Succession, best: Status) -> _Wait:
+    if not cluster.register.term:
+        return _Wait(f"waiting for a leader: {state_message(best)}")
+    if not cluster.candidates:
+        cause = f"no member can be elected ({describe_refusals(cluster)})"
+        return _Wait(cause, "correct that, and the agents elect a primary")
+    name = cluster.candidates[0]
+    if not cluster.register.electing:
+        return _Wait(f"waiting for an election to replace {cluster.register.primary.name}")
+    return _Wait(f"{name}: {state_message(cluster.answers[name])}")

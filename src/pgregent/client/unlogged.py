@@ -1,0 +1,51 @@
+"""Warns before a switchover that it will empty unlogged tables."""
+
+from pgregent.api.client import Statuses
+from pgregent.api.signing import UNLOGGED_TABLES
+from pgregent.client.agent_requests import call_agent
+from pgregent.client.output import warn
+from pgregent.client.target import Target
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.postgres import UnloggedTables
+
+LOOK_UP_S = 3.0
+"""Longer than the agent searches."""
+_KEEP = (
+    "To keep their rows, first run ALTER TABLE … SET LOGGED, or save them with "
+    "`pg_dump --data-only --table` and load them afterwards."
+)
+
+
+def warn_of_unlogged_tables(target: Target, statuses: Statuses, advice: str = _KEEP) -> None:
+    """Print a warning if the primary has unlogged tables with rows, or if that is not known. Never
+    fails: a primary that is unwell is a reason to switch over."""
+    if (primary := statuses.primary) is None:
+        return
+    found = _ask(target, statuses, primary)
+    if found.names:
+        lines = [f"Warning: the switchover will empty these unlogged tables of {primary}:"]
+        lines += [f"  - {_printable(name)}" for name in found.names]
+        lines += ["  - and more"] * found.has_more
+        warn("\n".join([*lines, advice]))
+    if found.failure:
+        warn(
+            f"Warning: a switchover empties unlogged tables; could not check whether {primary} has "
+            f"{'others' if found.names else 'any'}: {_printable(found.failure)}"
+        )
+
+
+def _ask(target: Target, statuses: Statuses, primary: str) -> UnloggedTables:
+    if (status := statuses.by_node.get(primary)) is None:
+        return UnloggedTables(failure="its agent does not answer")
+    if not status.get("finds_unlogged_tables"):
+        return UnloggedTables(failure="its agent is of an older release")
+    try:
+        answer = call_agent(target, primary, UNLOGGED_TABLES, {}, LOOK_UP_S)
+    except (Refused, Unavailable) as error:
+        return UnloggedTables(failure=str(error))
+    return UnloggedTables(tuple(answer["names"]), answer["has_more"], answer["failure"])
+
+
+def _printable(text: str) -> str:
+    """Any user of the database chooses names, and they must not control the terminal."""
+    return "".join(c if c.isprintable() else repr(c)[1:-1] for c in text)

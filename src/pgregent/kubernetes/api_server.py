@@ -1,0 +1,195 @@
+"""Requests to Kubernetes' API server, with the service account of this pod."""
+
+import asyncio
+import base64
+import json
+import os
+import sys
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+
+from pgregent.adapters import http
+from pgregent.adapters.dcs.tls import client_context
+from pgregent.config.types import HostPort
+from pgregent.core.errors import Refused, Unavailable
+
+_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+_TIMEOUT_S = 10.0
+_EXEC_PROTOCOL = "v4.channel.k8s.io"
+_RESULT_CHANNEL = 3
+_CONTAINER = "postgres"
+_JSON = "application/json"
+_PING_S = 30.0
+"""Keeps load balancers from closing the connection of a silent command."""
+
+Object = dict[str, Any]
+
+
+class _NotFound(Unavailable):
+    pass
+
+
+class ApiServer:
+    """The objects of this pod's namespace. Methods raise Refused if the service account lacks a
+    right or the request is invalid, and Unavailable for anything that may pass."""
+
+    def __init__(self) -> None:
+        """Raises Refused."""
+        try:
+            host, port = (os.environ[f"KUBERNETES_SERVICE_{name}"] for name in ("HOST", "PORT"))
+            self._url = f"https://{HostPort(host, int(port))}"
+            self._namespace = (_ACCOUNT / "namespace").read_text().strip()
+        except (KeyError, ValueError, OSError):
+            raise Refused(
+                "found no Kubernetes service account; this command works only in the Helm chart's "
+                "Jobs"
+            ) from None
+        self._tls = client_context("kubernetes", _ACCOUNT / "ca.crt", None, None)
+
+    def stateful_set(self, name: str) -> Object | None:
+        return self._find("apis/apps/v1", f"statefulsets/{name}")
+
+    def delete_stateful_set(self, name: str, uid: str) -> None:
+        """Begin to delete exactly this one, but not its pods."""
+        options = {"propagationPolicy": "Orphan", "preconditions": {"uid": uid}}
+        self._request("DELETE", "apis/apps/v1", f"statefulsets/{name}", options)
+
+    def claims(self) -> list[Object]:
+        return self._request("GET", "api/v1", "persistentvolumeclaims")["items"]
+
+    def resize_claim(self, name: str, size: str) -> None:
+        patch = {"spec": {"resources": {"requests": {"storage": size}}}}
+        path = f"persistentvolumeclaims/{name}"
+        self._request("PATCH", "api/v1", path, patch, "application/merge-patch+json")
+
+    def secret(self, name: str) -> dict[str, bytes] | None:
+        if (found := self._find("api/v1", f"secrets/{name}")) is None:
+            return None
+        return {key: base64.b64decode(text or "") for key, text in found.get("data", {}).items()}
+
+    def apply_secret(
+        self, metadata: Object, data: Mapping[str, bytes], more: Mapping[str, object]
+    ) -> None:
+        """Create or replace a Secret. Unlike with POST, a Role can limit this to certain names."""
+        encoded = {key: base64.b64encode(value).decode() for key, value in data.items()}
+        body = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": encoded, **more}
+        path = f"secrets/{metadata['name']}?fieldManager=pgregent&force=true"
+        self._request("PATCH", "api/v1", path, body, "application/apply-patch+yaml")
+
+    def jobs(self, selector: str) -> list[Object]:
+        return self._request("GET", "apis/batch/v1", f"jobs?labelSelector={selector}")["items"]
+
+    def delete_job(self, name: str) -> None:
+        options = {"propagationPolicy": "Background"}
+        self._request("DELETE", "apis/batch/v1", f"jobs/{name}", options)
+
+    def pods(self, selector: str) -> list[Object]:
+        return self._request("GET", "api/v1", f"pods?labelSelector={selector}")["items"]
+
+    def evict(self, pod: str, uid: str) -> None:
+        """Delete exactly this pod, if its disruption budget allows that."""
+        eviction = {
+            "apiVersion": "policy/v1",
+            "kind": "Eviction",
+            "metadata": {"name": pod},
+            "deleteOptions": {"preconditions": {"uid": uid}},
+        }
+        self._request("POST", "api/v1", f"pods/{pod}/eviction", eviction)
+
+    def execute(self, pod: str, argv: Sequence[str]) -> None:
+        """Run a program in a member's pod, and print its output. Raises Unavailable unless it
+        succeeds."""
+        self._execute(pod, argv, _print)
+
+    def output(self, pod: str, argv: Sequence[str]) -> bytes:
+        """Like `execute`, but return the output."""
+        chunks: list[bytes] = []
+        self._execute(pod, argv, chunks.append)
+        return b"".join(chunks)
+
+    def read_files(self, pod: str, paths: Sequence[str]) -> bytes:
+        return self.output(pod, ("cat", *paths))
+
+    def _execute(self, pod: str, argv: Sequence[str], receive: Callable[[bytes], None]) -> None:
+        query = [("container", _CONTAINER), ("stdout", "true"), ("stderr", "true")]
+        query += [("command", word) for word in argv]
+        url = self._url_of("api/v1", f"pods/{pod}/exec")
+
+        async def follow() -> bytes:
+            result = b""
+            async with (
+                self._session() as session,
+                session.ws_connect(
+                    url, params=query, protocols=(_EXEC_PROTOCOL,), heartbeat=_PING_S
+                ) as socket,
+            ):
+                async for message in socket:
+                    frame: bytes = message.data if message.type is aiohttp.WSMsgType.BINARY else b""
+                    if frame and frame[0] == _RESULT_CHANNEL:
+                        result += frame[1:]
+                    else:
+                        receive(frame[1:])
+            return result
+
+        status = _parse_object(asyncio.run(follow()))
+        if status.get("status") != "Success":
+            why = status.get("message") or "the connection was lost, so the result is unknown"
+            raise Unavailable(f"pod {pod}", f"`{' '.join(argv)}` failed: {why}")
+
+    def _find(self, group: str, path: str) -> Object | None:
+        try:
+            return self._request("GET", group, path)
+        except _NotFound:
+            return None
+
+    def _request(
+        self, method: str, group: str, path: str, body: object = None, content_type: str = _JSON
+    ) -> Object:
+        url, headers = self._url_of(group, path), {"Content-Type": content_type}
+
+        async def send() -> tuple[int, bytes]:
+            async with (
+                self._session() as session,
+                session.request(method, url, json=body, headers=headers) as response,
+            ):
+                return response.status, await response.read()
+
+        code, content = asyncio.run(send())
+        answer = _parse_object(content)
+        if code < 300 and answer:
+            return answer
+        message = answer.get("message") or f"HTTP status {code}"
+        if code in (403, 422):
+            raise Refused(f"{method} {path}: {message}")
+        failure = _NotFound if code == 404 else Unavailable
+        raise failure("API server", f"{method} {path}: {message}")
+
+    def _url_of(self, group: str, path: str) -> str:
+        return f"{self._url}/{group}/namespaces/{self._namespace}/{path}"
+
+    @asynccontextmanager
+    async def _session(self) -> AsyncGenerator[aiohttp.ClientSession]:
+        try:
+            async with http.session(self._tls, _TIMEOUT_S) as session:
+                # Kubelet replaces the token from time to time.
+                token = (_ACCOUNT / "token").read_text().strip()
+                session.headers["Authorization"] = f"Bearer {token}"
+                yield session
+        except (aiohttp.ClientError, OSError) as error:
+            raise Unavailable("API server", str(error) or "no answer") from None
+
+
+def _print(output: bytes) -> None:
+    sys.stdout.buffer.write(output)
+    sys.stdout.buffer.flush()
+
+
+def _parse_object(content: bytes) -> Object:
+    try:
+        return dict(json.loads(content))
+    except (TypeError, ValueError):
+        return {}

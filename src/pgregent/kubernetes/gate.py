@@ -1,0 +1,116 @@
+"""The gate in a pod: finds the agents, subscribes to them, and routes by the newest register.
+
+Pods get new addresses, and DNS may serve the old ones for 30 s. So the gate asks the agents for the
+members' addresses: any one of them through their Service, and all that it is connected to. The
+second way needs nothing of Kubernetes' control plane.
+"""
+
+import asyncio
+import logging
+import socket
+import ssl
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import closing
+from functools import partial
+from typing import Any
+
+import uvloop
+
+from pgregent.adapters import http
+from pgregent.adapters.entry.gate import Gate
+from pgregent.adapters.entry.route_feed import REFRESH_S, RouteFeed, stop_signal
+from pgregent.adapters.peers.auth import derive_key
+from pgregent.adapters.peers.channel import PeerChannel
+from pgregent.api.query_peers import TIMEOUT_S, get_json
+from pgregent.core.codec import api_address
+from pgregent.core.routes import Address, Routes
+from pgregent.kubernetes.credentials import AGENT_PORT, Credentials
+from pgregent.ports.keyring import Keyring
+from pgregent.watchers.log import UnreachableAgents, configure_log
+
+log = logging.getLogger("pgregent")
+
+_READ_WRITE, _READ_ONLY = ("*", 5432), ("*", 5433)
+_ASK_EVERY_S = 1.0
+
+
+def run_gate(release: str, credentials: Credentials, hold_timeout: float) -> None:
+    """Run until SIGTERM or SIGINT. Raises Refused."""
+    configure_log()
+    uvloop.run(_run(release, credentials, hold_timeout))
+
+
+async def _run(release: str, credentials: Credentials, hold_timeout: float) -> None:
+    gate, tls, shown = Gate(hold_timeout=hold_timeout), credentials.tls(), ""
+
+    def set_routes(routes: Routes) -> None:
+        nonlocal shown
+        gate.set_routes(routes)
+        text = f"holding new connections: {routes.reason}"
+        if routes.primary is not None:
+            text = f"the primary is {routes.primary[0]} (term {routes.term})"
+        text += routes.lag_note
+        if text != shown:
+            log.info("%s", shown := text)
+
+    def key() -> bytes:
+        return derive_key(credentials.secret(), release)
+
+    feed = RouteFeed(set_routes)
+    me = f"gate-{socket.gethostname()}"
+    channel = PeerChannel(me, Keyring(key(), key), feed.on_peer, subscriber=True, tls=tls)
+    stop = stop_signal()
+    await channel.start()
+    roots = await asyncio.start_server(partial(_send_roots, credentials), port=AGENT_PORT)
+    following = asyncio.create_task(_follow_members(release, channel, tls))
+    following.add_done_callback(lambda _: stop.set())
+    try:
+        # The open port makes the pod ready: a gate that reaches no agent must not get clients.
+        while not feed.recent_members() and not stop.is_set():  # noqa: ASYNC110
+            await asyncio.sleep(REFRESH_S)
+        await gate.start(_READ_WRITE, _READ_ONLY)
+        await feed.refresh_until(stop)
+        if following.done():
+            following.result()
+    finally:
+        following.cancel()
+        roots.close()
+        await channel.close()
+        await gate.close()
+
+
+def _send_roots(
+    credentials: Credentials, _: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> None:
+    """Show which CAs this gate trusts. The update Job waits for that before it uses a new one."""
+    with closing(writer):
+        writer.write((credentials.directory / "ca.crt").read_bytes())
+
+
+async def _follow_members(release: str, channel: PeerChannel, tls: ssl.SSLContext) -> None:
+    """Keep the channel's addresses current, until cancelled."""
+    service, unreachable = f"{release}-agents", UnreachableAgents()
+    known: dict[str, Address] = {}
+    log.info("waiting for an agent behind the Service %s", service)
+    async with http.session(tls, TIMEOUT_S) as session:
+        while True:
+            asked, missing = [(service, AGENT_PORT)], channel.reasons()
+            unreachable.log(missing)
+            if missing:
+                asked += (address for name, address in known.items() if name not in missing)
+            urls = (f"https://{host}:{port}/pgregent/status" for host, port in asked)
+            answers = await asyncio.gather(*(get_json(session, url) for url in urls))
+            if statuses := [answer for answer in answers if answer.get("scope") == release]:
+                known = merge_addresses(known, channel.reasons(), statuses)
+                channel.set_peers(known)
+            await asyncio.sleep(_ASK_EVERY_S / 2 if missing else _ASK_EVERY_S)
+
+
+def merge_addresses(
+    known: Mapping[str, Address], missing: Collection[str], statuses: Iterable[Mapping[str, Any]]
+) -> dict[str, Address]:
+    """Return the agents' addresses. A connected agent keeps its address. Each `missing` or new one
+    gets that of its latest heartbeat in `statuses`, and is dropped if they do not list it."""
+    members = sorted((m for s in statuses for m in s["members"]), key=lambda m: m["beat"])
+    listed = {m["name"]: address for m in members if (address := api_address(m["api_url"]))}
+    return listed | {name: address for name, address in known.items() if name not in missing}

@@ -1,0 +1,124 @@
+"""A Helm release of the chart, as its Jobs see it: the members' pods and their agents."""
+
+import ssl
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from typing import TypeVar
+
+from pgregent.api.client import Status
+from pgregent.client.output import Steps
+from pgregent.client.target import Target, poll_agents
+from pgregent.core.errors import Unavailable
+from pgregent.kubernetes.api_server import ApiServer, Object
+from pgregent.kubernetes.credentials import AGENT_PORT, Credentials
+
+T = TypeVar("T")
+_POLL_S = 0.5
+
+
+class NoRetry(Unavailable):
+    """A failure that `Release.retry` passes on."""
+
+
+@dataclass(frozen=True, slots=True)
+class Pod:
+    """A pod. For a member, `revision` names the version of the StatefulSet's template."""
+
+    uid: str
+    revision: str
+    ready: bool
+    deleted: bool
+    running: bool
+    """Whether its container runs."""
+    address: str
+
+
+@dataclass(frozen=True, slots=True)
+class Members:
+    """The pods at one moment, and the answers of their agents, by name."""
+
+    pods: Mapping[str, Pod]
+    target: Target
+    statuses: Mapping[str, Status | None]
+    leader: str
+    """The primary or standby leader according to the newest register; empty if there is none."""
+
+    def leader_status(self) -> Status:
+        """Return the status of the leader. Raises Unavailable unless it does its job."""
+        status = self.statuses.get(self.leader)
+        if status is None:
+            why = f"{self.leader} does not answer" if self.leader else "no agent knows one"
+            raise Unavailable("primary", why)
+        if not (status["serving"] or status["standby_leader"]):
+            raise Unavailable("primary", status["why"])
+        return status
+
+
+class Release:
+    """`timeout` limits each wait, in seconds."""
+
+    def __init__(self, name: str, credentials: Credentials, timeout: float) -> None:
+        """Raises Refused."""
+        self.name, self.timeout = name, timeout
+        self.api = ApiServer()
+        self.steps = Steps()
+        self.credentials = credentials
+
+    @cached_property
+    def _tls(self) -> ssl.SSLContext:
+        return self.credentials.tls()
+
+    def labels(self, component: str) -> dict[str, str]:
+        labels = {"name": "pgregent", "instance": self.name, "component": component}
+        return {f"app.kubernetes.io/{key}": value for key, value in labels.items()}
+
+    def selector(self, component: str) -> str:
+        return ",".join(f"{key}={value}" for key, value in self.labels(component).items())
+
+    def pods(self, component: str) -> dict[str, Pod]:
+        """Raises Unavailable."""
+        return {p["metadata"]["name"]: _pod(p) for p in self.api.pods(self.selector(component))}
+
+    def members(self) -> Members:
+        """Raises Unavailable."""
+        pods = self.pods("member")
+        agents = {name: (pod.address, AGENT_PORT) for name, pod in pods.items() if pod.address}
+        directory, secret = self.credentials.directory, self.credentials.secret
+        target = Target(self.name, directory, agents, secret, tls=self._tls)
+        statuses = poll_agents(target)
+        leader = statuses.standby_leader or statuses.primary or ""
+        return Members(pods, target, statuses.by_node, leader)
+
+    def wait_for(self, attempt: Callable[[Members], T]) -> T:
+        """Like `retry`, with the members' present state for each attempt."""
+        return self.retry(lambda: attempt(self.members()))
+
+    def retry(self, attempt: Callable[[], T]) -> T:
+        """Repeat `attempt` while it raises Unavailable, and print why. Raises Unavailable."""
+        deadline = time.monotonic() + self.timeout
+        while True:
+            try:
+                return attempt()
+            except NoRetry:
+                raise
+            except Unavailable as error:
+                if time.monotonic() > deadline:
+                    why = f"gave up after {self.timeout:g} s: {error}"
+                    raise Unavailable(self.name, why) from None
+                self.steps.show(f"waiting: {error}")
+            time.sleep(_POLL_S)
+
+
+def _pod(pod: Object) -> Pod:
+    metadata, status = pod["metadata"], pod["status"]
+    conditions = status.get("conditions", ())
+    return Pod(
+        metadata["uid"],
+        metadata["labels"].get("controller-revision-hash", ""),
+        ready=any((c["type"], c["status"]) == ("Ready", "True") for c in conditions),
+        deleted="deletionTimestamp" in metadata,
+        running=any("running" in c["state"] for c in status.get("containerStatuses", ())),
+        address=status.get("podIP", ""),
+    )

@@ -1,0 +1,114 @@
+"""`pgregent adopt`: takes over a host from Patroni, on disk and in the DCS."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from pgregent.adapters.postgres import conf_format, tablespaces
+from pgregent.adapters.postgres.adoption import patroni_files
+from pgregent.adapters.postgres.conf.auto_conf import read_owned_settings
+from pgregent.adapters.postgres.datadir import roles
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.agent.patroni_keys.reader import read_patroni_state
+from pgregent.client.output import say
+from pgregent.config.schema import AgentConfig
+from pgregent.core.codec import encode
+from pgregent.core.errors import Refused
+from pgregent.core.migration.adoption import NothingToDo, TakeOver
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Incarnation
+from pgregent.migration.plan import plan_adoption
+from pgregent.migration.scope import Scope, open_scope
+from pgregent.ports.patroni_keys import HasPatroniKeys
+
+_KEY_TTL_S = 10
+"""The TTL in seconds that `patroni_keys` requires. Unused: this command only removes keys."""
+
+
+async def adopt_host(config: AgentConfig) -> None:
+    """Take over this host from Patroni. Raises Refused, Unavailable."""
+
+    async with open_scope(config) as scope:
+        found = await plan_adoption(scope)
+        plan = found.plan
+        if isinstance(plan, NothingToDo):
+            say(f"nothing to be done: {plan.why}")
+            return
+        back_up_files(scope, found.server)
+        scope.store.save(plan.durable)
+        if isinstance(plan, TakeOver) and not plan.register.follows:
+            roles.request_creation(found.server.data_dir, found.server.owner)
+        if isinstance(plan, TakeOver):
+            await write_register(scope, plan, found.changes)
+        # Remove the key `leader` late: it may be the only record of which member was the primary.
+        await remove_stale_keys(scope, found.stopped)
+        await create_member_keys(scope, plan.durable.incarnation, found.standbys)
+        if isinstance(plan, TakeOver):
+            # Saved last: once the register is on disk, a repeated `adopt` has nothing to do.
+            scope.store.save(replace(plan.durable, register=plan.register))
+        others = ", then do the same on the other hosts" if isinstance(plan, TakeOver) else ""
+        say(f"{config.name} is adopted as {found.role}: start its agent{others}")
+
+
+def back_up_files(scope: Scope, server: ServerConfig) -> None:
+    """Lock the state directory, and back up the files that the agent overwrites. Raises Refused."""
+    if not scope.locked:
+        scope.lock()
+        if scope.store.exists():
+            raise Refused("another `adopt` or an agent ran concurrently; run this command again")
+    if found := tablespaces.mount_point_problem(server.data_dir):
+        say(f"warning: {found}")
+    kept = patroni_files.back_up(server)
+    say(f"PostgreSQL's configuration files are backed up in {kept}")
+    for name, value in read_owned_settings(server.data_dir, conf_format.CLUSTER_WIDE):
+        say(
+            f"ALTER SYSTEM has set {name} = {value}, which has no effect: the dynamic "
+            f"configuration sets {name} for all members"
+        )
+
+
+async def remove_stale_keys(scope: Scope, stopped: frozenset[str]) -> None:
+    """Remove the keys of stopped Patroni processes: no agent starts while they exist."""
+    if not stopped or not isinstance(scope.dcs, HasPatroniKeys):
+        return
+    names = ", ".join(sorted(stopped))
+    say(f"Patroni is stopped on {names} (REST port closed); removing its keys")
+    keys, leader = scope.dcs.patroni_keys(_KEY_TTL_S), f"{scope.base}/leader"
+    members = (f"{scope.base}/members/{name}" for name in stopped)
+    for key, found in (await keys.read((leader, *members))).items():
+        # A Patroni that was started meanwhile has written its key again.
+        theirs = key != leader or found.value.decode(errors="replace") in stopped
+        if theirs and key in scope.entries and found.value == scope.entries[key].value:
+            await keys.remove(key, found)
+
+
+async def write_register(scope: Scope, plan: TakeOver, changed: Mapping[str, Any]) -> None:
+    """Write the register, and name the primary in Patroni's keys for reruns and for agents."""
+    await scope.dynamic.patch_with_retry(changed)
+    if plan.register.follows:
+        # From now on, a line in this key means that Patroni has promoted a member again.
+        await scope.dcs.put(f"{scope.base}/history", b"[]")
+    elif read_patroni_state(scope.entries, scope.base).primary != plan.register.primary.name:
+        sync = {"leader": plan.register.primary.name, "sync_standby": None, "quorum": 0}
+        await scope.dcs.put(f"{scope.base}/sync", json.dumps(sync).encode())
+    if scope.register != plan.register:
+        await scope.replace_register(plan.expected, plan.register)
+
+
+async def create_member_keys(scope: Scope, me: Incarnation, standbys: tuple[str, ...]) -> None:
+    """Create the members' keys before their agents run, so that the primary keeps their slots."""
+    for name in standbys:
+        unknown = Record(Incarnation(name, ""), 0, PgState.UNKNOWN)
+        await scope.dcs.cas(scope.keys.member(name), 0, encode(unknown))
+    address, api = scope.config.postgresql.address, scope.config.restapi
+    record = Record(
+        me,
+        1,
+        PgState.UNKNOWN,
+        host=address.host,
+        port=address.port,
+        api_url=f"{api.scheme}://{api.address}/patroni",
+    )
+    await scope.dcs.put(scope.keys.member(me.name), encode(record))

@@ -1,0 +1,163 @@
+"""Decides whether and how a host can be adopted, and what that changes."""
+
+import os
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+from pgregent.adapters.postgres.adoption import unmanaged
+from pgregent.adapters.postgres.preflight import check_data_dir, check_files, check_parameters
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.agent.patroni_keys.reader import read_patroni_state
+from pgregent.config.dynamic import Dcs as Dynamic
+from pgregent.config.parameters import is_weak_commit
+from pgregent.config.timers import member_timing
+from pgregent.core.errors import Refused
+from pgregent.core.migration.adoption import (
+    DataDir,
+    Join,
+    NothingToDo,
+    PatroniState,
+    TakeOver,
+    adopt,
+)
+from pgregent.core.migration.standby_adoption import adopt_standby
+from pgregent.core.tolerance import describe_tolerance
+from pgregent.core.types.durable import Durable
+from pgregent.migration.scope import Scope
+from pgregent.migration.stale_keys import find_stopped_patronis
+
+UNLIMITED = {"max_slot_wal_keep_size": -1}
+
+
+@dataclass(frozen=True, slots=True)
+class AdoptionPlan:
+    """An adoption that passed all checks, with the data needed to carry it out."""
+
+    plan: TakeOver | Join | NothingToDo
+    server: ServerConfig
+    changes: Mapping[str, Any]
+    """What changes in the dynamic configuration."""
+    warnings: tuple[str, ...]
+    """Warnings about ignored keys in the dynamic configuration."""
+    standbys: tuple[str, ...]
+    """The members that stream from this server."""
+    stopped: frozenset[str]
+    """The members whose Patroni is stopped, although their keys are still in the DCS."""
+    synchronous: bool
+    maximum_lag: int | None
+    """maximum_lag_on_failover, if it applies: only with asynchronous replication."""
+    tolerance: str
+    """Which network faults the cluster rides out."""
+
+    @property
+    def role(self) -> str:
+        if not isinstance(self.plan, TakeOver):
+            return "a standby"
+        return "the standby cluster's leader" if self.plan.register.follows else "the primary"
+
+
+async def plan_adoption(scope: Scope, *, patroni_runs: bool = False) -> AdoptionPlan:
+    """Plan the adoption of this host. Raises Unavailable, and Refused, also if Patroni is running,
+    unless `patroni_runs` allows that."""
+    name = scope.config.name
+    patroni_state = read_patroni_state(
+        scope.entries, scope.base, leader_counts=not _is_register_active(scope)
+    )
+    stopped = await find_stopped_patronis(scope.entries, scope.base, patroni_state.running)
+    running = () if patroni_runs else tuple(n for n in patroni_state.running if n not in stopped)
+    before, _ = await scope.dynamic.read()
+    changed = dynamic_config_changes(before)
+    dynamic = await scope.dynamic.preview(_changes_for_this_member(scope, changed))
+    server = await check_server(scope, dynamic.dcs)
+    seen, own = await unmanaged.inspect(server), scope.store.load(name)
+    if seen.data.is_standby and own.register is None:
+        await _check_member_name(name, server)
+    if _is_standby_cluster(scope, dynamic.dcs):
+        changed = {**changed, "pause": None}
+    patroni_state = replace(patroni_state, running=running)
+    plan = _plan(scope, dynamic.dcs, patroni_state, seen.data, own, patroni_runs=patroni_runs)
+    synchronous = dynamic.dcs.synchronous_mode != "off"
+    unlimited = synchronous or _is_standby_cluster(scope, dynamic.dcs)
+    limit = None if unlimited else dynamic.dcs.maximum_lag_on_failover
+    line = describe_tolerance(member_timing(scope.config, dynamic.dcs))
+    return AdoptionPlan(
+        plan, server, changed, dynamic.warnings, seen.standbys, stopped, synchronous, limit, line
+    )
+
+
+def _is_register_active(scope: Scope) -> bool:
+    """True if the register exists and has not been released to Patroni."""
+    return scope.register is not None and not scope.register.is_released_to_patroni
+
+
+def _is_standby_cluster(scope: Scope, dynamic: Dynamic) -> bool:
+    if scope.register is not None and _is_register_active(scope):
+        return scope.register.follows
+    return dynamic.standby_cluster.is_configured
+
+
+def _plan(
+    scope: Scope,
+    dynamic: Dynamic,
+    patroni_state: PatroniState,
+    data: DataDir,
+    own: Durable,
+    *,
+    patroni_runs: bool,
+) -> TakeOver | Join | NothingToDo:
+    if _is_standby_cluster(scope, dynamic):
+        return adopt_standby(own, data, patroni_state, scope.register, now=time.time())
+    if patroni_runs and data.is_standby and not _is_register_active(scope):
+        return Join(own)  # Its primary is adopted first.
+    strict = dynamic.synchronous_mode_strict
+    return adopt(own, data, patroni_state, scope.register, now=time.time(), strict=strict)
+
+
+async def _check_member_name(name: str, server: ServerConfig) -> None:
+    """Raise Refused if this standby streams under another member's name."""
+    found = await unmanaged.read_application_name(server)
+    if found not in ("", name):
+        raise Refused(
+            f"the data directory belongs to member {found}, according to its primary_conninfo: "
+            "correct `name`, or use that member's file"
+        )
+
+
+async def check_server(scope: Scope, dynamic: Dynamic) -> ServerConfig:
+    """Run an agent's startup checks, and return the server's settings. Raises Refused."""
+    data_dir = scope.data_dir
+    check_data_dir(data_dir, scope.bin_dir, "")
+    if not (data_dir / "PG_VERSION").exists():
+        raise Refused("no data directory to adopt; start the agent, which clones the primary")
+    server = scope.server(dynamic)
+    check_parameters(server.parameters)
+    await check_files(server)
+    runs_as = server.owner.uid if server.owner is not None else os.geteuid()
+    if (owner := data_dir.stat().st_uid) != runs_as:
+        raise Refused(
+            f"the data directory belongs to user {owner}, and an agent started by this user would "
+            f"run PostgreSQL as {runs_as}: run both as user {owner}"
+        )
+    return server
+
+
+def dynamic_config_changes(before: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the changes to the dynamic configuration `before`: slots keep WAL without a limit, as
+    under Patroni, and a weak synchronous_commit is removed. Patroni's pause stays until the
+    primary's agent starts; a standby cluster has no primary, so the caller removes it there."""
+    shared: Mapping[str, Any] = before.get("postgresql") or {}
+    parameters: Mapping[str, Any] = shared.get("parameters") or {}
+    changed: dict[str, Any] = {n: v for n, v in UNLIMITED.items() if n not in parameters}
+    if is_weak_commit(parameters.get("synchronous_commit")):
+        changed["synchronous_commit"] = None
+    return {"postgresql": {"parameters": changed}}
+
+
+def _changes_for_this_member(scope: Scope, changed: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the changes as they apply on this member: without Patroni's cluster-wide callbacks if
+    its file has its own. The DCS keeps them for a return to Patroni."""
+    if not scope.config.postgresql.callbacks.commands:
+        return changed
+    return {**changed, "postgresql": {**changed["postgresql"], "callbacks": None}}

@@ -1,0 +1,107 @@
+"""`pgregent release`: returns a host to Patroni, with its data."""
+
+import json
+import time
+from pathlib import Path
+
+from pgregent.adapters.postgres.adoption import patroni_files
+from pgregent.adapters.postgres.atomic_files import fsync_dir
+from pgregent.adapters.postgres.postmaster import postmaster_of
+from pgregent.adapters.postgres.process.guard_client import is_guard_running
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
+from pgregent.agent.patroni_keys.reader import read_patroni_state, running_agents
+from pgregent.client.output import say
+from pgregent.config.schema import AgentConfig
+from pgregent.core.errors import Refused
+from pgregent.core.migration.release import Release, Stopped, release
+from pgregent.core.types.durable import Stage
+from pgregent.migration.scope import Scope, open_scope
+
+
+async def release_host(config: AgentConfig) -> None:
+    """Return this host to Patroni. Raises Refused, Unavailable."""
+
+    async with open_scope(config) as scope:
+        if scope.register and scope.register.is_released_to_patroni and not scope.locked:
+            say("nothing to be done: this host was already released to Patroni")
+            return
+        if is_guard_running(scope.state_dir):
+            raise Refused(
+                "PostgreSQL still runs under its guard because its agent was killed or got "
+                "SIGUSR1; start the agent again, then stop it with SIGTERM"
+            )
+        postmaster = postmaster_of(scope.data_dir)
+        own_files = scope.server(config.bootstrap.dcs)
+        if postmaster is not None and patroni_files.is_managed(own_files):
+            raise Refused(f"PostgreSQL is still running (process {postmaster}); stop it first")
+        control = _read_control_file(scope)
+        plan = release(
+            scope.store.load(config.name),
+            _shutdown_state(scope, control),
+            scope.register,
+            live=running_agents(scope.entries, scope.base),
+            patroni=read_patroni_state(scope.entries, scope.base),
+        )
+        dynamic = await scope.dynamic.load(say)
+        server = scope.server(dynamic)
+        if plan is not None:
+            await _release_register(scope, plan, control)
+        _restore_files(scope, server)
+        if dynamic.pause:
+            say("the cluster is paused: Patroni starts nothing until `patronictl resume`")
+
+
+def _shutdown_state(scope: Scope, control: ControlData | None) -> Stopped:
+    if control is None:
+        return Stopped(0, clean=False, was_primary=False)
+    primary = control.state == "shut down" and not (scope.data_dir / "standby.signal").exists()
+    return Stopped(control.timeline, control.shut_down, primary)
+
+
+def _read_control_file(scope: Scope) -> ControlData | None:
+    if not (scope.data_dir / "PG_VERSION").exists():
+        return None
+    return controldata(scope.bin_dir, scope.data_dir)
+
+
+async def _release_register(scope: Scope, plan: Release, control: ControlData | None) -> None:
+    """Write Patroni's keys, then release the register. After that, Patroni may be started.
+
+    The keys allow only this host to become Patroni's first primary. Patroni would promote any
+    standby in the key `sync`, but pgregent's quorum does not put every commit on each of them. If
+    this host was not the primary, the keys stay as Patroni or another `release` wrote them.
+    """
+    sync = {"leader": scope.config.name, "sync_standby": None, "quorum": 0}
+    status = {"optime": control.checkpoint_lsn if control is not None else 0}
+    patroni_keys = {"sync": sync, "status": status}
+    for key, value in patroni_keys.items() if plan.is_last_primary else ():
+        await scope.dcs.put(f"{scope.base}/{key}", json.dumps(value).encode())
+    await scope.replace_register(plan.expected, plan.register)
+
+
+def _restore_files(scope: Scope, server: ServerConfig) -> None:
+    """Restore Patroni's files. Rename the state directory last, so that an interrupted command can
+    be run again."""
+
+    name, stage = scope.config.name, scope.store.load(scope.config.name).stage
+    has_data = (scope.data_dir / "PG_VERSION").exists()
+    if has_data and stage is not Stage.NONE:
+        aside = _set_aside(scope.data_dir, "aside")
+        say(f"{name} was being rebuilt ({stage.value}): its incomplete data is in {aside}")
+    elif has_data:
+        patroni_files.restore(server, scope.config.postgresql.custom_conf)
+    if scope.locked:
+        aside = _set_aside(scope.state_dir, "released")
+        say(f"pgregent's state directory was renamed to {aside}")
+    say(
+        f"{name} is released to Patroni; release the other hosts, then start Patroni, on the last "
+        "primary's host first"
+    )
+
+
+def _set_aside(path: Path, suffix: str) -> Path:
+    aside = path.with_name(f"{path.name}.{suffix}-{time.strftime('%Y%m%dT%H%M%S')}")
+    path.rename(aside)
+    fsync_dir(path.parent)
+    return aside
