@@ -10,7 +10,7 @@ from pgregent.api.status import status
 from pgregent.api.ui.view import view
 from pgregent.cli import list as list_command
 from pgregent.cli import why
-from pgregent.cli.problems import warnings
+from pgregent.client.members import warnings
 from pgregent.core.state import State
 from pgregent.core.state.peer import Peer
 from pgregent.core.types.observation import Problem

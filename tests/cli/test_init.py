@@ -10,9 +10,9 @@ import yaml
 from click.testing import CliRunner
 
 from pgregent.cli.main import main
-from pgregent.cli.member_files import load_members
 from pgregent.config.load import load, load_config
 from pgregent.core.errors import Refused
+from pgregent.hosts.member_files import load_members
 from pgregent.hosts.merge import plan_update
 
 pytestmark = pytest.mark.needs("openssl")

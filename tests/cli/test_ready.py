@@ -13,13 +13,14 @@ import psycopg
 import pytest
 
 from pgregent.adapters.postgres.atomic_files import Owner
+from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.postgres.process.installation import service_owner
 from pgregent.adapters.postgres.process.tools import initdb
 from pgregent.adapters.processes import descendants, is_alive
 from pgregent.api.client import Statuses
 from pgregent.core.codec import plain
 from pgregent.core.types.register import Incarnation, SyncSet
-from pgregent.up import plan, processes
+from pgregent.up import plan
 from pgregent.up.cluster_dir import ClusterDir, write_file
 from pgregent.up.create import make_cluster
 from pgregent.up.ready import is_redundant, make_ready
@@ -88,7 +89,7 @@ async def test_the_application_can_write_when_it_is_ready(
         assert row == (False, False)
     assert await make_ready(served, statuses("n1")) is None
 
-    assert processes.postmaster_pid(served.data_dir("n1")) == postmaster.pid
+    assert postmaster_of(served.data_dir("n1")) == postmaster.pid
     # More than these may be there for a moment: sessions that are just ending.
     below = descendants(postmaster.pid)
     assert sum(is_alive(pid) for pid in below) >= 3
@@ -98,7 +99,7 @@ async def test_a_stale_postmaster_pid_is_ignored(served: ClusterDir) -> None:
     pid_file = served.data_dir("n1") / "postmaster.pid"
     for content in (f"{os.getpid()}\n", "4194304\n", "", "x\n"):
         pid_file.write_text(content)
-        assert processes.postmaster_pid(served.data_dir("n1")) is None
+        assert postmaster_of(served.data_dir("n1")) is None
 
 
 @pytest.mark.parametrize("standbys", [(), (Incarnation("n2", "b"),)])

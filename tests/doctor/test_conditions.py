@@ -11,7 +11,7 @@ import pytest
 from pgregent.api import metrics
 from pgregent.api.client import Statuses
 from pgregent.api.status import status
-from pgregent.cli.problems import warnings
+from pgregent.client.members import warnings
 from pgregent.core.backoff import Retry
 from pgregent.core.damaged_wal import damage_problem
 from pgregent.core.doctor.facts import Cluster

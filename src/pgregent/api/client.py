@@ -5,6 +5,7 @@ A call takes at most one second, once the hosts' names have been resolved for th
 
 import asyncio
 import json
+import re
 import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -15,6 +16,7 @@ from pgregent.adapters import dns
 TIMEOUT_S = 1.0
 EVENTS_PATH = "/pgregent/events"
 _BYTES_MAX = 4 << 20
+_CODE_HEADER = re.compile(rb"\r\nPgregent-Code: *(\w+)", re.IGNORECASE)
 Status = Mapping[str, Any]
 Event = Mapping[str, Any]
 
@@ -95,7 +97,7 @@ async def _get_json(
     await dns.resolve_first([host])
     try:
         async with asyncio.timeout(TIMEOUT_S):
-            code, body = await request(host, port, "GET", path, tls=tls)
+            code, body, _ = await request(host, port, "GET", path, tls=tls)
         found = json.loads(body) if code == 200 else None
     except (OSError, TimeoutError, ValueError, asyncio.IncompleteReadError):
         return {}
@@ -135,8 +137,9 @@ async def request(
     body: bytes = b"",
     headers: str = "",
     tls: ssl.SSLContext | None = None,
-) -> tuple[int, bytes]:
-    """Send one HTTP/1.0 request, and return the status code and the body.
+) -> tuple[int, bytes, str]:
+    """Send one HTTP/1.0 request, and return the status, the body, and the header with the code
+    of a refusal, which is empty if there is none.
 
     `headers`: lines that end in CR LF. Raises OSError, ValueError, IncompleteReadError.
     """
@@ -154,6 +157,7 @@ async def request(
             content += chunk
             if len(content) > _BYTES_MAX:
                 raise ValueError("the response is too long")
-        return code, content
+        refusal = _CODE_HEADER.search(answer)
+        return code, content, refusal[1].decode() if refusal else ""
     finally:
         writer.close()

@@ -67,7 +67,9 @@ async def _fetch(cls: type[T], address: tuple[str, int], key: Key, tls: ssl.SSLC
     header = f"{HEADER}: {sign(key, path, body)}\r\n"
     try:
         async with asyncio.timeout(limit):
-            code, answer = await request(*address, "POST", path, body=body, headers=header, tls=tls)
+            code, answer, _ = await request(
+                *address, "POST", path, body=body, headers=header, tls=tls
+            )
         if code == 200:
             return codec.decode(cls, answer, "its agent's answer")
         why = _REJECTED.get(code, f"its agent returned HTTP status {code}; see its log")

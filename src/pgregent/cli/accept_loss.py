@@ -9,7 +9,7 @@ import click
 from pgregent.api.signing import ACCEPT_LOSS
 from pgregent.cli.options import confirm
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.follow import Progress, follow_operation
+from pgregent.client.follow import Operation
 from pgregent.client.members import state_message
 from pgregent.client.succession import longest_lease
 from pgregent.client.target import Target, poll_agents_or_fail
@@ -44,7 +44,17 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
     )
     confirm(question, force)
     payload = {"seq": status["register"]["seq"], "missing": missing}
-    _promote(target, candidate, payload, _TIMEOUT_S + longest_lease(status))
+    call_agent(target, candidate, ACCEPT_LOSS, payload)
+    click.echo(f"{candidate}: promotion requested")
+    promotion = Operation(target, candidate, _TIMEOUT_S + longest_lease(status))
+    for status in promotion:
+        if status["primary"] == candidate:
+            if status["serving"]:
+                break
+        elif promotion.has_ended(status["loss"]["under_way"]):
+            why = status["loss"].get("given_up") or state_message(status)
+            raise Unavailable(f"member {candidate}", f"promotion was canceled: {why}")
+    click.echo(f"Successfully failed over to {candidate!r} after {promotion.seconds:.1f} s")
 
 
 def _print_possible_loss(candidate: str, loss: Mapping[str, Any]) -> None:
@@ -73,20 +83,3 @@ def _describe_wal(member: Mapping[str, Any], candidate: str) -> str:
     ago = "" if member["seconds"] is None else f", {member['seconds']:.0f} s ago"
     more = f"{member['more']} bytes ahead of {candidate}, plus any WAL written since"
     return f"at its last report{ago}, its WAL ended at {_format_position(member)}: {more}"
-
-
-def _promote(target: Target, candidate: str, payload: Mapping[str, object], timeout: float) -> None:
-    call_agent(target, candidate, ACCEPT_LOSS, payload)
-    click.echo(f"{candidate}: promotion requested")
-    progress = Progress()
-
-    def is_over(status: Mapping[str, Any]) -> bool:
-        if status["primary"] == candidate:
-            return bool(status["serving"])
-        if progress.has_ended(status["loss"]["under_way"]):
-            why = status["loss"].get("given_up") or state_message(status)
-            raise Unavailable(f"member {candidate}", f"promotion was canceled: {why}")
-        return False
-
-    seconds = follow_operation(target, candidate, is_over, timeout)
-    click.echo(f"Successfully failed over to {candidate!r} after {seconds:.1f} s")

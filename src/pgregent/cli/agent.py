@@ -4,20 +4,15 @@ import asyncio
 import gc
 import os
 import signal
-import time
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
+from pgregent.adapters.attempts import attempts
 from pgregent.cli.options import dir_option
 from pgregent.core.errors import Refused, Unavailable
 
-if TYPE_CHECKING:
-    from pgregent.up.cluster_dir import ClusterDir
-
 _TIMEOUT_S = 45.0
-_POLL_S = 0.1
 
 
 @click.command("agent")
@@ -62,6 +57,7 @@ def agent_restart(name: str, directory: str | None) -> None:
     Use it after an upgrade. PostgreSQL keeps running, and sessions stay connected. If the agent's
     configuration file has an error, the command fails and the agent is not restarted.
     """
+    from pgregent.api.client import fetch_statuses
     from pgregent.config.load import load
     from pgregent.config.lockfile import lock_holder
     from pgregent.up import processes
@@ -76,21 +72,12 @@ def agent_restart(name: str, directory: str | None) -> None:
         raise Refused(f"the agent of {name} is not running")
     load(cluster.agent_file(name), os.environ)
     os.kill(before, signal.SIGUSR1)
-    after = _wait_for_new_agent(cluster, name, before)
-    click.echo(f"agent {name} restarted: process {after} replaced process {before}")
-
-
-def _wait_for_new_agent(cluster: "ClusterDir", name: str, before: int) -> int:
-    from pgregent.api.client import fetch_statuses
-    from pgregent.config.lockfile import lock_holder
-
     agents = {name: cluster.agents[name]}
-    deadline = time.monotonic() + _TIMEOUT_S
-    while time.monotonic() < deadline:
-        holder = lock_holder(cluster.agent_lock(name))
-        if holder not in (None, before) and not asyncio.run(fetch_statuses(agents)).unreachable:
-            return holder
-        time.sleep(_POLL_S)
+    for _ in attempts(_TIMEOUT_S, every=0.1):
+        after = lock_holder(cluster.agent_lock(name))
+        if after not in (None, before) and not asyncio.run(fetch_statuses(agents)).unreachable:
+            click.echo(f"agent {name} restarted: process {after} replaced process {before}")
+            return
     raise Unavailable(
         f"agent {name}",
         f"the restarted agent did not answer within {_TIMEOUT_S:g} s; see "

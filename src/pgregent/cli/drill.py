@@ -5,38 +5,23 @@ import time
 from collections.abc import Callable, Generator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from pgregent.api.signing import RESET_DAMPING, SWITCHOVER
 from pgregent.cli.options import print_table
 from pgregent.cli.target import target_options
-from pgregent.client.agent_requests import call_agent
-from pgregent.client.target import Target, poll_agents
+from pgregent.client.target import Target
 from pgregent.core.errors import Refused
 from pgregent.drill.faults import FAULTS
 
 if TYPE_CHECKING:
-    from pgregent.drill.local import LocalCluster
-    from pgregent.drill.remote import StagingCluster
     from pgregent.drill.report import Report
     from pgregent.drill.rounds import Round
     from pgregent.drill.run import Drill
 
 _EXIT_NOT_HEALTHY, _EXIT_LOST, _EXIT_INTERRUPTED = 1, 3, 130
-_COLUMNS = (
-    "Fault",
-    "Rounds",
-    "Write downtime",
-    "95 %",
-    "Worst",
-    "Last time",
-    "Recovered after",
-    "Errors",
-)
 
 
 @click.command("drill")
@@ -77,6 +62,7 @@ def command(target: Target, faults: Sequence[str], rounds: int) -> None:
     row was lost and the cluster is healthy again, 1 if the cluster did not recover fully, and 3 if
     rows are lost or wrong.
     """
+    from pgregent.drill.cluster import check
     from pgregent.drill.run import run
     from pgregent.drill.table import APPLICATION
 
@@ -86,11 +72,10 @@ def command(target: Target, faults: Sequence[str], rounds: int) -> None:
             f"--fault {min(impossible)}: not possible in this cluster; use {', '.join(possible)}"
         )
     chosen = list(dict.fromkeys(faults)) or [f for f in possible if f != "partition"]
-    cluster = _cluster(target)
-    cluster.check()
+    check(target)
     conninfo = f"{_client_conninfo(target)} application_name='{APPLICATION}'"
     with _progress() as show_progress:
-        drill = run(cluster, conninfo, chosen * rounds, show_progress, _show_round)
+        drill = run(target, conninfo, chosen * rounds, show_progress, _show_round)
     folder = target.directory.path if target.directory else Path.cwd()
     raise SystemExit(_finish(drill, target.scope, folder / "drills"))
 
@@ -100,27 +85,6 @@ def _possible_faults(target: Target) -> list[str]:
     never = {"switchover"} if len(target.agents) == 1 else set[str]()
     never.add("dcs" if target.directory is None else "partition")
     return [fault for fault in FAULTS if fault not in never]
-
-
-def _cluster(target: Target) -> "LocalCluster | StagingCluster":
-    from pgregent.drill.local import LocalCluster
-    from pgregent.drill.remote import StagingCluster
-
-    poll = partial(poll_agents, target)
-
-    def switch_over(primary: str) -> None:
-        term = (poll().best or {}).get("term")
-        call_agent(target, primary, SWITCHOVER, {"term": term, "candidate": ""})
-
-    def reset_damping() -> None:
-        for name, status in poll().by_node.items():
-            # An older release has neither the damping nor this route.
-            if status and "tolerance" in status:
-                call_agent(target, name, RESET_DAMPING, {"term": status["term"]})
-
-    if target.directory is None:
-        return StagingCluster(poll, partial(call_agent, target), switch_over, reset_damping)
-    return LocalCluster(target.directory, poll, switch_over, reset_damping)
 
 
 def _client_conninfo(target: Target) -> str:
@@ -198,7 +162,7 @@ def _show_table(report: "Report") -> None:
         }
         for of_all in report.faults
     ]
-    print_table(f"Drill of {report.scope}", _COLUMNS, rows)
+    print_table(f"Drill of {report.scope}", [*rows[0]], rows)
 
 
 def _save(report: "Report", drill: "Drill", folder: Path) -> None:

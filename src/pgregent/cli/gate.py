@@ -12,14 +12,7 @@ def command(directory: str) -> None:
     from pgregent.agent.memory import import_aiohttp_without_certificates
 
     import_aiohttp_without_certificates()
-    from pgregent.config.lockfile import hold_lock
     from pgregent.up.cluster_dir import open_cluster
     from pgregent.up.gate import run_gate
 
-    cluster = open_cluster(Path(directory).resolve())
-    lock = hold_lock(cluster.gate_lock)
-    try:
-        code = run_gate(cluster)
-    finally:
-        lock.release()
-    raise SystemExit(code)
+    run_gate(open_cluster(Path(directory).resolve()))

@@ -1,8 +1,11 @@
 """`pgregent init`: write the files of a cluster's hosts, one folder for each."""
 
 from pathlib import Path
+from typing import Any
 
 import click
+
+from pgregent.cli.options import keep_option
 
 
 @click.command("init")
@@ -56,30 +59,15 @@ import click
     type=click.IntRange(1, 3),
     help="Go on to this step of the CA's replacement, or back to it.",
 )
-@click.option(
-    "--keep",
-    metavar="FILE",
-    multiple=True,
-    help="Leave this file as it is, if your changes conflict with the new ones. Repeatable.",
-)
+@keep_option
 def command(
-    *,
-    hosts: tuple[str, ...],
     output: str,
-    scope: str | None,
-    dcs: str | None,
-    witness: str | None,
-    pgbouncer: bool,
-    virtual_ip: str | None,
-    pgbackrest: str | None,
-    pg_version: int | None,
-    layout: str | None,
-    aliases: tuple[str, ...],
-    remove: tuple[str, ...],
+    *,
     renew: bool,
     new_ca: bool,
     ca_step: int | None,
     keep: tuple[str, ...],
+    **given: Any,
 ) -> None:
     """Write a folder for each host of a new cluster, for `pgregent install`.
 
@@ -93,19 +81,7 @@ def command(
     from pgregent.hosts import cluster_file, folders
 
     directory = Path(output)
-    request = cluster_file.Request(
-        hosts,
-        scope,
-        dcs,
-        witness,
-        pgbouncer,
-        aliases,
-        remove,
-        layout,
-        pg_version,
-        pgbackrest,
-        virtual_ip,
-    )
+    request = cluster_file.Request(**given)
     before = cluster_file.read(directory)
     cluster = cluster_file.apply(request, before, directory / cluster_file.NAME)
     kept = [Path(file) for file in keep]
@@ -116,7 +92,7 @@ def command(
         services = ", ".join(cluster.services(name))
         changed = "new" if before is None or name not in before.hosts else ", ".join(changes[name])
         click.echo(f"{directory / name}: {address} runs {services} ({changed or 'unchanged'})")
-    for name in remove:
+    for name in request.remove:
         click.echo(f"{directory / name} is no longer used: delete it")
     if any(changes.values()):
         click.echo("Copy each folder to its host, and run `pgregent install FOLDER` there.")

@@ -4,18 +4,13 @@ from pathlib import Path
 
 import click
 
-from pgregent.cli.options import confirm, force_option
+from pgregent.cli.options import confirm, force_option, keep_option
 
 
 @click.command("install")
 @click.argument("folder")
 @click.option("--check", is_flag=True, help="Only show what would change.")
-@click.option(
-    "--keep",
-    metavar="FILE",
-    multiple=True,
-    help="Leave this file as it is, if your changes conflict with the new ones. Repeatable.",
-)
+@keep_option
 @force_option
 def command(folder: str, check: bool, keep: tuple[str, ...], force: bool) -> None:
     """Install this host's folder from `pgregent init`, and start its services.

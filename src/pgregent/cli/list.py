@@ -8,8 +8,8 @@ import click
 
 from pgregent.api.client import Statuses
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table, watch_options
-from pgregent.cli.problems import warnings
 from pgregent.cli.target import cluster_argument, target_options
+from pgregent.client.members import warnings
 from pgregent.client.target import Target, poll_agents
 from pgregent.up.cluster_dir import HOST
 
@@ -92,8 +92,12 @@ def _print_members(target: Target, rows: Rows, extended: bool = False) -> None:
 
 def columns_of(rows: Rows, extended: bool = False) -> Sequence[str]:
     """Return the columns to show. New ones go last, because scripts read them by position."""
+    return (*patroni_columns(rows, extended), "Why", "Version")
+
+
+def patroni_columns(rows: Rows, extended: bool) -> list[str]:
     some = (c for c in _OPTIONAL_COLUMNS if extended or any(row[c] for row in rows))
-    return (*_COLUMNS, *some, "Why", "Version")
+    return [*_COLUMNS, *some]
 
 
 def member_rows(target: Target, statuses: Statuses) -> list[dict[str, Any]]:
@@ -132,14 +136,14 @@ def _row(target: Target, statuses: Statuses, name: str, member: dict[str, Any]) 
         "Replay Lag": _megabytes(member.get("replay_lag")),
         "Pending restart": "*" if pending else "",
         "Pending restart reason": "\n".join(f"{k}: {v[0]}->{v[1]}" for k, v in pending.items()),
-        "Scheduled restart": _format_scheduled_restart(own.get("scheduled_restart") or {}),
+        "Scheduled restart": format_scheduled_restart(own.get("scheduled_restart") or {}),
         "Tags": own.get("tags") or "",
         "Why": why,
         "Version": own.get("version", _UNREPORTED_VERSION) if own else "",
     }
 
 
-def _format_scheduled_restart(restart: dict[str, Any]) -> str:
+def format_scheduled_restart(restart: dict[str, Any]) -> str:
     below = restart.get("postgres_version")
     return f"{restart.get('schedule', '')}{f' if version < {below}' if below else ''}"
 

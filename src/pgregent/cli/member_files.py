@@ -1,18 +1,11 @@
-"""What `haproxy` and `pgbouncer` share: they read all members' files, and generate another."""
+"""What `haproxy` and `pgbouncer` share: they take all members' files, and generate another."""
 
-from __future__ import annotations
-
-from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Any
 
 import click
 
 from pgregent.core.errors import Refused
-
-if TYPE_CHECKING:
-    from pgregent.config.schema import AgentConfig
-    from pgregent.ports.keyring import Keyring
 
 files_argument = click.argument("files", metavar="FILE.yml...", nargs=-1, required=True)
 output_option = click.option(
@@ -20,67 +13,17 @@ output_option = click.option(
 )
 
 
-def load_members(files: tuple[str, ...]) -> list[AgentConfig]:
-    """Load the agents' configurations. Raises Refused unless they form one cluster."""
-    from pgregent.config.addresses import check_distinct_addresses
-    from pgregent.config.load import load_config
-
-    configs = [load_config(Path(file)) for file in files]
-    first, named = configs[0], dict[str, str]()
-    for file, config in zip(files, configs, strict=True):
-        if config.scope != first.scope:
-            raise Refused(
-                f"{file}: scope: found {config.scope!r}, expected {first.scope!r} as in "
-                f"{files[0]}: all files must belong to one cluster"
-            )
-        if config.name in named:
-            raise Refused(
-                f"{file}: name: found {config.name!r}, which is also used in {named[config.name]}: "
-                "each member needs a unique name"
-            )
-        named[config.name] = file
-        if (config.restapi.certfile is None) != (first.restapi.certfile is None):
-            raise Refused(
-                f"{file}: restapi.certfile: found {config.restapi.certfile or 'none'}, but "
-                f"{first.restapi.certfile or 'none'} in {files[0]}: either all agents or none must "
-                "use TLS"
-            )
-        if config.secret != first.secret:
-            has_key = any(one.pgregent.key is not None for one in (first, config))
-            key = "pgregent.key" if has_key else "postgresql.authentication.replication.password"
-            raise Refused(
-                f"{file}: {key}: differs from that in {files[0]}, expected the same for all members"
-            )
-    check_distinct_addresses(dict(zip(files, configs, strict=True)))
-    return configs
-
-
-def watcher_keys(file: str, config: AgentConfig) -> Keyring:
-    """Return the key of `config`. If an agent rejects it, `file` is read for a new one."""
-    from pgregent.adapters.peers.auth import derive_key
-    from pgregent.config.load import load_config
-    from pgregent.ports.keyring import Keyring
-
-    def key_of_file() -> bytes | None:
-        with suppress(Refused):
-            return derive_key(load_config(Path(file)).secret, config.scope)
-        return None
-
-    return Keyring(derive_key(config.secret, config.scope), key_of_file)
-
-
-def common_hold_timeout(
-    files: tuple[str, ...], configs: list[AgentConfig], hint: str = ""
-) -> float:
-    """Return pgregent.hold_timeout. Raises Refused, ending in `hint`, if the files differ."""
-    expected = configs[0].pgregent.hold_timeout
-    for file, config in zip(files, configs, strict=True):
-        if config.pgregent.hold_timeout != expected:
-            raise Refused(
-                f"{file}: pgregent.hold_timeout: found {config.pgregent.hold_timeout:g}, expected "
-                f"{expected:g} as in {files[0]}: use one value in all files{hint}"
-            )
-    return expected
+def port_option(name: str, default: int | tuple[int], help_text: str) -> Any:
+    """Return an option for a TCP port, which is repeatable if the default is a tuple."""
+    return click.option(
+        name,
+        type=click.IntRange(1, 65535),
+        metavar="P",
+        multiple=isinstance(default, tuple),
+        default=default,
+        show_default=True,
+        help=help_text,
+    )
 
 
 def write_output(text: str, output: str | None) -> None:

@@ -20,6 +20,12 @@ dir_option = click.option(
 )
 
 force_option = click.option("--force", is_flag=True, help="Do not ask for confirmation.")
+keep_option = click.option(
+    "--keep",
+    metavar="FILE",
+    multiple=True,
+    help="Leave this file as it is, if your changes conflict with the new ones. Repeatable.",
+)
 
 
 def confirm(question: str, force: bool) -> None:

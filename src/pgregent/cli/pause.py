@@ -1,16 +1,14 @@
 """`pgregent pause` and `resume`: turn maintenance mode on and off."""
 
-import time
-
 import click
 
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.dynamic_config import read_stored, store_config
-from pgregent.client.target import Target, poll_agents
+from pgregent.client.follow import polls
+from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
 
 _WAIT_S = 15.0
-_POLL_S = 0.1
 _wait_option = click.option(
     "--wait", is_flag=True, help="Wait until all reachable members apply it."
 )
@@ -57,13 +55,10 @@ def set_paused(target: Target, paused: bool, wait: bool) -> None:
 
 
 def _wait_for_all(target: Target, paused: bool) -> None:
-    until = time.monotonic() + _WAIT_S
-    while True:
-        by_node = poll_agents(target).by_node
-        others = [n for n, status in by_node.items() if status and status["paused"] != paused]
+    others: list[str] = []
+    for statuses in polls(target, _WAIT_S):
+        others = [n for n, s in statuses.by_node.items() if s and s["paused"] != paused]
         if not others:
             return
-        if time.monotonic() > until:
-            why = f"{', '.join(sorted(others))} did not apply it within {_WAIT_S:g} s"
-            raise Unavailable("members", f"the change is stored, but {why}")
-        time.sleep(_POLL_S)
+    why = f"{', '.join(sorted(others))} did not apply it within {_WAIT_S:g} s"
+    raise Unavailable("members", f"the change is stored, but {why}")

@@ -1,28 +1,26 @@
 """`pgregent pgbouncer`: generate pgbouncer.ini, and run the PgBouncer watcher."""
 
 import re
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import click
 
-from pgregent.cli.member_files import (
-    common_hold_timeout,
-    files_argument,
-    load_members,
-    output_option,
-    watcher_keys,
-    write_output,
-)
+from pgregent.cli.member_files import files_argument, output_option, port_option, write_output
 from pgregent.core.errors import Refused
 
 _HOST = r"[\w.:-]+"
-_PORT = click.IntRange(1, 65535)
-_port_option: Callable[[Any], Any] = click.option(
-    "--port", type=_PORT, metavar="P", default=6432, show_default=True, help="PgBouncer's port."
-)
-_socket_dir_option: Callable[[Any], Any] = click.option(
+_ABSOLUTE = r"/.*(?<!\s)", "an absolute path"
+_SETTINGS = {
+    "listen": (rf"\*|{_HOST}(, ?{_HOST})*", "* or addresses separated by commas"),
+    "entry_host": (_HOST, "a host name or an IP address"),
+    "socket_dir": _ABSOLUTE,
+    "auth_file": _ABSOLUTE,
+    "auth_user": (r"[\w.@-]+", "letters, digits and . @ _ -"),
+}
+"""The pattern and the description of what each option allows."""
+_port_option = port_option("--port", 6432, "PgBouncer's port.")
+_socket_dir_option = click.option(
     "--socket-dir",
     metavar="DIR",
     default="/var/run/postgresql",
@@ -53,14 +51,7 @@ def command() -> None:
     show_default=True,
     help="Host of the entry point (HAProxy).",
 )
-@click.option(
-    "--entry-port",
-    type=_PORT,
-    metavar="P",
-    default=5432,
-    show_default=True,
-    help="The entry point's port for connections to the primary.",
-)
+@port_option("--entry-port", 5432, "The entry point's port for connections to the primary.")
 @_socket_dir_option
 @click.option(
     "--auth-file",
@@ -75,33 +66,19 @@ def command() -> None:
     help="Look up users that are not in that file in PostgreSQL, as this role.",
 )
 @output_option
-def config_command(
-    *,
-    files: tuple[str, ...],
-    port: int,
-    listen: str,
-    entry_host: str,
-    entry_port: int,
-    socket_dir: str,
-    auth_file: str,
-    auth_user: str | None,
-    output: str | None,
-) -> None:
+def config_command(files: tuple[str, ...], output: str | None, **settings: Any) -> None:
     """Generate pgbouncer.ini. FILE.yml... are the configuration files of all the cluster's agents.
 
     PgBouncer pools transactions, and connects to the entry point, which finds the primary.
     """
     from pgregent.adapters.entry.pgbouncer import Pooler, render
+    from pgregent.hosts.member_files import common_hold_timeout, load_members
 
-    _check("--listen", listen, rf"\*|{_HOST}(, ?{_HOST})*", "* or addresses separated by commas")
-    _check("--entry-host", entry_host, _HOST, "a host name or an IP address")
-    _check("--socket-dir", socket_dir, r"/.*(?<!\s)", "an absolute path")
-    _check("--auth-file", auth_file, r"/.*(?<!\s)", "an absolute path")
-    if auth_user is not None:
-        _check("--auth-user", auth_user, r"[\w.@-]+", "letters, digits and . @ _ -")
+    for key, (pattern, expected) in _SETTINGS.items():
+        if settings[key] is not None:
+            _check(f"--{key.replace('_', '-')}", settings[key], pattern, expected)
     hold = common_hold_timeout(files, load_members(files))
-    pooler = Pooler(listen, port, socket_dir, entry_host, entry_port, hold, auth_file, auth_user)
-    write_output(render(pooler), output)
+    write_output(render(Pooler(**settings, hold_timeout=hold)), output)
 
 
 @command.command("watch")
@@ -121,6 +98,7 @@ def watch_command(files: tuple[str, ...], port: int, socket_dir: str, name: str 
     import socket
 
     from pgregent.api.tls import client_context
+    from pgregent.hosts.member_files import load_members, watcher_keys
     from pgregent.watchers.pgbouncer import run_watch
 
     name = f"{socket.gethostname()}:{port}" if name is None else name

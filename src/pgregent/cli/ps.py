@@ -5,6 +5,7 @@ from dataclasses import asdict
 
 import click
 
+from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.processes import descendants
 from pgregent.api.client import fetch_statuses
 from pgregent.cli.options import dir_option, format_option, print_json, print_table
@@ -58,7 +59,7 @@ def _postgres_pids(cluster: ClusterDir, which: str) -> list[int]:
             why = (statuses.best or {}).get("why") or "no agent answers; is `pgregent up` running?"
             raise Unavailable(f"cluster {cluster.scope}", f"there is no primary: {why}")
         which = statuses.primary
-    postmaster = processes.postmaster_pid(cluster.data_dir(cluster.node(which).name))
+    postmaster = postmaster_of(cluster.data_dir(cluster.node(which).name))
     if postmaster is None:
         raise Unavailable("postgres", f"PostgreSQL of {which} is not running")
     return [postmaster, *descendants(postmaster)]

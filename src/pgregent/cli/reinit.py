@@ -1,15 +1,13 @@
 """`pgregent reinit`: reclone standbys."""
 
-from collections.abc import Mapping
-from typing import Any
-
 import click
 
+from pgregent.api.client import Status
 from pgregent.api.signing import REINITIALIZE
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.follow import follow_operation
+from pgregent.client.follow import Operation
 from pgregent.client.members import find_member, require_status, select_members, state_message
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
@@ -42,38 +40,31 @@ def command(
     members = select_members(target, statuses, names)
     confirm(f"{target.scope}: rebuild {', '.join(members)}?", force)
     for name in members:
-        _reinitialize(target, name, statuses.by_node.get(name), from_leader, wait)
+        old = _incarnation(require_status(name, statuses.by_node.get(name)))
+        call_agent(target, name, REINITIALIZE, {"incarnation": old, "from_leader": from_leader})
+        click.echo(f"{name}: rebuild requested")
+        rebuild = Operation(target, name, _TIMEOUT_S)
+        outcome = next(filter(None, (_outcome(status, old, wait) for status in rebuild)))
+        click.echo(f"{name}: {outcome} after {rebuild.seconds:.1f} s")
 
 
-def _reinitialize(
-    target: Target, name: str, before: Mapping[str, Any] | None, from_leader: bool, wait: bool
-) -> None:
-
-    old = incarnation(require_status(name, before))
-    call_agent(target, name, REINITIALIZE, {"incarnation": old, "from_leader": from_leader})
-    click.echo(f"{name}: rebuild requested")
-
-    replication = "streaming"
-
-    def is_over(status: Mapping[str, Any]) -> bool:
-        if incarnation(status) == old:
-            if not status["reinitializing"]:
-                why = status.get("clone_failure") or state_message(status)
-                raise Unavailable(f"member {name}", f"rebuild failed: {why}")
-            return not wait
-        if failure := status.get("clone_failure"):
-            raise Unavailable(f"member {name}", f"rebuild failed: {failure}")
-        nonlocal replication
-        if status.get("reads_archive"):
-            replication = "restoring WAL from the archive"
-        must_stream = wait and replication == "streaming"
-        return not must_stream or find_member(status, name)["state"] == "streaming"
-
-    seconds = follow_operation(target, name, is_over, _TIMEOUT_S)
-    done = f"rebuilt and {replication}" if wait else "rebuild started"
-    click.echo(f"{name}: {done} after {seconds:.1f} s")
+def _outcome(status: Status, old: str, wait: bool) -> str:
+    """Return how the rebuild of incarnation `old` has ended; empty while there is more to wait for.
+    Raises Unavailable if it has failed."""
+    name, failure = status["name"], status.get("clone_failure")
+    is_replaced = _incarnation(status) != old
+    is_canceled = not is_replaced and not status["reinitializing"]
+    if is_canceled or (is_replaced and failure):
+        raise Unavailable(f"member {name}", f"rebuild failed: {failure or state_message(status)}")
+    if not wait:
+        return "rebuild started"
+    if not is_replaced:
+        return ""
+    if status.get("reads_archive"):
+        return "rebuilt and restoring WAL from the archive"
+    return "rebuilt and streaming" if find_member(status, name)["state"] == "streaming" else ""
 
 
-def incarnation(status: Mapping[str, Any]) -> str:
+def _incarnation(status: Status) -> str:
     """Return the member's incarnation, an identifier that changes with each clone."""
     return str(find_member(status, status["name"])["incarnation"])

@@ -1,15 +1,12 @@
 """`pgregent remove`: remove a member from the cluster permanently."""
 
-from collections.abc import Mapping
-from typing import Any
-
 import click
 
 from pgregent.api.signing import REMOVE
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.follow import Progress, follow_operation
+from pgregent.client.follow import Operation
 from pgregent.client.members import find_member, state_message
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
@@ -44,14 +41,10 @@ def command(target: Target, name: str, *, force: bool) -> None:
     confirm(f"{target.scope}: remove {name} permanently?", force)
     call_agent(target, primary, REMOVE, {"name": name, "beat": member["beat"]})
     click.echo(f"{name}: removal requested from the primary, {primary}")
-    progress = Progress()
-
-    def is_over(status: Mapping[str, Any]) -> bool:
+    removal = Operation(target, primary, _TIMEOUT_S)
+    for status in removal:
         if not find_member(status, name):
-            return True
-        if progress.has_ended(name in status["removing"]):
+            break
+        if removal.has_ended(name in status["removing"]):
             raise Unavailable(f"member {name}", f"removal failed: {state_message(status)}")
-        return False
-
-    seconds = follow_operation(target, primary, is_over, _TIMEOUT_S)
-    click.echo(f"{name}: removed after {seconds:.1f} s")
+    click.echo(f"{name}: removed after {removal.seconds:.1f} s")

@@ -8,7 +8,6 @@ import click
 
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.schedule import (
-    check_terminate,
     parse_scheduled,
     schedule_restarts,
     scheduled_option,
@@ -77,8 +76,7 @@ def command(
     --pending and --pg-version are evaluated then. A member can have one scheduled restart; --force
     replaces it.
     """
-    check_terminate(terminate, scheduled)
-    at, limit = parse_scheduled(scheduled), _parse("--timeout", timeout, duration)
+    at, limit = parse_scheduled(scheduled, terminate), _parse("--timeout", timeout, duration)
     below = None if pg_version is None else _parse("--pg-version", pg_version, version_number)
     statuses = poll_agents_or_fail(target)
     members = select_members(target, statuses, names, role)

@@ -1,12 +1,13 @@
 """What `pgregent restore` tells the operator before and after it replaces the cluster."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
 import click
 
 from pgregent.adapters.postgres.restore.request import RestoreRequest
 from pgregent.api.client import Statuses
+from pgregent.client.output import listed
 
 
 def print_plan(
@@ -35,7 +36,7 @@ def print_plan(
     ]
     if statuses.unreachable:
         notes.append(f"no answer from {', '.join(statuses.unreachable)}: cloned on its return")
-    _print_list(notes)
+    click.echo("\n".join(f"  - {note}" for note in notes))
 
 
 def _shared_archive_notes(plan: Mapping[str, Any], register: Mapping[str, Any]) -> list[str]:
@@ -68,12 +69,9 @@ def print_result(
         last = prepared["last_commit"] or "none since the backup began"
         click.echo(f"Last recovered commit: {last} (WAL ends at {prepared['end_lsn']})")
     if old_data:
-        click.echo(
-            "The old data stays until you delete it"
-            + ("" if undo else "; `pgregent restore --undo` goes back to it")
-            + ":"
-        )
-        _print_list([f"{member}: {path}" for member, path in old_data.items()])
+        way_back = "" if undo else "; `pgregent restore --undo` goes back to it"
+        places = (f"{member}: {path}" for member, path in old_data.items())
+        click.echo(listed(f"The old data stays until you delete it{way_back}:", places))
     notes = [
         *prepared["warnings"],
         "logical consumers have received changes that this cluster lacks, and may skip new ones: "
@@ -90,19 +88,9 @@ def print_result(
         )
     elif is_other_cluster:
         notes.append("the backup has no dynamic configuration: repeat your `pgregent edit-config`")
-    click.echo("Needs your attention:")
-    _print_list(notes)
+    click.echo(listed("Needs your attention:", notes))
 
 
 def print_archiving(failure: str) -> None:
-    if failure:
-        text = (
-            f"WARNING: THE CLUSTER DOES NOT ARCHIVE WAL, so new commits are in no backup: {failure}"
-        )
-        click.echo(text, err=True)
-    else:
-        click.echo("WAL archiving works.")
-
-
-def _print_list(lines: Sequence[str]) -> None:
-    click.echo("\n".join(f"  - {line}" for line in lines))
+    text = f"WARNING: THE CLUSTER DOES NOT ARCHIVE WAL, so new commits are in no backup: {failure}"
+    click.echo(text if failure else "WAL archiving works.", err=bool(failure))

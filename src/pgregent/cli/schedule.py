@@ -6,16 +6,13 @@ from typing import Any
 
 import click
 
-from pgregent.api.client import Statuses
+from pgregent.api.client import Status, Statuses
 from pgregent.api.signing import SCHEDULE
 from pgregent.cli.options import confirm
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.members import require_status
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused
-
-MaybeStatus = Mapping[str, Any] | None
-"""An agent's status, or None if it does not answer."""
 
 
 def scheduled_option(action: str) -> Any:
@@ -28,22 +25,14 @@ def scheduled_option(action: str) -> Any:
     )
 
 
-def terminate_option(command: Any) -> Any:
-    """The option of `switchover` and `restart` that overrides a pooler which cannot be paused."""
-    return click.option(
-        "--terminate",
-        is_flag=True,
-        help="End the sessions that keep a pooler from pausing, instead of giving up.",
-    )(command)
+terminate_option = click.option(
+    "--terminate",
+    is_flag=True,
+    help="End the sessions that keep a pooler from pausing, instead of giving up.",
+)
 
 
-def check_terminate(terminate: bool, scheduled: str | None) -> None:
-    """Raise Refused for --terminate with a time to schedule for."""
-    if terminate and parse_scheduled(scheduled) is not None:
-        raise Refused("--terminate cannot be used with --scheduled: omit one of them")
-
-
-def parse_scheduled(scheduled: str | None) -> datetime | None:
+def parse_scheduled(scheduled: str | None, terminate: bool) -> datetime | None:
     """Parse --scheduled; None means now. A time without a zone is local time. Raises Refused."""
     if scheduled in (None, "", "now"):
         return None
@@ -54,12 +43,14 @@ def parse_scheduled(scheduled: str | None) -> datetime | None:
         raise Refused(
             f"--scheduled {scheduled}: expected now, or a time in ISO 8601 as in 2030-01-01T03:00"
         )
+    if terminate:
+        raise Refused("--terminate cannot be used with --scheduled: omit one of them")
     return at if at.tzinfo is not None else at.astimezone()
 
 
 def schedule_restarts(
     target: Target,
-    statuses: Mapping[str, MaybeStatus],
+    statuses: Mapping[str, Status | None],
     at: datetime,
     conditions: Mapping[str, object],
     force: bool,
@@ -87,7 +78,7 @@ def schedule_switchover(target: Target, statuses: Statuses, at: datetime, candid
 
 
 def _schedule(
-    target: Target, name: str, status: MaybeStatus, action: str, payload: Mapping[str, object]
+    target: Target, name: str, status: Status | None, action: str, payload: Mapping[str, object]
 ) -> None:
 
     status = require_status(name, status)

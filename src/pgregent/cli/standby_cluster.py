@@ -1,22 +1,20 @@
 """`pgregent promote-cluster` and `demote-cluster`: convert from and to a standby cluster."""
 
 import re
-import time
 from typing import Any
 
 import click
 
 from pgregent.cli.options import confirm, force_option
-from pgregent.cli.problems import warnings
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.dynamic_config import read_stored, store_config
-from pgregent.client.members import find_member
+from pgregent.client.follow import polls
+from pgregent.client.members import find_member, warnings
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
 
 KEY = "standby_cluster"
 _WAIT_S = 60.0
-_POLL_S = 0.2
 
 
 @click.command("promote-cluster")
@@ -77,9 +75,9 @@ def _set_standby_cluster(target: Target, section: dict[str, Any]) -> None:
 
 def _wait_for_role(target: Target, role: str) -> None:
     """Wait until a member has the role, and print its name. Raises Unavailable."""
-    until, last_message = time.monotonic() + _WAIT_S, ""
-    while time.monotonic() < until:
-        best = poll_agents(target).best or {}
+    last_message = ""
+    for statuses in polls(target, _WAIT_S):
+        best = statuses.best or {}
         name, why = best.get(role), str(best.get("why") or "")
         runs = find_member(best, name or "").get("state") in ("running", "streaming")
         if name and runs and (best.get("serving") or role != "primary"):
@@ -90,7 +88,6 @@ def _wait_for_role(target: Target, role: str) -> None:
         if why != last_message:
             last_message = why
             click.echo(why)
-        time.sleep(_POLL_S)
     raise Unavailable(
         "members", f"still in progress after {_WAIT_S:g} s; check with `pgregent list`"
     )

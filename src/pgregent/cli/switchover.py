@@ -6,7 +6,6 @@ import click
 
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.schedule import (
-    check_terminate,
     parse_scheduled,
     schedule_switchover,
     scheduled_option,
@@ -56,8 +55,7 @@ def switchover(
     A scheduled switchover replaces any earlier one. It is canceled if the primary has changed by
     then, or if no switchover is possible at that time.
     """
-    check_terminate(terminate, scheduled)
-    at, statuses = parse_scheduled(scheduled), poll_agents_or_fail(target)
+    at, statuses = parse_scheduled(scheduled, terminate), poll_agents_or_fail(target)
     status = statuses.best or {}
     primary = status.get("primary") or status.get("standby_leader")
     if primary is None:

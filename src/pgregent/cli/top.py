@@ -4,20 +4,19 @@ import asyncio
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+from rich import box
+from rich.console import Console, Group
+from rich.live import Live
+from rich.table import Table
+from rich.text import Text
 
 from pgregent.api.client import Event, Statuses, fetch_events
 from pgregent.cli.list import member_rows
 from pgregent.cli.target import target_options
 from pgregent.client.target import Target, poll_agents
-
-if TYPE_CHECKING:
-    from rich.console import Group
-    from rich.table import Table
-    from rich.text import Text
-
 
 _EVERY_S = 0.5
 _DOWNTIMES_SHOWN = 3
@@ -36,8 +35,6 @@ def command(target: Target) -> None:
 
     Press Ctrl-C to quit. If the output is a pipe or a file, the view is printed once.
     """
-    from rich.console import Console
-    from rich.live import Live
 
     console = Console(highlight=False, markup=False)
     if not console.is_terminal:
@@ -52,8 +49,7 @@ def command(target: Target) -> None:
             time.sleep(_EVERY_S)
 
 
-def _page(target: Target) -> "Group":
-    from rich.console import Group
+def _page(target: Target) -> Group:
 
     statuses = poll_agents(target)
     events = asyncio.run(fetch_events(target.agents, target.tls))
@@ -65,9 +61,8 @@ def _page(target: Target) -> "Group":
     )
 
 
-def _head(target: Target, statuses: Statuses) -> "Iterator[Text]":
+def _head(target: Target, statuses: Statuses) -> Iterator[Text]:
     """Yield the header: which member accepts writes, and what commits wait for."""
-    from rich.text import Text
 
     best = statuses.best
     if best is None:
@@ -80,10 +75,7 @@ def _head(target: Target, statuses: Statuses) -> "Iterator[Text]":
         yield Text(_printable(sentence or ""))
 
 
-def _members(target: Target, statuses: Statuses) -> "Table":
-    from rich import box
-    from rich.table import Table
-    from rich.text import Text
+def _members(target: Target, statuses: Statuses) -> Table:
 
     table = Table(box=box.SIMPLE_HEAD, expand=True)
     for column in _MEMBERS:
@@ -112,9 +104,8 @@ def _without_duplicates(events: Sequence[Event]) -> Sequence[Event]:
     return found
 
 
-def _downtime_bar(downtime: Event) -> "Iterator[Text]":
+def _downtime_bar(downtime: Event) -> Iterator[Text]:
     """Yield a write downtime as a bar with one colour per phase, and a legend in milliseconds."""
-    from rich.text import Text
 
     total = downtime["outage_ms"]
     parts: dict[str, int] = downtime.get("parts_ms") or {}
@@ -128,8 +119,7 @@ def _downtime_bar(downtime: Event) -> "Iterator[Text]":
     yield from (bar, legend, Text()) if parts else (Text(),)
 
 
-def _event(event: Event) -> "Text":
-    from rich.text import Text
+def _event(event: Event) -> Text:
 
     kind = _printable(event["event"]).replace("_", " ")
     text = Text(f"{_clock(event)}  {event['member']:<8}  ", no_wrap=True, overflow="ellipsis")

@@ -6,8 +6,8 @@ import click
 
 from pgregent.api.client import Statuses
 from pgregent.cli.options import format_option, print_json
-from pgregent.cli.problems import warnings
 from pgregent.cli.target import target_options
+from pgregent.client.members import warnings
 from pgregent.client.target import Target, poll_agents_or_fail
 
 

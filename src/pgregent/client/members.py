@@ -57,3 +57,9 @@ def has_role(name: str, primary: str | None, role: str, standby_leader: str | No
             return name == standby_leader
         case _:
             return name not in (primary, standby_leader)
+
+
+def warnings(statuses: Statuses) -> list[str]:
+    """Return one line for each problem that a member reports."""
+    found = sorted(statuses.problems.items())
+    return [f"warning: {name}: {one['text']}" for name, problems in found for one in problems]

@@ -2,6 +2,7 @@
 
 import sys
 import time
+from collections.abc import Iterable
 
 _YAML_WIDTH = 200
 
@@ -14,11 +15,16 @@ def warn(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
+def listed(title: str, items: Iterable[str]) -> str:
+    return "\n".join((title, *(f"  - {item}" for item in items)))
+
+
 class Steps:
     """Prints each new step with the seconds since the request."""
 
     def __init__(self) -> None:
         self._began, self.last = time.monotonic(), ""
+        self._last_of: dict[str, str] = {}
 
     @property
     def seconds(self) -> float:
@@ -30,6 +36,12 @@ class Steps:
         if text != self.last:
             say(f"{self.seconds:5.1f} s  {text}")
             self.last = text
+
+    def show_of(self, name: str, text: str) -> None:
+        """Print a step of one of several members, unless it repeats that member's previous one."""
+        if text != self._last_of.get(name, ""):
+            self._last_of[name] = text
+            self.show(f"{name}: {text}")
 
 
 def as_yaml(value: object) -> str:

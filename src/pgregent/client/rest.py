@@ -25,6 +25,8 @@ class Reply:
     name: str
     code: int
     text: str
+    refusal: str
+    """The code of a refusal in plain text. Older releases send none."""
 
     @property
     def document(self) -> dict[str, Any]:
@@ -42,7 +44,9 @@ class Reply:
         reason = self.document.get("error") or f"HTTP status {self.code}: {self.text[:200]}"
         if self.code == 503:
             raise Unavailable(f"agent {self.name}", reason)
-        raise Refused(f"{self.name}: {reason}{f': {login_hint}' if self.code == 401 else ''}")
+        if self.code == 401:
+            raise Refused(f"{self.name}: {reason}: {login_hint}", "unauthorized")
+        raise Refused(f"{self.name}: {reason}", self.document.get("code") or self.refusal)
 
 
 def send(
@@ -63,16 +67,16 @@ def send(
         )
     host, port = target.agents[name]
 
-    async def exchange() -> tuple[int, bytes]:
+    async def exchange() -> tuple[int, bytes, str]:
         async with asyncio.timeout(limit):
             lines = headers or target.login
             return await request(host, port, verb, path, body=body, headers=lines, tls=target.tls)
 
     try:
-        code, answer = asyncio.run(exchange())
+        code, answer, refusal = asyncio.run(exchange())
     except (OSError, TimeoutError, ValueError, asyncio.IncompleteReadError) as error:
         raise NoAnswer(f"agent {name}", f"no answer from {host}:{port}: {error!r}") from None
-    return Reply(name, code, answer.decode(errors="replace"))
+    return Reply(name, code, answer.decode(errors="replace"), refusal)
 
 
 def call_rest(

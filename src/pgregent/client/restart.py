@@ -1,12 +1,13 @@
 """Restarts the members' PostgreSQL through their agents, in an order that each can start in."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from pgregent.api.client import Statuses
+from pgregent.adapters.postgres.wal.segments import parse_lsn
+from pgregent.api.client import Status, Statuses
 from pgregent.api.signing import RESTART, SHOW_CONFIG
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.follow import follow_operation
+from pgregent.client.follow import Operation
 from pgregent.client.members import find_member, require_status, state_message
 from pgregent.client.output import say
 from pgregent.client.target import Target
@@ -47,7 +48,7 @@ def restart_members(
                 restart_member(target, name, status, limit, terminate=terminate, trial=trial)
                 restarted.append(name)
         for name in after_primary:
-            status = _wait_for_replay(target, name, members[-1], limit)
+            status = next(_after_replay(Operation(target, name, limit), members[-1]))
             restart_member(target, name, status, limit, trial=trial)
     except Refused as refused:
         if not restarted:
@@ -82,25 +83,19 @@ def _lowered(pending: Pending) -> set[str]:
     return {name for name, old, new in limits if new.isdigit() and int(new) < int(old)}
 
 
-def _wait_for_replay(target: Target, name: str, primary: str, limit: float) -> Mapping[str, Any]:
-    """Wait until the standby has replayed the primary's startup, which carries the new limits, and
-    return its status."""
-    seen: list[Mapping[str, Any]] = []
-    end: list[int] = []
-
-    def has_replayed(status: Mapping[str, Any]) -> bool:
-        seen[:] = [status]
-        own = find_member(status, name)
-        leader = status["primary"] == primary and status["serving"]
-        if not leader or own["replay_lag"] is None:
-            return status["primary"] != primary
-        high, low = (int(half, 16) for half in own["replay_lsn"].split("/"))
-        replayed = high << 32 | low
-        end[:] = end or [replayed + own["replay_lag"]]
-        return replayed >= end[0]
-
-    follow_operation(target, name, has_replayed, limit)
-    return seen[0]
+def _after_replay(standby: Operation, primary: str) -> Iterator[Status]:
+    """Yield the standby's status once it has replayed the primary's startup, which carries the new
+    limits."""
+    end: int | None = None
+    for status in standby:
+        own = find_member(status, standby.name)
+        if status["primary"] != primary:
+            yield status
+        elif status["serving"] and own["replay_lag"] is not None:
+            replayed = parse_lsn(own["replay_lsn"])
+            end = end or replayed + int(own["replay_lag"])
+            if replayed >= end:
+                yield status
 
 
 def restart_member(
@@ -119,14 +114,14 @@ def restart_member(
     old = before["processes"]["postmaster"]
     say(f"{name}: restart requested")
 
-    def is_over(status: Mapping[str, Any]) -> bool:
+    restart = Operation(target, name, limit)
+    for status in restart:
         if status["restarting"]:
-            return False
+            continue
         # An agent that has restarted meanwhile has forgotten the request.
         if status["processes"]["postmaster"] in (None, old):
             why = status.get("restart_failure") or state_message(status)
             raise Unavailable(f"member {name}", f"restart failed: {why}")
-        return status["state"] == "running" and (status["primary"] != name or status["serving"])
-
-    seconds = follow_operation(target, name, is_over, limit)
-    say(f"{name}: restarted after {seconds:.1f} s")
+        if status["state"] == "running" and (status["primary"] != name or status["serving"]):
+            break
+    say(f"{name}: restarted after {restart.seconds:.1f} s")

@@ -1,7 +1,6 @@
 """Has the agents replace the cluster by a backup, or undo that."""
 
 import secrets
-import time
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import asdict
@@ -12,7 +11,7 @@ from pgregent.adapters.postgres.restore.request import RestoreRequest
 from pgregent.api.client import Status, Statuses
 from pgregent.api.signing import RESTORE
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.follow import Progress
+from pgregent.client.follow import Operation, polls
 from pgregent.client.members import find_member, require_status, state_message
 from pgregent.client.output import Steps, say, warn
 from pgregent.client.target import Target, poll_agents
@@ -133,23 +132,18 @@ class Restore:
         self._steps.show(
             "replacing the cluster; from here on the agents finish without this command"
         )
-        progress, answered_at = Progress(), time.monotonic()
-        while time.monotonic() - answered_at < _NO_ANSWER_S:
-            time.sleep(_POLL_S)
-            if (status := poll_agents(self._target).by_node.get(name)) is None:
-                continue
-            answered_at, last = time.monotonic(), _last_restore(status)
-            if last.get("term") == timeline:
+        change = Operation(self._target, name)
+        for status in change.answers(_NO_ANSWER_S, _POLL_S):
+            if (last := _last_restore(status)).get("term") == timeline:
                 self._asked["after"] = last["id"]
                 if find_member(status, name)["serving"]:
                     return
                 self._steps.show(f"{name}: {state_message(status)}")
-            elif progress.has_ended(status["restore"]["under_way"]):
+            elif change.has_ended(status["restore"]["under_way"]):
                 why = status["restore"]["failure"] or "its agent was restarted"
                 raise Unavailable(
                     f"member {name}", f"no restore is known: {why}; see `pgregent why`"
                 )
-        raise Unavailable(f"agent {name}", "stopped answering: start it, and see `pgregent why`")
 
     def old_data(self) -> dict[str, str]:
         """Return where each member that answers has its old data."""
@@ -161,16 +155,14 @@ class Restore:
 
     def wait_for_standbys(self) -> None:
         """Show the standbys' progress until all that answer replicate."""
-        shown: dict[str, str] = {}
         with suppress(KeyboardInterrupt):
-            while waiting := self._unfinished(statuses := poll_agents(self._target)):
-                if not shown:
-                    say("Waiting for the standbys; they go on after Ctrl-C.")
+            if self._unfinished(statuses := poll_agents(self._target)):
+                say("Waiting for the standbys; they go on after Ctrl-C.")
+            for statuses in polls(self._target, every=_POLL_S):
+                if not (waiting := self._unfinished(statuses)):
+                    break
                 for name, why in waiting.items():
-                    if shown.get(name) != why:
-                        shown[name] = why
-                        self._steps.show(f"{name}: {why}")
-                time.sleep(_POLL_S)
+                    self._steps.show_of(name, why)
             if away := ", ".join(sorted(statuses.unreachable)):
                 say(f"No answer from {away}: a member that returns is cloned by itself.")
             elif len(statuses.by_node) > 1:

@@ -10,15 +10,14 @@ import time
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 
-from pgregent.api.client import Statuses
+from pgregent.api.client import Status, Statuses
 from pgregent.api.signing import ACCEPT_LOSS, RESTORE_DCS
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.follow import Progress
+from pgregent.client.follow import Operation
 from pgregent.client.members import state_message
 from pgregent.client.output import Steps
-from pgregent.client.succession import Status, Succession, longest_lease
-from pgregent.client.target import Target, poll_agents
-from pgregent.core.codec import api_address
+from pgregent.client.succession import Succession, longest_lease
+from pgregent.client.target import Target, known_agents, poll_agents
 from pgregent.core.errors import Refused, Unavailable
 
 _RESTORE_S = 30.0
@@ -76,7 +75,7 @@ class PrimarySearch:
 
     def __init__(self, target: Target, given_up: Collection[str], steps: Steps) -> None:
         self._target, self._given_up, self._steps = target, frozenset(given_up), steps
-        self._promoting: tuple[str, Progress] | None = None
+        self._promoting: Operation | None = None
         self._canceled = ""
 
     def run(self) -> Succession:
@@ -110,9 +109,8 @@ class PrimarySearch:
     def _poll(self) -> Statuses:
         """Poll the agents, and note those whose addresses have become known."""
         statuses = poll_agents(self._target)
-        members = (m for s in statuses.by_node.values() if s for m in s.get("members") or ())
-        found = {m["name"]: at for m in members if (at := api_address(str(m.get("api_url"))))}
-        self._target = replace(self._target, agents={**found, **self._target.agents})
+        agents = {**known_agents(statuses), **self._target.agents}
+        self._target = replace(self._target, agents=agents)
         return statuses
 
     def _advance(self, cluster: Succession, best: Status) -> _Wait:
@@ -137,11 +135,11 @@ class PrimarySearch:
     def _follow_promotion(self, cluster: Succession) -> _Wait | None:
         if self._promoting is None:
             return None
-        name, progress = self._promoting
+        name = self._promoting.name
         status = cluster.answers.get(name)
         if status is None:
             return _Wait(f"the agent of {name} does not answer", "start it")
-        if not progress.has_ended(status["loss"]["under_way"]):
+        if not self._promoting.has_ended(status["loss"]["under_way"]):
             step = state_message(status).removeprefix("failover with accepted loss: ")
             return _Wait(f"promoting {name}: {step}")
         self._promoting = None
@@ -180,7 +178,7 @@ class PrimarySearch:
             call_agent(self._target, name, ACCEPT_LOSS, payload)
         except (Refused, Unavailable) as error:
             return _Wait(f"{name} cannot be promoted yet ({error})", f"run {command}")
-        self._promoting = name, Progress()
+        self._promoting = Operation(self._target, name)
         return _Wait(f"no election can succeed: promoting {name}, which has the most WAL")
 
 

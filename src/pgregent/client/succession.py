@@ -3,16 +3,14 @@
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
 
-from pgregent.api.client import Statuses
+from pgregent.adapters.postgres.wal.segments import parse_lsn
+from pgregent.api.client import Status, Statuses
 from pgregent.client.members import find_member, state_message
 from pgregent.core.codec import VERSION, decode
 from pgregent.core.synchronous_standbys import can_elect
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register
-
-Status = Mapping[str, Any]
 
 
 def longest_lease(status: Status) -> float:
@@ -81,11 +79,10 @@ class Succession:
         ]
         return sorted(eligible, key=self._rank, reverse=True)
 
-    def _rank(self, name: str) -> tuple[int, int, int, int]:
+    def _rank(self, name: str) -> tuple[int, int, int]:
         status = self.answers[name]
-        high, low = (int(part, 16) for part in status["loss"]["lsn"].split("/"))
         priority = int(status.get("tags", {}).get("failover_priority", 1))
-        return status["loss"]["timeline"], high, low, priority
+        return status["loss"]["timeline"], parse_lsn(status["loss"]["lsn"]), priority
 
     @property
     def is_served(self) -> bool:

@@ -1,15 +1,15 @@
 """Requests a switchover, and follows it or an election until there is a new primary."""
 
-import time
 from typing import Any
 
 from pgregent.api.client import Statuses
 from pgregent.api.signing import SWITCHOVER
 from pgregent.client.agent_requests import call_agent
+from pgregent.client.follow import polls
 from pgregent.client.members import find_member, state_message
 from pgregent.client.output import Steps, say
 from pgregent.client.succession import Succession, longest_lease
-from pgregent.client.target import Target, poll_agents
+from pgregent.client.target import Target
 from pgregent.core.errors import Unavailable
 from pgregent.core.scripts import RUNNING
 
@@ -23,11 +23,11 @@ def is_asynchronous_election(statuses: Statuses) -> bool:
     return longest_lease(status) > 0 and bool(status["register"].get("electing"))
 
 
-def wait_for_election(target: Target, statuses: Statuses, steps: Steps) -> Statuses:
+def wait_for_election(target: Target, before: Statuses, steps: Steps) -> Statuses:
     """Return the statuses once the election has led to a primary that serves. Raises Unavailable
     if it takes too long, or cannot end without an accepted loss."""
-    timeout = _TIMEOUT_S + longest_lease(statuses.best or {})
-    while steps.seconds < timeout:
+    timeout, statuses = _TIMEOUT_S + longest_lease(before.best or {}), before
+    for statuses in polls(target, timeout, _POLL_S):
         if (status := statuses.best) is not None and status.get("register"):
             cluster = Succession.of(statuses, status)
             if cluster.is_served:
@@ -37,8 +37,6 @@ def wait_for_election(target: Target, statuses: Statuses, steps: Steps) -> Statu
             steps.show(said[0] if said else state_message(status))
             if cluster.needs_accepted_loss:
                 break
-        time.sleep(_POLL_S)
-        statuses = poll_agents(target)
     succession = (statuses.best or {}).get("succession") or "no agent answers"
     why = f"waiting for a primary to be elected: {steps.last}; {succession}"
     raise Unavailable(f"cluster {target.scope}", why)
@@ -68,8 +66,7 @@ def _wait_for_new_primary(
 ) -> str:
     """Wait until a new primary accepts writes, or a standby cluster has a new leader, and return
     its name. `ended` is the number of switchovers that had ended before this one."""
-    while steps.seconds < timeout:
-        statuses = poll_agents(target)
+    for statuses in polls(target, every=_POLL_S):
         status: Any = statuses.best or {}
         of_primary: Any = statuses.by_node.get(primary) or {}
         now, serving = status.get("term", term), status.get("serving")
@@ -95,7 +92,8 @@ def _wait_for_new_primary(
             raise Unavailable("switchover", f"{primary} is still the primary {after}: {why}")
         elif of_primary.get("switchover"):
             steps.show(f"in progress: {_primary_message(status, primary)}")
-        time.sleep(_POLL_S)
+        if steps.seconds >= timeout:
+            break
     raise Unavailable("switchover", f"not finished after {timeout:.0f} s: {steps.last}")
 
 

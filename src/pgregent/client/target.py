@@ -4,13 +4,17 @@ import asyncio
 import base64
 import os
 import ssl
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pgregent.api.client import Statuses, fetch_statuses
+from pgregent.core.codec import api_address, decode
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.record import Record
+from pgregent.ports.dcs import Dcs
 from pgregent.up.cluster_dir import ClusterDir, open_cluster, resolve_dir
 
 if TYPE_CHECKING:
@@ -99,7 +103,6 @@ def _has_scope(path: Path) -> bool:
 def target_from(source: Source, cluster: str | None) -> Target:
     """Return the cluster of this name, or else the one that the source names. Raises Refused."""
     from pgregent.config.client import load_client
-    from pgregent.core.codec import api_address
 
     client = load_client(source.path, os.environ, cluster, source.dcs_url)
     config = client.config
@@ -120,7 +123,7 @@ def target_from(source: Source, cluster: str | None) -> Target:
         uses_tls = any(url.startswith("https:") for url in urls.values())
     tls = _tls_context(config, source.insecure) if uses_tls else None
     # An unreachable or wiped DCS lists no members, but the agents that answer know the others.
-    agents = {**asyncio.run(_discover_agents(agents, tls)), **agents}
+    agents = {**known_agents(asyncio.run(fetch_statuses(agents, tls))), **agents}
     return Target(
         config.scope,
         source.path or "the environment",
@@ -160,29 +163,32 @@ def _login_header(config: "AgentConfig") -> str:
     return f"Authorization: Basic {base64.b64encode(pair.encode()).decode()}\r\n"
 
 
-async def _read_urls_from_dcs(config: "AgentConfig") -> dict[str, str]:
-    """Return the REST URL of each member that has a key in the DCS. Raises Unavailable."""
-    from pgregent.agent.open_dcs import keys, open_dcs
-    from pgregent.core.codec import decode
-    from pgregent.core.types.record import Record
+@asynccontextmanager
+async def opened_dcs(config: "AgentConfig", client: str = "") -> AsyncGenerator[Dcs]:
+    """Open the DCS for the block, by default under a name of this process. Raises Refused."""
+    from pgregent.agent.open_dcs import open_dcs
 
-    dcs = await open_dcs(config, f"cli-{os.getpid()}")
+    dcs = await open_dcs(config, client or f"cli-{os.getpid()}")
     try:
-        values = await dcs.read(keys(config).members)
+        yield dcs
     finally:
         await dcs.close()
+
+
+async def _read_urls_from_dcs(config: "AgentConfig") -> dict[str, str]:
+    """Return the REST URL of each member that has a key in the DCS. Raises Unavailable."""
+    from pgregent.agent.open_dcs import keys
+
+    async with opened_dcs(config) as dcs:
+        values = await dcs.read(keys(config).members)
     records = (decode(Record, value.value, f"the DCS key {key}") for key, value in values.items())
     return {record.incarnation.name: record.api_url for record in records}
 
 
-async def _discover_agents(agents: Agents, tls: ssl.SSLContext | None) -> Agents:
-    """Return the agents that these agents know of. Takes at most a second."""
-    from pgregent.core.codec import api_address
-
-    answers = (await fetch_statuses(agents, tls)).by_node.values()
-    members = (m for answer in answers if answer for m in answer.get("members") or ())
-    found = {m["name"]: api_address(str(m.get("api_url"))) for m in members}
-    return {name: address for name, address in found.items() if address is not None}
+def known_agents(statuses: Statuses) -> Agents:
+    """Return the agents that those who answered know of."""
+    members = (m for s in statuses.by_node.values() if s for m in s.get("members") or ())
+    return {m["name"]: at for m in members if (at := api_address(str(m.get("api_url"))))}
 
 
 def poll_agents(target: Target) -> Statuses:

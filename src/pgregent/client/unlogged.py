@@ -3,7 +3,7 @@
 from pgregent.api.client import Statuses
 from pgregent.api.signing import UNLOGGED_TABLES
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.output import warn
+from pgregent.client.output import listed, warn
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import UnloggedTables
@@ -23,10 +23,9 @@ def warn_of_unlogged_tables(target: Target, statuses: Statuses, advice: str = _K
         return
     found = _ask(target, statuses, primary)
     if found.names:
-        lines = [f"Warning: the switchover will empty these unlogged tables of {primary}:"]
-        lines += [f"  - {_printable(name)}" for name in found.names]
-        lines += ["  - and more"] * found.has_more
-        warn("\n".join([*lines, advice]))
+        title = f"Warning: the switchover will empty these unlogged tables of {primary}:"
+        warn(listed(title, [*map(_printable, found.names), *["and more"] * found.has_more]))
+        warn(advice)
     if found.failure:
         warn(
             f"Warning: a switchover empties unlogged tables; could not check whether {primary} has "

@@ -2,12 +2,12 @@
 
 import time
 from collections.abc import Callable, Mapping
-from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
-from typing import Protocol
 
 from pgregent.api.client import Statuses
+from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Unavailable
+from pgregent.drill.cluster import inject, reset_damping
 from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.faults import FAULTS
 from pgregent.drill.redundancy import why_not_redundant
@@ -18,22 +18,6 @@ _STEADY_S = 0.5
 """Seconds for which a cluster must stay fully redundant to count as recovered."""
 _WRITE_TIMEOUT_S = 60.0
 _POLL_S = 0.1
-
-
-class Cluster(Protocol):
-    """What a drill needs of the cluster."""
-
-    def statuses(self) -> Statuses:
-        """Return the current status of every agent."""
-        ...
-
-    def reset_damping(self) -> None:
-        """Tell the agents that the failovers so far are no sign of a flapping link."""
-        ...
-
-    def inject(self, what: str, member: str) -> AbstractContextManager[object]:
-        """Inject a fault into a member. Leaving the context ends the fault."""
-        ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +41,7 @@ class Round:
 class RoundRunner:
     """Runs rounds on a cluster to which `writers` write. `progress` receives status lines."""
 
-    cluster: Cluster
+    target: Target
     writers: Writers
     progress: Callable[[str], None]
     _fault: str = ""
@@ -71,7 +55,7 @@ class RoundRunner:
         fault, self._fault = FAULTS[name], name
         self._started.clear()
         self.wait_until_redundant()
-        self.cluster.reset_damping()
+        reset_damping(self.target)
         before = time.monotonic()
         self._wait_for_commit()
         at, moment = time.time(), time.monotonic()
@@ -81,7 +65,7 @@ class RoundRunner:
         redundant_at = self.wait_until_redundant()
         self._wait_for_commit()
         seen = self.writers.since(before)
-        self.cluster.reset_damping()
+        reset_damping(self.target)
         return Round(
             fault=name,
             members=hit,
@@ -98,14 +82,14 @@ class RoundRunner:
 
         def pending() -> str:
             nonlocal primary, start
-            statuses = self.cluster.statuses()
+            statuses = poll_agents(self.target)
             primary = statuses.primary or ""
             start = _started_at(statuses, primary)
             return "no new primary" if start == self._started.get(primary) else ""
 
         self._wait(pending, _WRITE_TIMEOUT_S)
         self._started[primary] = start
-        with self.cluster.inject(what, primary):
+        with inject(self.target, what, primary):
             healed_at = time.monotonic() + lasts
             while time.monotonic() < healed_at:
                 self._pause("")
@@ -119,7 +103,7 @@ class RoundRunner:
 
         def pending() -> str:
             nonlocal since
-            statuses, now = self.cluster.statuses(), time.monotonic()
+            statuses, now = poll_agents(self.target), time.monotonic()
             why = why_not_redundant(statuses) or _why_not_restarted(statuses, self._started)
             if why:
                 since = now

@@ -4,9 +4,10 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.drill.history import Attempt
-from pgregent.drill.rounds import Cluster, Round, RoundRunner
+from pgregent.drill.rounds import Round, RoundRunner
 from pgregent.drill.table import SCHEMA, TABLE, Table
 from pgregent.drill.verdict import Violation, lost_or_repeated
 from pgregent.drill.writers import Client, Writers
@@ -36,7 +37,7 @@ class Drill:
 
 
 def run(
-    cluster: Cluster,
+    target: Target,
     conninfo: str,
     faults: Sequence[str],
     progress: Callable[[str], None],
@@ -49,9 +50,9 @@ def run(
     be read at the end.
     """
     writers = Writers(TABLE, [Client(number, conninfo) for number in range(CLIENTS)])
-    runner = RoundRunner(cluster, writers, progress)
+    runner = RoundRunner(target, writers, progress)
     runner.wait_until_redundant(_INITIAL_TIMEOUT_S)
-    table, register = Table(conninfo), (cluster.statuses().best or {})["register"]
+    table, register = Table(conninfo), (poll_agents(target).best or {})["register"]
     table.check(register["system_id"])
     table.create()
     began, moment, rounds, trouble = time.time(), time.monotonic(), list[Round](), ""

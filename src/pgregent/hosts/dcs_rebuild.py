@@ -10,25 +10,23 @@ import re
 import secrets
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Any, Self
 
+from pgregent.adapters.attempts import attempts
 from pgregent.adapters.postgres.atomic_files import file_errors, write_file
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.hosts import etcd_join, other_hosts, systemd
 from pgregent.hosts.merge import Update, read_text
-from pgregent.hosts.other_hosts import AGENT, ETCD, ZOOKEEPER, Server
+from pgregent.hosts.other_hosts import AGENT, ETCD, ZOOKEEPER, Server, ask
 from pgregent.hosts.services import ETC, MANIFEST, SERVICES, Manifest
 from pgregent.hosts.step import Step
 
 _ZOO_CFG, _ETCD_ENV = ETC / "zoo.cfg", ETC / "etcd.env"
 _LOST = "# Until `pgregent dcs rejoin`: "
 _START_S, _RESTORE_S = 60.0, 30.0
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,22 +65,20 @@ class Ensemble:
 
     def plan_rebuild(self) -> list[Step]:
         """Changes nothing. Raises Refused unless the other servers are gone."""
-        for server, role in _ask([self.own, *self.others], _role).items():
+        for server, role in ask([self.own, *self.others], _role).items():
             if role:
                 raise Refused(
                     f"nothing to rebuild: {server} has a majority. To bring back another server, "
                     "run `pgregent dcs rejoin` on its host"
                 )
-        for server, listens in _ask(self.others, other_hosts.listens).items():
+        for server, listens in ask(self.others, other_hosts.listens).items():
             if listens:
                 raise Refused(
                     f"{server} still runs, and could get a majority again: look for the fault with "
                     f"`journalctl -u {self.unit}`. If it is beyond repair, run `systemctl disable "
                     f"--now {self.unit}` there"
                 )
-        for agent, status in _ask(
-            self.agents, partial(other_hosts.agent_status, folder=ETC)
-        ).items():
+        for agent, status in ask(self.agents, _status).items():
             if status and status["dcs"]["ok"]:
                 raise Refused(f"{agent} still reaches the DCS: repair this host's network instead")
         alone = self._found_etcd if self.own.service == ETCD else self._leave_out_zookeepers
@@ -98,7 +94,7 @@ class Ensemble:
             return self._plan_zookeeper_growth()
         if _role(self.own):
             raise Refused(f"nothing to do: {self.own} is part of a majority")
-        roles = {*_ask(self.others, _role).values()} - {""}
+        roles = {*ask(self.others, _role).values()} - {""}
         if not roles:
             raise Refused(
                 "no other DCS server has a majority: start them, or run `pgregent dcs rebuild` on "
@@ -115,24 +111,18 @@ class Ensemble:
 
     def wait_for_agents(self) -> str:
         """Wait until the agents use the DCS again. Return why not, or "" if they do."""
-        deadline, why = time.monotonic() + _RESTORE_S, ""
-        while time.monotonic() < deadline:
-            answers = _ask(self.agents, partial(other_hosts.agent_status, folder=ETC)).values()
-            views = [status["dcs"] for status in answers if status]
-            waits = [
-                view["lost"] or view["why"] or "no contact"
-                for view in views
-                if view["lost"] or not view["ok"]
-            ]
-            if not (
-                why := max(waits, default="" if views or not self.agents else "no agent answers")
-            ):
+        why = ""
+        for _ in attempts(_RESTORE_S, every=0.5):
+            views = [status["dcs"] for status in ask(self.agents, _status).values() if status]
+            failing = (view for view in views if view["lost"] or not view["ok"])
+            waits = [view["lost"] or view["why"] or "no contact" for view in failing]
+            why = max(waits, default="" if views or not self.agents else "no agent answers")
+            if not why:
                 break
-            time.sleep(0.5)
         return why
 
     def _plan_zookeeper_growth(self) -> list[Step]:
-        if sum(_ask(self.others, other_hosts.listens).values()) < len(self.others) // 2:
+        if sum(ask(self.others, other_hosts.listens).values()) < len(self.others) // 2:
             raise Refused(
                 "too few other ZooKeeper servers run for a majority: first run `pgregent dcs "
                 "rejoin` on a lost server's host, or install its replacement"
@@ -193,12 +183,9 @@ class Ensemble:
     def _start(self) -> list[Step]:
         def start() -> None:
             systemd.change(self.unit, "enable", "--now")
-            deadline = time.monotonic() + _START_S
-            while not _role(self.own):
-                if time.monotonic() > deadline:
-                    why = f"it does not serve; see `journalctl -u {self.unit}`, then repeat this"
-                    raise Unavailable(self.unit, f"{why} command")
-                time.sleep(0.3)
+            if not any(_role(self.own) for _ in attempts(_START_S, every=0.3)):
+                why = f"it does not serve; see `journalctl -u {self.unit}`"
+                raise Unavailable(self.unit, f"{why}, then repeat this command")
             etcd_join.JOIN_FILE.unlink(missing_ok=True)
 
         return [Step(f"start {self.unit}, and wait until it serves", start)]
@@ -208,9 +195,8 @@ def _role(server: Server) -> str:
     return other_hosts.dcs_role(server, ETC)
 
 
-def _ask(servers: list[Server], question: Callable[[Server], T]) -> dict[Server, T]:
-    with ThreadPoolExecutor() as pool:
-        return dict(zip(servers, pool.map(question, servers), strict=True))
+def _status(agent: Server) -> dict[str, Any]:
+    return other_hosts.agent_status(agent, ETC)
 
 
 def _edit_zoo_cfg(change: Callable[[str], str]) -> None:

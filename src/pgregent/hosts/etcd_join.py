@@ -9,14 +9,15 @@ import json
 import ssl
 import time
 from collections.abc import Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from pgregent.adapters.attempts import attempts
 from pgregent.adapters.postgres.atomic_files import remove_file, write_file
 from pgregent.core.errors import Unavailable
+from pgregent.hosts.other_hosts import ask
 from pgregent.hosts.services import CA, ETC, ETCD_PORT
 
 JOIN_FILE = ETC / "etcd-join.env"
@@ -56,9 +57,7 @@ class Server:
         None if the server has data, or is one of a new cluster. Changes nothing."""
         if self.has_data():
             return None
-        with ThreadPoolExecutor() as pool:
-            answers = zip(self._others, pool.map(self._members, self._others), strict=True)
-        known = {url: members for url, members in answers if members}
+        known = {url: found for url, found in ask(self._others, self._members).items() if found}
         if not known:
             return None
         peer, members = known.popitem()
@@ -86,15 +85,12 @@ class Server:
 
     def wait_joined(self) -> None:
         """Raises Unavailable."""
-        deadline = time.monotonic() + _WAIT_S
-        while not self._members(self._url):
-            if time.monotonic() > deadline:
-                raise Unavailable(
-                    "pgregent-etcd",
-                    "it has not joined the other servers. See `journalctl -u pgregent-etcd` and "
-                    "their firewalls, then repeat this command",
-                )
-            time.sleep(0.2)
+        if not any(self._members(self._url) for _ in attempts(_WAIT_S, every=0.2)):
+            raise Unavailable(
+                "pgregent-etcd",
+                "it has not joined the other servers. See `journalctl -u pgregent-etcd` and their "
+                "firewalls, then repeat this command",
+            )
         remove_file(JOIN_FILE)
 
     def _members(self, url: str) -> list[_Member]:

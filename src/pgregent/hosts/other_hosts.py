@@ -6,10 +6,11 @@ import json
 import re
 import socket
 import ssl
-from collections.abc import Generator
+from collections.abc import Callable, Collection, Generator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import yaml
 
@@ -19,6 +20,8 @@ from pgregent.hosts.services import CA, HOST_PEM, MEMBERS, Manifest
 
 AGENT, ETCD, ZOOKEEPER = "agent", "etcd", "zookeeper"
 TIMEOUT_S = 3.0
+S = TypeVar("S")
+T = TypeVar("T")
 _DCS_FILES = {
     ETCD: ("etcd.env", r"=https://(\S+?):2380\b", 2379),
     ZOOKEEPER: ("zoo.cfg", r"\bserver\.\d+=(\S+):2888\b", 2181),
@@ -56,6 +59,12 @@ def find_servers(host: Manifest, folder: Path) -> list[Server]:
 def _server(service: str, text: object) -> Server:
     address, _, port = str(text).rpartition(":")
     return Server(service, address.strip("[]"), int(port))
+
+
+def ask(servers: Collection[S], question: Callable[[S], T]) -> dict[S, T]:
+    """Return each server's answer. All are asked at once."""
+    with ThreadPoolExecutor() as pool:
+        return dict(zip(servers, pool.map(question, servers), strict=True))
 
 
 def listens(server: Server) -> bool:

@@ -1,7 +1,6 @@
 """Checks that a folder's certificates and those of the running hosts accept each other."""
 
 import ssl
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from pgregent.core.errors import Refused
@@ -25,18 +24,13 @@ def check_trust(host: Manifest, folder: Path) -> None:
         if not why and server.service == AGENT:
             # An agent asks for no client certificate, but its own requests will need to trust ours.
             trusted = other_hosts.agent_status(server, folder).get("trusted_cas")
-            why = (
-                "does not trust the folder's CA"
-                if trusted and issuers and issuers.isdisjoint(trusted)
-                else ""
-            )
+            if trusted and issuers and issuers.isdisjoint(trusted):
+                why = "does not trust the folder's CA"
         is_lost = why and (not is_installed or _accepts_installed_files(server))
         return f"{server} {why}" if is_lost else ""
 
     others = [one for one in other_hosts.find_servers(host, folder) if one.address != host.address]
-    with ThreadPoolExecutor() as pool:
-        problems = [*filter(None, pool.map(problem, others))]
-    if problems:
+    if problems := [*filter(None, other_hosts.ask(others, problem).values())]:
         raise Refused(
             f"{folder} would cut {host.name} off: {problems[0]}. A CA changes in three steps, and "
             "all hosts need each step's folders before the next one: go back with `pgregent init "
@@ -50,12 +44,9 @@ def _rejection(server: Server, folder: Path) -> str:
         with other_hosts.connect(server, folder):
             return ""
     except ssl.SSLCertVerificationError as error:
-        is_expired = error.verify_code == _EXPIRED
-        return (
-            ""
-            if is_expired
-            else f"has a certificate that its ca.crt rejects ({error.verify_message})"
-        )
+        if error.verify_code == _EXPIRED:
+            return ""
+        return f"has a certificate that its ca.crt rejects ({error.verify_message})"
     except (ssl.SSLError, ConnectionResetError):
         return "does not accept its host.pem"
     except OSError:

@@ -18,7 +18,7 @@ import uvloop
 
 from pgregent.adapters import http
 from pgregent.adapters.entry.gate import Gate
-from pgregent.adapters.entry.route_feed import REFRESH_S, RouteFeed, stop_signal
+from pgregent.adapters.entry.route_feed import REFRESH_S
 from pgregent.adapters.peers.auth import derive_key
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.api.query_peers import TIMEOUT_S, get_json
@@ -26,7 +26,7 @@ from pgregent.core.codec import api_address
 from pgregent.core.routes import Address, Routes
 from pgregent.kubernetes.credentials import AGENT_PORT, Credentials
 from pgregent.ports.keyring import Keyring
-from pgregent.watchers.log import UnreachableAgents, configure_log
+from pgregent.watchers.subscriber import Subscriber, UnreachableAgents, configure_log
 
 log = logging.getLogger("pgregent")
 
@@ -41,41 +41,30 @@ def run_gate(release: str, credentials: Credentials, hold_timeout: float) -> Non
 
 
 async def _run(release: str, credentials: Credentials, hold_timeout: float) -> None:
-    gate, tls, shown = Gate(hold_timeout=hold_timeout), credentials.tls(), ""
+    gate, tls = Gate(hold_timeout=hold_timeout), credentials.tls()
 
     def set_routes(routes: Routes) -> None:
-        nonlocal shown
         gate.set_routes(routes)
         text = f"holding new connections: {routes.reason}"
         if routes.primary is not None:
             text = f"the primary is {routes.primary[0]} (term {routes.term})"
-        text += routes.lag_note
-        if text != shown:
-            log.info("%s", shown := text)
+        agents.log_change(text + routes.lag_note)
 
     def key() -> bytes:
         return derive_key(credentials.secret(), release)
 
-    feed = RouteFeed(set_routes)
-    me = f"gate-{socket.gethostname()}"
-    channel = PeerChannel(me, Keyring(key(), key), feed.on_peer, subscriber=True, tls=tls)
-    stop = stop_signal()
-    await channel.start()
-    roots = await asyncio.start_server(partial(_send_roots, credentials), port=AGENT_PORT)
-    following = asyncio.create_task(_follow_members(release, channel, tls))
-    following.add_done_callback(lambda _: stop.set())
-    try:
+    async def open_ports() -> None:
         # The open port makes the pod ready: a gate that reaches no agent must not get clients.
-        while not feed.recent_members() and not stop.is_set():  # noqa: ASYNC110
+        while not agents.feed.recent_members():  # noqa: ASYNC110
             await asyncio.sleep(REFRESH_S)
         await gate.start(_READ_WRITE, _READ_ONLY)
-        await feed.refresh_until(stop)
-        if following.done():
-            following.result()
+
+    agents = Subscriber(f"gate-{socket.gethostname()}", Keyring(key(), key), tls, set_routes)
+    roots = await asyncio.start_server(partial(_send_roots, credentials), port=AGENT_PORT)
+    try:
+        await agents.run(_follow_members(release, agents.channel, tls), open_ports())
     finally:
-        following.cancel()
         roots.close()
-        await channel.close()
         await gate.close()
 
 

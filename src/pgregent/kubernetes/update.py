@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.api.signing import REMOVE, SHOW_CONFIG
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.dynamic_config import difference, read_stored, store_config
@@ -253,8 +254,7 @@ def _wait_for_replay(release: Release, standbys: Sequence[str]) -> None:
             member = find_member(status, name)
             if member.get("replay_lag") is None:
                 raise Unavailable(f"member {name}", "is not streaming")
-            high, low = (int(half, 16) for half in member["replay_lsn"].split("/"))
-            replayed = high << 32 | low
+            replayed = parse_lsn(member["replay_lsn"])
             if replayed < ends.setdefault(name, replayed + member["replay_lag"]):
                 raise Unavailable(f"member {name}", "has not replayed the primary's start yet")
 

@@ -38,9 +38,9 @@ async def adopt_host(config: AgentConfig) -> None:
             return
         back_up_files(scope, found.server)
         scope.store.save(plan.durable)
-        if isinstance(plan, TakeOver) and not plan.register.follows:
-            roles.request_creation(found.server.data_dir, found.server.owner)
         if isinstance(plan, TakeOver):
+            if not plan.register.follows:
+                roles.request_creation(found.server.data_dir, found.server.owner)
             await write_register(scope, plan, found.changes)
         # Remove the key `leader` late: it may be the only record of which member was the primary.
         await remove_stale_keys(scope, found.stopped)

@@ -14,17 +14,9 @@ from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.parameters import is_weak_commit
 from pgregent.config.timers import member_timing
 from pgregent.core.errors import Refused
-from pgregent.core.migration.adoption import (
-    DataDir,
-    Join,
-    NothingToDo,
-    PatroniState,
-    TakeOver,
-    adopt,
-)
+from pgregent.core.migration.adoption import Join, NothingToDo, TakeOver, adopt
 from pgregent.core.migration.standby_adoption import adopt_standby
 from pgregent.core.tolerance import describe_tolerance
-from pgregent.core.types.durable import Durable
 from pgregent.migration.scope import Scope
 from pgregent.migration.stale_keys import find_stopped_patronis
 
@@ -74,13 +66,18 @@ async def plan_adoption(scope: Scope, *, patroni_runs: bool = False) -> Adoption
     seen, own = await unmanaged.inspect(server), scope.store.load(name)
     if seen.data.is_standby and own.register is None:
         await _check_member_name(name, server)
-    if _is_standby_cluster(scope, dynamic.dcs):
+    patroni_state, register = replace(patroni_state, running=running), scope.register
+    follows = _is_standby_cluster(scope, dynamic.dcs)
+    if follows:
         changed = {**changed, "pause": None}
-    patroni_state = replace(patroni_state, running=running)
-    plan = _plan(scope, dynamic.dcs, patroni_state, seen.data, own, patroni_runs=patroni_runs)
+        plan = adopt_standby(own, seen.data, patroni_state, register, now=time.time())
+    elif patroni_runs and seen.data.is_standby and not _is_register_active(scope):
+        plan = Join(own)  # Its primary is adopted first.
+    else:
+        strict = dynamic.dcs.synchronous_mode_strict
+        plan = adopt(own, seen.data, patroni_state, register, now=time.time(), strict=strict)
     synchronous = dynamic.dcs.synchronous_mode != "off"
-    unlimited = synchronous or _is_standby_cluster(scope, dynamic.dcs)
-    limit = None if unlimited else dynamic.dcs.maximum_lag_on_failover
+    limit = None if synchronous or follows else dynamic.dcs.maximum_lag_on_failover
     line = describe_tolerance(member_timing(scope.config, dynamic.dcs))
     return AdoptionPlan(
         plan, server, changed, dynamic.warnings, seen.standbys, stopped, synchronous, limit, line
@@ -96,23 +93,6 @@ def _is_standby_cluster(scope: Scope, dynamic: Dynamic) -> bool:
     if scope.register is not None and _is_register_active(scope):
         return scope.register.follows
     return dynamic.standby_cluster.is_configured
-
-
-def _plan(
-    scope: Scope,
-    dynamic: Dynamic,
-    patroni_state: PatroniState,
-    data: DataDir,
-    own: Durable,
-    *,
-    patroni_runs: bool,
-) -> TakeOver | Join | NothingToDo:
-    if _is_standby_cluster(scope, dynamic):
-        return adopt_standby(own, data, patroni_state, scope.register, now=time.time())
-    if patroni_runs and data.is_standby and not _is_register_active(scope):
-        return Join(own)  # Its primary is adopted first.
-    strict = dynamic.synchronous_mode_strict
-    return adopt(own, data, patroni_state, scope.register, now=time.time(), strict=strict)
 
 
 async def _check_member_name(name: str, server: ServerConfig) -> None:

@@ -10,10 +10,11 @@ from pgregent.adapters.postgres.preflight import check_configuration
 from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.agent.dynamic_config import DynamicConfig
-from pgregent.agent.open_dcs import keys, open_dcs
+from pgregent.agent.open_dcs import keys
 from pgregent.agent.patroni_keys.reader import Entries
 from pgregent.agent.settings import build_server_config, load_custom_conf, make_dir
 from pgregent.agent.state_file import StateFile
+from pgregent.client.target import opened_dcs
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.environment import forget_secrets
 from pgregent.config.load import load
@@ -103,8 +104,7 @@ async def open_scope(config: AgentConfig) -> AsyncGenerator[Scope]:
     """Read a member's scope, and prefix any Refused from the block with member, directory and keys.
     Raises Refused if an agent runs here, Unavailable if the DCS does not answer."""
     bin_dir = upgraded_bin_dir.find(config.postgresql.bin_dir, config.postgresql.data_dir)
-    dcs = await open_dcs(config, config.name)
-    try:
+    async with opened_dcs(config, config.name) as dcs:
         place = keys(config)
         entries = await dcs.read(f"{config.namespace}/{config.scope}")
         found = entries.get(place.register)
@@ -122,9 +122,7 @@ async def open_scope(config: AgentConfig) -> AsyncGenerator[Scope]:
                 yield scope
             except Refused as refused:
                 where = f"{config.name}, data in {scope.data_dir}, keys under {scope.base}"
-                raise Refused(f"{where}: {refused}") from None
-    finally:
-        await dcs.close()
+                raise Refused(f"{where}: {refused}", refused.code) from None
 
 
 def load_patroni_config(file: str) -> AgentConfig:

@@ -12,7 +12,7 @@ import contextlib
 import json
 import os
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 from typing import Any
 
@@ -232,12 +232,7 @@ def parse_cluster(path: Path, content: str) -> ClusterDir:
             ),
             entry_port=int(data["entry"]["port"]),
             entry_ro_port=int(data["entry"]["port_ro"]),
-            server=Server(
-                *(
-                    str(data["postgresql"][key])
-                    for key in ("source", "bin_dir", "version", "run_dir")
-                )
-            ),
+            server=Server(*(str(data["postgresql"][key.name]) for key in fields(Server))),
             hold_timeout=float(data["hold_timeout"]),
             created=float(data["created"]),
             pooler_port=int(data["pooler_port"]) if "pooler_port" in data else None,

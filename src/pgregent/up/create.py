@@ -57,8 +57,7 @@ def can_enter(owner: Owner, directory: Path) -> bool:
         extra_groups=[],
         cwd="/",
         stdin=subprocess.DEVNULL,
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.DEVNULL,
+        capture_output=True,
         timeout=_CHECK_TIMEOUT_S,
         check=False,
     )

@@ -3,33 +3,31 @@
 import uvloop
 
 from pgregent.adapters.entry.gate import Gate
-from pgregent.adapters.entry.route_feed import RouteFeed, stop_signal
 from pgregent.adapters.peers.auth import derive_key
-from pgregent.adapters.peers.channel import PeerChannel
+from pgregent.config.lockfile import hold_lock
 from pgregent.ports.keyring import Keyring
 from pgregent.up.cluster_dir import HOST, ClusterDir
+from pgregent.watchers.subscriber import Subscriber
 
 
-def run_gate(cluster: ClusterDir) -> int:
-    """Run until SIGTERM or SIGINT; returns the exit code."""
-    return uvloop.run(_run(cluster))
+def run_gate(cluster: ClusterDir) -> None:
+    """Run until SIGTERM or SIGINT. Raises Refused."""
+    lock = hold_lock(cluster.gate_lock)
+    try:
+        uvloop.run(_run(cluster))
+    finally:
+        lock.release()
 
 
-async def _run(cluster: ClusterDir) -> int:
-    gate = Gate(hold_timeout=cluster.hold_timeout)
-    feed = RouteFeed(gate.set_routes)
-
+async def _run(cluster: ClusterDir) -> None:
     def key() -> bytes:
         return derive_key(cluster.cluster_secret(), cluster.scope)
 
-    channel = PeerChannel("gate", Keyring(key(), key), feed.on_peer, subscriber=True)
-    channel.set_peers({n.name: (HOST, n.rest_port) for n in cluster.nodes})
-    stop = stop_signal()
+    gate = Gate(hold_timeout=cluster.hold_timeout)
+    agents = Subscriber("gate", Keyring(key(), key), None, gate.set_routes)
+    agents.channel.set_peers(cluster.agents)
     await gate.start((HOST, cluster.entry_port), (HOST, cluster.entry_ro_port))
-    await channel.start()
     try:
-        await feed.refresh_until(stop)
+        await agents.run()
     finally:
-        await channel.close()
         await gate.close()
-    return 0

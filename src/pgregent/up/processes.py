@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from pathlib import Path
 
+from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.processes import is_alive
 from pgregent.config.lockfile import lock_holder
 from pgregent.up.cluster_dir import ClusterDir, up_lock
@@ -22,7 +23,7 @@ def member_processes(cluster: ClusterDir, name: str) -> MemberProcesses:
     return MemberProcesses(
         agent=lock_holder(cluster.agent_lock(name)),
         guard=guard_pid(cluster, name),
-        postmaster=postmaster_pid(cluster.data_dir(name)),
+        postmaster=postmaster_of(cluster.data_dir(name)),
     )
 
 
@@ -52,17 +53,6 @@ def guard_pid(cluster: ClusterDir, name: str) -> int | None:
         return None
     is_ours = str(cluster.data_dir(name)) in words or str(cluster.state_dir(name)) in words
     return pid if is_ours and any("guard" in Path(word).name for word in words) else None
-
-
-def postmaster_pid(data_dir: Path) -> int | None:
-    """Return the pid in postmaster.pid, if that process is running in this data directory."""
-    pid = _first_number(data_dir / "postmaster.pid")
-    if pid is None or not is_alive(pid):
-        return None
-    try:
-        return pid if Path(f"/proc/{pid}/cwd").resolve() == data_dir.resolve() else None
-    except OSError:
-        return None
 
 
 def _first_number(path: Path) -> int | None:

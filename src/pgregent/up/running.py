@@ -60,7 +60,7 @@ class ClusterSupervisor:
         self._entry = [Supervised(spec, emit) for spec in specs]
         """The processes between the clients and PostgreSQL."""
         self._files = [EventFile(cluster.events_file(n.name), from_end=True) for n in cluster.nodes]
-        self._signals = 0
+        self._signals, self._last_progress = 0, ""
         self._signalled = asyncio.Event()
 
     async def run(self) -> int:
@@ -114,7 +114,9 @@ class ClusterSupervisor:
             self._progress(f"the data directories are in {cluster.nodes_dir}: {why}")
 
     def _progress(self, why: str) -> None:
-        self._printer.show(own_event("progress", why))
+        if why != self._last_progress:
+            self._printer.show(own_event("progress", why))
+            self._last_progress = why
 
     async def _tail(self) -> None:
         while True:
@@ -127,7 +129,7 @@ class ClusterSupervisor:
             self._printer.show(event)
 
     async def _become_ready(self) -> None:
-        last, started = "", time.monotonic()
+        started = time.monotonic()
         while True:
             statuses = await fetch_statuses(self._cluster.agents)
             waiting_for = await make_ready(self._cluster, statuses)
@@ -137,10 +139,7 @@ class ClusterSupervisor:
             if waiting_for is None:
                 self._printer.show(ready_event(self._cluster, statuses, started))
                 return
-            sentence = f"{waiting_for} ({describe_members(statuses)})"
-            if sentence != last:
-                self._progress(sentence)
-                last = sentence
+            self._progress(f"{waiting_for} ({describe_members(statuses)})")
             await asyncio.sleep(_STATUS_POLL_S)
 
     async def _stop(
@@ -151,16 +150,13 @@ class ClusterSupervisor:
             agent.stop(signal.SIGINT)
         self._progress("stopping the cluster: shutting down all members")
         deadline = time.monotonic() + _STOP_TIMEOUT_S
-        signals_before, last = self._signals, ""
+        signals_before = self._signals
         while (
             not all_ended.done() and time.monotonic() < deadline and self._signals <= signals_before
         ):
             await asyncio.wait({all_ended}, timeout=_STATUS_POLL_S)
-            left = self._still_running()
-            sentence = f"stopping: waiting for {', '.join(left)}"
-            if left and sentence != last:
-                self._progress(sentence)
-                last = sentence
+            if left := self._still_running():
+                self._progress(f"stopping: waiting for {', '.join(left)}")
         for process in self._entry:
             # PgBouncer shuts down cleanly on SIGINT.
             process.stop(signal.SIGTERM if process.spec.blocks_sigint else signal.SIGINT)
@@ -169,8 +165,7 @@ class ClusterSupervisor:
             for process in self._entry:
                 process.send(signal.SIGKILL)
             await asyncio.wait(pending, timeout=_GATE_STOP_TIMEOUT_S)
-        errors = [s.error for s in (*self._agents.values(), *self._entry) if s.error]
-        if errors:
+        if self._errors():
             return EXIT_BAD_INPUT
         return 1 if self._still_running() else 0
 
@@ -184,13 +179,15 @@ class ClusterSupervisor:
                 left.append(f"PostgreSQL of {name} (process {living.postmaster})")
         return left
 
+    def _errors(self) -> list[str]:
+        supervised = (*self._agents.values(), *self._entry)
+        return [f"{s.spec.name}: {s.error}" for s in supervised if s.error]
+
     def _final_message(self, code: int) -> str:
         if code == 0:
             return "everything is stopped"
-        supervised = (*self._agents.values(), *self._entry)
-        errors = [f"{s.spec.name}: {s.error}" for s in supervised if s.error]
         left = self._still_running()
-        parts = [*errors, *([f"still running: {', '.join(left)}"] if left else [])]
+        parts = [*self._errors(), *([f"still running: {', '.join(left)}"] if left else [])]
         return "; ".join(parts) or "stopped"
 
 

@@ -24,7 +24,7 @@ from pgregent.core.timing import READ_EVERY
 from pgregent.core.types.record import PoolerReport
 from pgregent.ports.keyring import Key
 from pgregent.ports.peers import PeerConnected, PeerEvent
-from pgregent.watchers.log import UnreachableAgents, configure_log
+from pgregent.watchers.subscriber import UnreachableAgents, configure_log
 
 log = logging.getLogger("pgregent")
 

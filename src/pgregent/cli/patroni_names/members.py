@@ -8,16 +8,12 @@ import click
 import yaml
 
 from pgregent.api.client import Statuses
+from pgregent.cli.list import format_scheduled_restart, patroni_columns
 from pgregent.cli.options import FORMATS, format_option, watch_options
 from pgregent.cli.patroni_names.output import print_documents, print_separated, print_table
 from pgregent.client.rest import call_rest
 from pgregent.client.target import Source, Target, poll_agents, target_from
 
-_COLUMNS = (
-    *("Cluster", "Member", "Host", "Role", "State", "TL"),
-    *("Receive LSN", "Receive Lag", "Replay LSN", "Replay Lag"),
-)
-_OPTIONAL_COLUMNS = ("Pending restart", "Pending restart reason", "Scheduled restart", "Tags")
 _RIGHT = ("TL", "Receive LSN", "Replay LSN", "Lag")
 _PORT = 5432
 
@@ -64,7 +60,7 @@ def print_members(target: Target, statuses: Statuses, form: str, extended: bool 
     hosts = {member["host"] for member in members}
     with_port = len(hosts) < len(members) or any(member["port"] != _PORT for member in members)
     rows = [_row(target.scope, member, with_port) for member in members]
-    columns = [*_COLUMNS, *(c for c in _OPTIONAL_COLUMNS if extended or any(r[c] for r in rows))]
+    columns = patroni_columns(rows, extended)
     if form not in ("pretty", "tsv"):
         print_documents(form, [{c: row[c] for c in columns if row[c] != ""} for row in rows])
         return
@@ -89,8 +85,6 @@ def print_members(target: Target, statuses: Statuses, form: str, extended: bool 
 
 def _row(scope: str, member: Mapping[str, Any], with_port: bool) -> dict[str, Any]:
     reasons = member.get("pending_restart_reason", {}).items()
-    restart = member.get("scheduled_restart", {})
-    below = f" if version < {restart['postgres_version']}" if "postgres_version" in restart else ""
     return {
         "Cluster": scope,
         "Member": member["name"],
@@ -106,7 +100,7 @@ def _row(scope: str, member: Mapping[str, Any], with_port: bool) -> dict[str, An
         "Pending restart reason": "\n".join(
             f"{name}: {values['old_value']}->{values['new_value']}" for name, values in reasons
         ),
-        "Scheduled restart": restart.get("schedule", "") + below,
+        "Scheduled restart": format_scheduled_restart(member.get("scheduled_restart", {})),
         "Tags": member.get("tags", ""),
     }
 

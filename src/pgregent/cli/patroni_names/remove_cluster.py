@@ -6,20 +6,17 @@ from their copies, now or at their next start, and no member with a copy creates
 
 import asyncio
 import os
-from collections.abc import AsyncGenerator
-from contextlib import asynccontextmanager
 
 import click
 
-from pgregent.agent.open_dcs import keys, open_dcs
-from pgregent.api.client import Statuses
+from pgregent.agent.open_dcs import keys
+from pgregent.api.client import Status, Statuses
 from pgregent.cli.options import FORMATS, format_option
 from pgregent.cli.patroni_names.members import print_members
-from pgregent.client.target import Source, poll_agents, target_from
+from pgregent.client.target import Source, opened_dcs, poll_agents, target_from
 from pgregent.config.client import load_client
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused
-from pgregent.ports.dcs import Dcs
 
 _AWARE = "Yes I am aware"
 
@@ -71,33 +68,20 @@ def check_restorable(statuses: Statuses) -> None:
             "the others could not replace it afterwards; start it, or stop all agents"
         )
     for name, status in statuses.by_node.items():
-        match status:
-            case (
-                {"switchover": True}
-                | {"register": {"electing": True}}
-                | {"upgrade": {"pending": True}}
-            ):
-                raise Refused(
-                    f"nothing was removed: {name} takes part in an election, a switchover or an "
-                    "upgrade; wait for its end, or stop the agents"
-                )
-            case _:
-                pass
-
-
-@asynccontextmanager
-async def _opened(config: AgentConfig) -> AsyncGenerator[Dcs]:
-    dcs = await open_dcs(config, f"cli-{os.getpid()}")
-    try:
-        yield dcs
-    finally:
-        await dcs.close()
+        own: Status = status or {}
+        register: Status = own.get("register") or {}
+        upgrade: Status = own.get("upgrade") or {}
+        if own.get("switchover") or register.get("electing") or upgrade.get("pending"):
+            raise Refused(
+                f"nothing was removed: {name} takes part in an election, a switchover or an "
+                "upgrade; wait for its end, or stop the agents"
+            )
 
 
 async def _read_leader(config: AgentConfig) -> str | None:
     """Return the value of Patroni's key `leader`: its holder may be unreachable from here."""
     key = f"{config.namespace}/{config.scope}/leader"
-    async with _opened(config) as dcs:
+    async with opened_dcs(config) as dcs:
         entry = (await dcs.read(key)).get(key)
     return entry.value.decode(errors="replace") if entry is not None else None
 
@@ -105,7 +89,7 @@ async def _read_leader(config: AgentConfig) -> str | None:
 async def _delete_keys(config: AgentConfig) -> None:
     """Delete the register first: beside it, a missing key means that its member was removed."""
     base, register = f"{config.namespace}/{config.scope}", keys(config).register
-    async with _opened(config) as dcs:
+    async with opened_dcs(config) as dcs:
         found = [key for key in await dcs.read(base) if key.startswith(f"{base}/")]
         for key in sorted(found, key=lambda key: (key != register, -len(key))):
             await dcs.remove(key)

@@ -9,7 +9,7 @@ from typing import Any
 
 from pgregent.api.signing import UPGRADE_CHECK
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.output import Steps, say
+from pgregent.client.output import Steps, listed, say
 from pgregent.client.rest import NoAnswer
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused
@@ -37,9 +37,8 @@ def check_members(target: Target, bin_dir: str) -> Plan:
     """Raises Refused with everything that prevents the upgrade, and Unavailable."""
     statuses = poll_agents_or_fail(target)
     if unfit := [why for name, s in statuses.by_node.items() if (why := _why_unfit(name, s))]:
-        raise Refused(_listed(unfit))
+        raise _blocked(unfit)
     run, steps, reports = secrets.token_hex(8), Steps(), dict[str, Report]()
-    shown = dict[str, str]()
     while waiting := sorted(statuses.by_node.keys() - reports.keys()):
         for name in waiting:
             started_at = (statuses.by_node[name] or {})["started_at"]
@@ -47,9 +46,8 @@ def check_members(target: Target, bin_dir: str) -> Plan:
             answer = _poll_check(target, name, asked, steps)
             if "report" in answer:
                 reports[name] = answer["report"]
-            elif answer["step"] != shown.get(name, ""):
-                shown[name] = answer["step"]
-                steps.show(f"{name}: {answer['step']}")
+            else:
+                steps.show_of(name, answer["step"])
     plan = _judge(dict(sorted(reports.items())), bin_dir)
     best = statuses.best or {}
     if not plan.is_major and statuses.primary in plan.members and not best["candidates"]:
@@ -99,7 +97,7 @@ def _judge(reports: Mapping[str, Report], bin_dir: str) -> Plan:
         )
     print_notes(notes)
     if blockers:
-        raise Refused(_listed(blockers))
+        raise _blocked(blockers)
     members = tuple(n for n, r in reports.items() if r["running"] != r["version"] or r["moves"])
     plan = Plan(first["version"], first["is_major"], members, tuple(notes))
     if not members:
@@ -117,7 +115,7 @@ def _judge(reports: Mapping[str, Report], bin_dir: str) -> Plan:
 
 def print_notes(notes: Sequence[str]) -> None:
     if notes:
-        say("\n".join(["Needs your attention:", *(f"  - {note}" for note in notes)]))
+        say(listed("Needs your attention:", notes))
 
 
 def _merged(reports: Mapping[str, Report], key: str) -> list[str]:
@@ -129,5 +127,5 @@ def _merged(reports: Mapping[str, Report], key: str) -> list[str]:
     return [f"{', '.join(members)}: {text}" for text, members in names.items()]
 
 
-def _listed(blockers: list[str]) -> str:
-    return "\n".join(["cannot upgrade; nothing was changed:", *(f"  - {b}" for b in blockers)])
+def _blocked(blockers: Sequence[str]) -> Refused:
+    return Refused(listed("cannot upgrade; nothing was changed:", blockers), "upgrade_blocked")

@@ -1,15 +1,16 @@
 """Starts, follows, aborts and finishes a major upgrade, which the agents carry out."""
 
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from typing import Any
 
-from pgregent.api.client import Statuses
+from pgregent.api.client import Status, Statuses
 from pgregent.api.signing import UPGRADE
 from pgregent.client.agent_requests import call_agent
+from pgregent.client.follow import polls
 from pgregent.client.members import find_member
 from pgregent.client.output import Steps, say
-from pgregent.client.target import Target, poll_agents, poll_agents_or_fail
+from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import ANALYZING, CANCELLED, FINISHED, PREPARING, UPGRADED
 
@@ -18,8 +19,6 @@ _STORED_WITHIN_S = 10.0
 _NO_ANSWER_S = 60.0
 _RECOVERY_S = 60.0
 """Seconds to wait for a primary after a cancellation, and for the standbys after the upgrade."""
-
-Status = Mapping[str, Any]
 
 
 def run(target: Target, bin_dir: str, version: str, terminate: bool, keep: str) -> None:
@@ -94,11 +93,12 @@ def _last_upgrade(target: Target) -> tuple[Status, Status]:
 def _polls(target: Target) -> Iterator[Statuses]:
     """Yield the statuses whenever an agent answers. Raises Unavailable if none does for long."""
     answered_at = time.monotonic()
-    while time.monotonic() - answered_at < _NO_ANSWER_S:
-        if (statuses := poll_agents(target)).best is not None:
+    for statuses in polls(target, every=_POLL_S):
+        if statuses.best is not None:
             answered_at = time.monotonic()
             yield statuses
-        time.sleep(_POLL_S)
+        elif time.monotonic() - answered_at > _NO_ANSWER_S:
+            break
     raise Unavailable(
         "agents",
         "none answers; they continue or cancel the upgrade when they are back, and `pgregent "

@@ -6,7 +6,7 @@ from typing import Any
 from pgregent.api.client import Statuses
 from pgregent.api.signing import BIN_DIR
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.follow import follow_operation
+from pgregent.client.follow import Operation
 from pgregent.client.members import find_member, require_status, state_message
 from pgregent.client.output import say
 from pgregent.client.restart import restart_member
@@ -91,7 +91,7 @@ def _wait_until_rejoined(
         settled = len(status["register"]["rules"]) <= 1
         return streams and settled and (name in _sync_set(status) or not counted)
 
-    follow_operation(target, name, has_rejoined, _REJOIN_S)
+    next(filter(has_rejoined, Operation(target, name, _REJOIN_S)))
     found = require_status(name, poll_agents_or_fail(target).by_node.get(name))["server_version"]
     if found != major * 10000 + minor:
         raise Unavailable(f"member {name}", f"runs version {found} instead of {version}")

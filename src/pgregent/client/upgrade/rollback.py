@@ -6,7 +6,7 @@ from typing import Any
 
 from pgregent.api.signing import UPGRADE
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.follow import Progress, follow_operation
+from pgregent.client.follow import Operation
 from pgregent.client.members import require_status
 from pgregent.client.output import say
 from pgregent.client.target import Target, poll_agents_or_fail
@@ -56,17 +56,13 @@ def run(target: Target, confirm: Callable[[str], None]) -> None:
     _print_loss(name, upgrade, statuses.unreachable)
     confirm(f"{target.scope}: give up these commits, and go back to the old version?")
     call_agent(target, name, UPGRADE, {"action": "rollback", "id": upgrade["id"]})
-    progress = Progress()
-
-    def is_stored(status: Mapping[str, Any]) -> bool:
+    rollback = Operation(target, name, _TIMEOUT_S)
+    for status in rollback:
         if status["upgrade"]["is_rollback"]:
-            return True
-        if progress.has_ended(status["rollback"]["under_way"]):
+            break
+        if rollback.has_ended(status["rollback"]["under_way"]):
             why = status["rollback"]["failure"] or "the upgrade was finished meanwhile"
             raise Unavailable("upgrade", f"no rollback is known: {why}; see `pgregent why`")
-        return False
-
-    follow_operation(target, name, is_stored, _TIMEOUT_S)
     major.show(target)
 
 

@@ -1,0 +1,62 @@
+"""Injects faults: into a cluster of `pgregent up` directly, since its processes are local and its
+DCS is a file, and into a staging cluster through each member's own agent."""
+
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import asdict
+
+from pgregent.adapters.faults import frozen, kill_at_once, locked, victims
+from pgregent.api.signing import DRILL, RESET_DAMPING, SWITCHOVER
+from pgregent.client.agent_requests import call_agent
+from pgregent.client.target import Target, poll_agents
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.up import processes
+
+
+def check(target: Target) -> None:
+    """Raise Unavailable unless `up` runs to restart what a drill kills. In a staging cluster, raise
+    it if a member does not answer, and Refused unless all allow drills."""
+    if (directory := target.directory) is not None:
+        if processes.up_pid(directory) is None:
+            raise Unavailable(
+                "up",
+                f"not running for {directory.path}, so nothing would restart what a drill kills: "
+                f"run `pgregent up {directory.path}` in another terminal",
+            )
+        return
+    answers = poll_agents(target)
+    if answers.unreachable:
+        raise Unavailable("agents", f"no answer from {', '.join(answers.unreachable)}")
+    if disabled := [name for name, s in answers.by_node.items() if not (s or {}).get("drill")]:
+        raise Refused(
+            f"drills are not enabled on {', '.join(disabled)}; a drill kills and freezes servers, "
+            "so only on a staging cluster, set `pgregent.drill: true` in all members' files and "
+            "run `pgregent reload`",
+            "drills_disabled",
+        )
+
+
+def reset_damping(target: Target) -> None:
+    """Tell the agents that the failovers so far are no sign of a flapping link."""
+    for name, status in poll_agents(target).by_node.items():
+        # An older release has neither the damping nor this route.
+        if status and "tolerance" in status:
+            call_agent(target, name, RESET_DAMPING, {"term": status["term"]})
+
+
+def inject(target: Target, what: str, member: str) -> AbstractContextManager[object]:
+    """Inject a fault into a member. Leaving the context ends the fault; in a staging cluster, a
+    frozen member resumes by itself."""
+    if what == "switchover":
+        term = (poll_agents(target).best or {}).get("term")
+        call_agent(target, member, SWITCHOVER, {"term": term, "candidate": ""})
+    elif target.directory is None:
+        started_at = (poll_agents(target).by_node[member] or {}).get("started_at")
+        call_agent(target, member, DRILL, {"fault": what, "started_at": started_at})
+    elif what == "dcs":
+        return locked(target.directory.dcs_file)
+    else:
+        pids = asdict(processes.member_processes(target.directory, member))
+        if what == "freeze":
+            return frozen(victims("node", pids))
+        kill_at_once(victims(what, pids))
+    return nullcontext()

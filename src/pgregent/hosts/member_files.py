@@ -1,0 +1,69 @@
+"""Reads the files of all members, for HAProxy, PgBouncer and their watchers."""
+
+from contextlib import suppress
+from pathlib import Path
+
+from pgregent.adapters.peers.auth import derive_key
+from pgregent.config.addresses import check_distinct_addresses
+from pgregent.config.load import load_config
+from pgregent.config.schema import AgentConfig
+from pgregent.core.errors import Refused
+from pgregent.ports.keyring import Keyring
+
+
+def load_members(files: tuple[str, ...]) -> list[AgentConfig]:
+    """Load the agents' configurations. Raises Refused unless they form one cluster."""
+
+    configs = [load_config(Path(file)) for file in files]
+    first, named = configs[0], dict[str, str]()
+    for file, config in zip(files, configs, strict=True):
+        if config.scope != first.scope:
+            raise Refused(
+                f"{file}: scope: found {config.scope!r}, expected {first.scope!r} as in "
+                f"{files[0]}: all files must belong to one cluster"
+            )
+        if config.name in named:
+            raise Refused(
+                f"{file}: name: found {config.name!r}, which is also used in {named[config.name]}: "
+                "each member needs a unique name"
+            )
+        named[config.name] = file
+        if (config.restapi.certfile is None) != (first.restapi.certfile is None):
+            raise Refused(
+                f"{file}: restapi.certfile: found {config.restapi.certfile or 'none'}, but "
+                f"{first.restapi.certfile or 'none'} in {files[0]}: either all agents or none must "
+                "use TLS"
+            )
+        if config.secret != first.secret:
+            has_key = any(one.pgregent.key is not None for one in (first, config))
+            key = "pgregent.key" if has_key else "postgresql.authentication.replication.password"
+            raise Refused(
+                f"{file}: {key}: differs from that in {files[0]}, expected the same for all members"
+            )
+    check_distinct_addresses(dict(zip(files, configs, strict=True)))
+    return configs
+
+
+def watcher_keys(file: str, config: AgentConfig) -> Keyring:
+    """Return the key of `config`. If an agent rejects it, `file` is read for a new one."""
+
+    def key_of_file() -> bytes | None:
+        with suppress(Refused):
+            return derive_key(load_config(Path(file)).secret, config.scope)
+        return None
+
+    return Keyring(derive_key(config.secret, config.scope), key_of_file)
+
+
+def common_hold_timeout(
+    files: tuple[str, ...], configs: list[AgentConfig], hint: str = ""
+) -> float:
+    """Return pgregent.hold_timeout. Raises Refused, ending in `hint`, if the files differ."""
+    expected = configs[0].pgregent.hold_timeout
+    for file, config in zip(files, configs, strict=True):
+        if config.pgregent.hold_timeout != expected:
+            raise Refused(
+                f"{file}: pgregent.hold_timeout: found {config.pgregent.hold_timeout:g}, expected "
+                f"{expected:g} as in {files[0]}: use one value in all files{hint}"
+            )
+    return expected
