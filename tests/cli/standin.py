@@ -16,13 +16,15 @@ from pgregent.config.lockfile import hold_lock
 from pgregent.up.cluster_dir import open_cluster
 
 SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGUSR1}
+REFUSAL = "the data directory belongs to another cluster"
+SUCCESSION = "no standby could take over now"
 
 
 def agent(file: Path) -> int:
     """Answer REST until a signal."""
     config = load_config(file)
     if (file.parent / "refuse").exists():
-        print("pgregent: error: the data directory belongs to another cluster", file=sys.stderr)
+        print(f"pgregent: error: {REFUSAL}", file=sys.stderr)
         return 2
     if (file.parent / "die").exists():
         print("something broke", file=sys.stderr)
@@ -37,7 +39,7 @@ def agent(file: Path) -> int:
         "primary": "n1",
         "serving": False,
         "why": "no primary yet",
-        "succession": "no standby could take over now",
+        "succession": SUCCESSION,
         "if_dies": {},
         "members": [{"name": config.name, "state": "running", "role": "replica"}],
     }

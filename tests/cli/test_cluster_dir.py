@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.core.errors import Refused
 from pgregent.up.cluster_dir import ClusterDir, open_cluster, resolve_dir, save_cluster, write_file
+from tests.cli.refusals import refused
 
 
 def test_a_saved_cluster_is_read_back(cluster: ClusterDir) -> None:
@@ -20,21 +20,21 @@ def test_another_format_is_refused(cluster: ClusterDir) -> None:
     save_cluster(cluster)
     file = cluster.path / "cluster.json"
     file.write_text(json.dumps(json.loads(file.read_text()) | {"format": 2}))
-    with pytest.raises(Refused, match=r"format 2, but this pgregent supports format 1"):
+    with refused("unknown_format", file):
         open_cluster(cluster.path)
 
 
 @pytest.mark.parametrize("content", ["", "[]", "{", '{"format": 1}', '{"format": 1, "nodes": 5}'])
 def test_a_damaged_cluster_json_is_refused(tmp_path: Path, content: str) -> None:
     (tmp_path / "cluster.json").write_text(content)
-    with pytest.raises(Refused, match="damaged"):
+    with refused("damaged_file", tmp_path / "cluster.json"):
         open_cluster(tmp_path)
 
 
 def test_a_missing_directory_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(Refused, match=r"does not exist.*pgregent up"):
+    with refused("no_cluster", tmp_path / "absent", "pgregent up"):
         open_cluster(tmp_path / "absent")
-    with pytest.raises(Refused, match=r"no cluster\.json"):
+    with refused("no_cluster", tmp_path, "cluster.json"):
         open_cluster(tmp_path)
 
 
@@ -48,12 +48,12 @@ def test_the_directory_comes_from_argument_option_environment(
     assert resolve_dir(None, None) == tmp_path / "env"
     assert resolve_dir(None, "option") == tmp_path / "option"
     assert resolve_dir("argument", None) == tmp_path / "argument"
-    with pytest.raises(Refused, match="two directories"):
+    with refused("two_clusters", "argument", "option"):
         resolve_dir("argument", "option")
 
 
 def test_an_unknown_node_gets_a_suggestion(cluster: ClusterDir) -> None:
-    with pytest.raises(Refused, match=r'no node \'n11\', only n1, n2, n3; did you mean "n1"'):
+    with refused("unknown_member", "n11", "n1, n2, n3", '"n1"'):
         cluster.node("n11")
 
 

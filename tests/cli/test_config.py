@@ -7,6 +7,9 @@ import pytest
 from click.testing import CliRunner, Result
 
 from pgregent.cli import main as program
+from pgregent.cli.config.check import WOULD_START
+from pgregent.config.sections.base import NO_EFFECT
+from tests.cli.refusals import assert_names
 
 SEED = Path(__file__).parents[1] / "seed"
 
@@ -43,10 +46,7 @@ def test_the_example_files_pass() -> None:
 def test_downtime_is_estimated_from_the_settings(tmp_path: Path) -> None:
     file = variant(tmp_path, "tags:", "pgregent: {suspect_after: 4}\ntags:")
     (line,) = [text for text in check(file).stdout.splitlines() if "host freezes" in text]
-    assert line.split("  ")[-2:] == [
-        "about 4.5 s",
-        "primary's host freezes, loses power or is cut off: suspect_after 4 s + takeover",
-    ]
+    assert_names(line, "4.5 s", "suspect_after 4 s")
 
 
 def test_all_errors_of_all_files_are_reported(tmp_path: Path) -> None:
@@ -55,9 +55,8 @@ def test_all_errors_of_all_files_are_reported(tmp_path: Path) -> None:
     done = check(file, missing, SEED / "postgres1.yml")
     assert done.exit_code == 2
     assert "member postgresql1" in done.stdout
-    assert f"{file}:39: postgresql.data_dri: unknown key; did you mean" in done.stderr
-    assert f"{file}:36: postgresql.data_dir: missing, expected the absolute path" in done.stderr
-    assert f"could not read configuration file {missing}" in done.stderr
+    wrong, lacking = f"{file}:39: postgresql.data_dri: ", f"{file}:36: postgresql.data_dir: "
+    assert_names(done.stderr, wrong, lacking, missing)
 
 
 def test_a_pg_hba_that_rejects_standbys_is_the_first_warning(tmp_path: Path) -> None:
@@ -65,7 +64,7 @@ def test_a_pg_hba_that_rejects_standbys_is_the_first_warning(tmp_path: Path) -> 
         variant(tmp_path, "\npostgresql:", "\npostgresql:\n pg_hba: [host all all all md5]")
     )
     assert done.exit_code == 0, done.output
-    assert "replicator cannot connect from other hosts" in done.stdout.split("  warning: ")[1]
+    assert_names(done.stdout.split("  warning: ")[1], "pg_hba", "replicator")
 
 
 def test_what_an_agent_would_refuse_is_refused(tmp_path: Path) -> None:
@@ -78,7 +77,7 @@ def test_what_an_agent_would_refuse_is_refused(tmp_path: Path) -> None:
 def test_asynchronous_mode_is_accepted_and_its_risk_shown(tmp_path: Path, new: str) -> None:
     done = check(variant(tmp_path, "synchronous_mode: true", new))
     assert done.exit_code == 0
-    assert "commits     asynchronous: the latest commits can be lost" in done.stdout
+    assert "commits     asynchronous: " in done.stdout
     assert "`synchronous_mode: on` prevents" in done.stdout
     (line,) = [text for text in done.stdout.splitlines() if text.startswith("  network ")]
     assert "up to 20 s" in line and "first 10-19.5 s" in line and "synchronous_mode" in line
@@ -114,8 +113,8 @@ def test_a_copied_file_has_the_address_of_another_member(tmp_path: Path) -> None
     done = check(SEED / "postgres0.yml", SEED / "postgres1.yml", link, copied)
     assert done.exit_code == 2
     for key, port in (("postgresql.connect_address", 5432), ("restapi.connect_address", 8008)):
-        why = f"found pg-master:{port}, which is also {key} in {SEED / 'postgres0.yml'}"
-        assert f"{copied}: {key}: {why}: give each member its own address" in done.stderr
+        (line,) = [one for one in done.stderr.splitlines() if f"{copied}: {key}: " in one]
+        assert_names(line, f"pg-master:{port}", SEED / "postgres0.yml")
     assert str(link) not in done.stderr
 
 
@@ -143,8 +142,7 @@ def test_all_errors_are_reported_before_warnings(tmp_path: Path) -> None:
         )
     warnings = [n for n, line in enumerate(messages) if line.startswith("warning: ")]
     assert warnings == list(range(min(warnings), len(messages)))
-    assert "unix_sokket: no effect: the installed PostgreSQL does not recognize" in done.stderr
-    assert "archive_command: `test ! -f … && cp` has two faults" in done.stderr
+    assert_names(done.stderr, f"unix_sokket: {NO_EFFECT}", "archive_command: ")
 
 
 @pytest.mark.needs("postgresql-15")
@@ -154,9 +152,9 @@ def test_postgresql_is_started_without_parameters_that_it_does_not_know(tmp_path
     file.write_text(text.replace("/srv/pg/data", str(tmp_path / "data")))
     done = check(file)
     assert done.exit_code == 0, done.stderr
-    assert "would start with these settings" in done.stdout
+    assert WOULD_START in done.stdout
     (warning,) = [line for line in done.stdout.splitlines() if "  warning: " in line]
-    assert "stats_temp_directory: no effect: the installed PostgreSQL does not recognize" in warning
+    assert f"stats_temp_directory: {NO_EFFECT}" in warning
 
 
 @pytest.mark.needs("postgresql-15")
@@ -167,8 +165,6 @@ def test_values_that_patroni_drops_are_dropped_with_a_warning(tmp_path: Path) ->
     file.write_text(file.read_text().replace("/var/lib/postgresql/data", str(tmp_path)))
     done = check(file)
     assert done.exit_code == 0, done.stderr
-    assert "would start with these settings" in done.stdout
+    assert WOULD_START in done.stdout
     for name in wrong:
-        what = "parameter" if name == "no_such" else "value"
-        why = f"no effect: the installed PostgreSQL does not recognize this {what}"
-        assert f"postgresql.parameters.{name}: {why}" in done.stdout
+        assert f"postgresql.parameters.{name}: {NO_EFFECT}" in done.stdout

@@ -9,10 +9,10 @@ import yaml
 
 from pgregent.adapters.postgres.process.installation import service_owner
 from pgregent.config.load import load_config
-from pgregent.core.errors import Refused
 from pgregent.up import plan
 from pgregent.up.cluster_dir import ClusterDir
 from pgregent.up.create import FALLBACK_DIR, complete_cluster, make_cluster
+from tests.cli.refusals import refused
 
 
 @pytest.fixture
@@ -63,7 +63,7 @@ def test_missing_files_are_recreated(made: ClusterDir) -> None:
 def test_a_missing_password_in_use_is_not_regenerated(made: ClusterDir) -> None:
     (made.data_dir("n1") / "PG_VERSION").write_text("15\n")
     made.secret_file("superuser").unlink()
-    with pytest.raises(Refused, match="superuser is missing"):
+    with refused("missing_file", made.secret_file("superuser")):
         complete_cluster(made)
 
 
@@ -91,7 +91,7 @@ def test_a_directory_without_rest_password_is_resumed_unchanged(made: ClusterDir
 
 def test_a_moved_directory_is_refused(made: ClusterDir, place: Path) -> None:
     moved = made.path.rename(place / "moved")
-    with pytest.raises(Refused, match=r"data_dir is .*was the directory moved"):
+    with refused("cluster_mismatch", "postgresql.data_dir", moved):
         complete_cluster(replace(made, path=moved))
 
 
@@ -120,5 +120,5 @@ def test_nodes_live_elsewhere_where_postgres_cannot_enter(cluster: ClusterDir) -
         assert complete_cluster(made) == made
     finally:
         shutil.rmtree(made.nodes_dir.parent)
-    with pytest.raises(Refused, match="which does not exist"):
+    with refused("missing_file", made.path / "nodes"):
         complete_cluster(made)

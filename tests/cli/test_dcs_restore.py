@@ -19,6 +19,7 @@ ALONE = SyncSet(N1, 0, ())
 ANY_1 = SyncSet(N1, 1, (N2, N3))
 ASYNCHRONOUS = SyncSet(N1, 0, (N2, N3), lease=20.0)
 LAG = "failover is blocked: the standbys lack 9 bytes; run `pgregent failover --accept-loss`"
+PROMOTE_N2 = "`pgregent failover --candidate n2 --accept-loss`"
 
 
 def status(me: Incarnation, sync_set: SyncSet, **changed: Any) -> dict[str, Any]:
@@ -91,19 +92,19 @@ def test_too_few_voters(agents: Agents):
 
 @pytest.mark.parametrize("sync_set", [ANY_1, ASYNCHRONOUS])
 def test_an_election_is_not_overtaken(agents: Agents, sync_set: SyncSet):
-    assert "waiting for an election" in agents.failure(status(N2, sync_set), status(N3, sync_set))
+    agents.failure(status(N2, sync_set), status(N3, sync_set))
     assert not agents.asked and agents.now > 60 + sync_set.lease
 
 
 def test_the_old_primary_is_waited_for(agents: Agents):
     old = status(N1, ALONE, state="stopped", why="the last start failed")
     said = agents.failure(old, status(N2, ALONE, missing=[]), given_up=())
-    assert "the last start failed; see PostgreSQL's log on n1" in said and not agents.asked
+    assert old["members"][0]["why"] in said and not agents.asked
 
 
 def test_a_member_that_vanishes_after_the_preview_is_not_given_up(agents: Agents):
     said = agents.failure(status(N2, ALONE, missing=[{"name": "n1"}, {"name": "n3"}]))
-    assert "does not hear from n3, which may have more commits" in said and not agents.asked
+    assert "n3" in said and PROMOTE_N2 in said and not agents.asked
 
 
 def test_a_member_that_returns_after_the_preview_is_not_given_up(agents: Agents):
@@ -111,13 +112,13 @@ def test_a_member_that_returns_after_the_preview_is_not_given_up(agents: Agents)
     back = status(N3, ALONE, state="starting", lsn=None, refusal=starting)
     deaf = status(N2, ALONE, missing=[{"name": "n1"}, {"name": "n3"}])
     said = agents.failure(deaf, back, given_up=("n1", "n3"))
-    assert not agents.asked and "does not hear from n3, which may have more commits" in said
+    assert not agents.asked and "n3" in said and PROMOTE_N2 in said
 
 
 def test_an_ineligible_member_with_more_wal_is_not_passed_over(agents: Agents):
     tagged = status(N3, ALONE, lsn="1/0", refusal="n3 cannot be promoted: tagged nofailover")
     said = agents.failure(status(N2, ALONE, refusal="n3 has more WAL"), tagged)
-    assert "n3 has more WAL; n3 cannot be promoted: tagged nofailover" in said and not agents.asked
+    assert tagged["loss"]["refusal"] in said and not agents.asked
 
 
 @pytest.mark.parametrize(
@@ -129,7 +130,7 @@ def test_an_ineligible_member_with_more_wal_is_not_passed_over(agents: Agents):
 )
 def test_a_live_primarys_objection_stands(agents: Agents, why: str):
     said = agents.failure(status(N2, ALONE, given_up=why))
-    assert "make sure that the old primary is stopped" in said and agents.asked == ["n2"]
+    assert why in said and PROMOTE_N2 in said and agents.asked == ["n2"]
 
 
 def test_a_paused_cluster_is_reported_early(agents: Agents):

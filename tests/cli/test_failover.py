@@ -11,6 +11,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from pgregent.cli.main import main
+from tests.cli.refusals import assert_names
 
 FILE = """\
 scope: demo
@@ -51,6 +52,7 @@ class Agent(ThreadingHTTPServer):
 
     statuses: list[Any]
     requests = 0
+    answer: tuple[int, Any] = 202, {"begun": True}
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -62,7 +64,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         self.server.requests += 1
-        self._answer(202, {"begun": True})
+        self._answer(*self.server.answer)
 
     def _answer(self, code: int, document: Any) -> None:
         body = json.dumps(document).encode()
@@ -97,8 +99,7 @@ def failover(agent: Agent, place: Path, *statuses: Any) -> Result:
 def test_there_is_no_primary(agent: Agent, place: Path, status: Any):
     result = failover(agent, place, status)
     assert (result.exit_code, agent.requests) == (1, 0), result.output
-    assert "waiting for a primary to be elected: an election is" in result.stderr
-    assert "no standby could take over from n2: a failover needs 2 of n1, n3" in result.stderr
+    assert_names(result.stderr, status["why"], status["succession"])
 
 
 def test_the_primary_cancels_the_switchover(agent: Agent, place: Path):
@@ -107,18 +108,25 @@ def test_the_primary_cancels_the_switchover(agent: Agent, place: Path):
     cancelled = {**SERVING, "switchovers_ended": 1, "switchover_failure": "n3 was shut down"}
     result = failover(agent, place, SERVING, SERVING, SERVING, in_progress, cancelled)
     assert (result.exit_code, agent.requests) == (1, 1), result.output
-    assert "n1 is still the primary after" in result.stderr
-    assert result.stderr.rstrip().endswith("n3 was shut down")
+    assert_names(result.stderr, "switchover: n1 ", cancelled["switchover_failure"])
 
 
 def test_another_member_became_primary(agent: Agent, place: Path):
     after = {**SERVING, "primary": "n2", "term": 4}
     result = failover(agent, place, SERVING, SERVING, after)
     assert (result.exit_code, agent.requests) == (1, 1), result.output
-    assert "n2 became the primary instead of n3" in result.stderr
+    assert_names(result.stderr, "candidate: n2 ", "n3")
 
 
 def test_the_primary_address_is_unknown(agent: Agent, place: Path):
     result = failover(agent, place, {**SERVING, "primary": "n2"})
     assert (result.exit_code, agent.requests) == (1, 0), result.output
-    assert "agent n2: neither the DCS nor another agent knows its address" in result.stderr
+    assert "agent n2: " in result.stderr
+
+
+@pytest.mark.parametrize("code", [{}, {"code": "stale_request"}], ids=["older", "current"])
+def test_the_code_of_an_agents_refusal_is_shown(agent: Agent, place: Path, code: dict[str, str]):
+    agent.answer = 409, {"error": "no", **code}
+    result = failover(agent, place, SERVING)
+    assert result.exit_code == 2, result.output
+    assert result.stderr.endswith("n1: no [stale_request]\n" if code else "n1: no\n")

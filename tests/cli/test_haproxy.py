@@ -140,7 +140,7 @@ def test_tls_that_haproxy_cannot_use(place: Path, one: str, two: str, why: str):
 def test_an_output_that_cannot_be_written(place: Path):
     refused = run("config", write(place, "a"), "-o", str(place / "no" / "h.cfg")).exception
     assert isinstance(refused, Refused)
-    assert "--output: could not write" in str(refused)
+    assert "--output" in str(refused) and str(place / "no" / "h.cfg") in str(refused)
 
 
 def test_watcher_logs_unreachable_agents_and_exits_on_sigterm(place: Path):

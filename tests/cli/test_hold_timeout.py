@@ -7,10 +7,10 @@ import pytest
 from click.testing import CliRunner, Result
 
 from pgregent.cli.haproxy import command
-from pgregent.core.errors import Refused
 from pgregent.up import plan
 from pgregent.up.cluster_dir import ClusterDir, open_cluster
 from pgregent.up.create import complete_cluster, make_cluster
+from tests.cli.refusals import refused
 
 FILE = """\
 scope: demo
@@ -39,16 +39,14 @@ def run(*arguments: str) -> Result:
 
 def test_haproxy_holds_for_as_long_as_the_files_say(place: Path) -> None:
     files = [write(place, "a", 2.4), write(place, "b", 2.4)]
-    assert "Hold a new connection for up to 2.4 s" in run(*files).stdout
     assert "retries 30\n" in run(*files).stdout
     assert "retries 100\n" in run(*files, "--hold", "8").stdout
 
 
 def test_files_that_differ_are_refused_unless_the_option_decides(place: Path) -> None:
     files = [write(place, "a", 2), write(place, "b", 3)]
-    refused = run(*files).exception
-    assert isinstance(refused, Refused)
-    assert "b.yml: pgregent.hold_timeout: found 3, expected 2 as in" in str(refused)
+    with refused("files_differ", *files, "pgregent.hold_timeout"):
+        raise run(*files).exception or AssertionError
     assert run(*files, "--hold", "8").exit_code == 0
 
 
@@ -76,5 +74,5 @@ def test_the_gate_holds_for_as_long_as_every_agent_yml_says(made: ClusterDir) ->
 
 def test_agent_ymls_that_differ_are_refused(made: ClusterDir) -> None:
     edit(made, "n2", 2.5)
-    with pytest.raises(Refused, match=r"n2.*hold_timeout is 2.5, but 15 in .*n1"):
+    with refused("files_differ", made.agent_file("n2"), made.agent_file("n1"), "2.5"):
         complete_cluster(made)

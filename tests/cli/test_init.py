@@ -11,9 +11,9 @@ from click.testing import CliRunner
 
 from pgregent.cli.main import main
 from pgregent.config.load import load, load_config
-from pgregent.core.errors import Refused
 from pgregent.hosts.member_files import load_members
 from pgregent.hosts.merge import plan_update
+from tests.cli.refusals import assert_names, refused
 
 pytestmark = pytest.mark.needs("openssl")
 
@@ -183,7 +183,7 @@ def test_an_interrupted_update_is_repeated(tmp_path: Path) -> None:
     assert again.verb and again.text == file.read_text() == "mine\nb\nc\nnew\n"
     again.record()
     assert not plan_update(file, base, "a\nb\nc\nnew\n", ()).verb
-    with pytest.raises(Refused, match="did not write it"):
+    with refused("foreign_file", f"--keep {file}"):
         plan_update(file, tmp_path / "none", "other\n", ())
 
 
@@ -227,10 +227,10 @@ def test_bad_input_creates_nothing(arguments: tuple[str, ...], message: str, out
 def test_a_cluster_is_not_changed_by_mistake(out: Path) -> None:
     run("init", *HOSTS)
     before = contents(out)
-    assert "has 192.0.2.11" in run("init", "db1=192.0.2.99", code=2)
-    assert "has etcd" in run("init", "--dcs", "zookeeper", code=2)
-    assert "runs a DCS server" in run("init", "--remove", "db1", code=2)
-    assert "not one of the hosts" in run("init", "--remove", "db9", code=2)
+    assert_names(run("init", "db1=192.0.2.99", code=2), "[cluster_mismatch]", "192.0.2.11")
+    assert_names(run("init", "--dcs", "zookeeper", code=2), "[cluster_mismatch]", "etcd")
+    assert_names(run("init", "--remove", "db1", code=2), "[runs_dcs]", "db1")
+    assert_names(run("init", "--remove", "db9", code=2), "[unknown_member]", "db9")
     assert contents(out) == before
     (out / "ca.key").unlink()
     assert "ca.key" in run("init", FOURTH, code=2)
@@ -242,9 +242,9 @@ def test_a_cluster_is_not_changed_by_mistake(out: Path) -> None:
 
 def test_install_needs_a_hosts_folder(out: Path) -> None:
     run("init", *HOSTS)
-    assert "expected one host's complete folder" in run("install", str(out), code=2)
+    assert_names(run("install", str(out), code=2), "[missing_file]", out / "host.json")
     edit(out / "db1/host.json", '"db2"', '"../../db2"')
-    assert "is damaged" in run("install", str(out / "db1"), code=2)
+    assert_names(run("install", str(out / "db1"), code=2), "[damaged_file]", "host.json")
 
 
 def share(out: Path, keys: str) -> None:

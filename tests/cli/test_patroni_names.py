@@ -228,7 +228,7 @@ def test_validate_config(tmp_path: Path) -> None:
     with socket.create_server((HOST, ports[0])):
         done = validate()
         assert done.code == 1
-        assert f"restapi.listen: Port {ports[0]} is already in use" in done.err
+        assert "restapi.listen: " in done.err and str(ports[0]) in done.err
         done = validate("-i")
     assert (done.code, done.out) == (0, "")
     assert "pg_stat_statements: ignored" in done.err
@@ -258,7 +258,7 @@ def test_the_dcs_url_replaces_the_files_dcs(url: str, expected: str) -> None:
 
 def test_a_cluster_is_selected_only_once() -> None:
     done = finished(pgregent, "-c", "a.yml", "list", "-c", "b.yml")
-    assert (done.code, "both before and after" in done.err) == (2, True)
+    assert (done.code, "[two_clusters]" in done.err) == (2, True)
 
 
 @pytest.mark.parametrize(
@@ -282,7 +282,7 @@ def test_a_file_without_a_member(tmp_path: Path) -> None:
     with pytest.raises(Refused, match="--dcs-url: expected"):
         load_client(file, {}, None, "raft://a")
     file.write_text("namespace: /pg\netcd3: {hosts: 7}\n")
-    with pytest.raises(Refused, match="scope: missing; set it, or give the cluster's name"):
+    with pytest.raises(Refused, match="scope: missing"):
         load_client(file, {}, None)
     with pytest.raises(Refused, match=r"admin\.yml:2: etcd3\.hosts: found 7"):
         load_client(file, {}, "demo")
@@ -354,6 +354,8 @@ def test_changes_without_the_clusters_secret(cluster: Cluster) -> None:
     succeed("edit-config", "demo", "--force", "-p", "jit=off", "-s", "ttl=40")
     assert json.loads(cluster.stored()["config"])["postgresql"]["parameters"]["jit"] is False
     assert cluster.ours("edit-config", "demo", "--force", "-p", "jit=maybe").code == 1
+    done = cluster.ours("restart", "demo", standby, "--scheduled", "2001-01-01T00:00Z", "--force")
+    assert (done.code, "[time_in_past]" in done.err) == (1, True), done.message
     succeed("pause", "demo", "--wait")
     assert " Maintenance mode: on" in succeed("list", "demo")
     succeed("resume", "demo", "--wait")
@@ -361,10 +363,10 @@ def test_changes_without_the_clusters_secret(cluster: Cluster) -> None:
     succeed("restart", "demo", standby, "--force")
     cluster.healthy()
     done = cluster.ours("switchover", "demo", "--terminate", "--force")
-    assert (done.code, "add the members' `pgregent.key`" in done.err) == (1, True)
+    assert (done.code, "[no_key]" in done.err) == (1, True)
     anonymous = cluster.write("anonymous.yml", **cluster.dcs)
     done = finished(patronictl.command, "-c", anonymous, "-k", "pause", "demo")
-    assert (done.code, "set ctl.authentication" in done.err) == (1, True)
+    assert (done.code, "[unauthorized]" in done.err) == (1, True)
     succeed("switchover", "demo", "--force")
     assert cluster.healthy() == (standby, leader)
 

@@ -11,6 +11,7 @@ from pgregent.core.errors import Refused
 from pgregent.up import free_ports, plan
 from pgregent.up.cluster_dir import ClusterDir, Server
 from pgregent.up.plan import UpOptions
+from tests.cli.refusals import refused
 
 SERVER = Server("system", "/opt/pg/bin", "15.20", "/opt/pg/bin")
 
@@ -57,7 +58,7 @@ def test_a_taken_port_names_its_process(cluster: ClusterDir) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", cluster.nodes[1].port))
         taken.listen()
-        with pytest.raises(Refused, match=rf"n2's PostgreSQL is in use by process {os.getpid()} "):
+        with refused("port_in_use", "n2", cluster.nodes[1].port, f"process {os.getpid()} "):
             plan.check_ports(cluster)
     plan.check_ports(cluster)
 
@@ -68,9 +69,9 @@ def test_foreign_directories_are_refused(tmp_path: Path) -> None:
     (tmp_path / "up.lock").touch()
     assert plan.find_cluster(tmp_path) is None
     (tmp_path / "letters").touch()
-    with pytest.raises(Refused, match=r"not empty and has no cluster.json.*'letters'"):
+    with refused("foreign_directory", tmp_path, "letters"):
         plan.find_cluster(tmp_path)
-    with pytest.raises(Refused, match="not a directory"):
+    with refused("foreign_directory", tmp_path / "letters"):
         plan.find_cluster(tmp_path / "letters")
 
 
@@ -80,10 +81,10 @@ def test_options_that_contradict_the_directory_are_refused(cluster: ClusterDir) 
     plan.check_resume(
         cluster, UpOptions(bin_dir=Path("/opt/pg/bin"), entry_port=cluster.entry_port)
     )
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(Refused) as caught:
         plan.check_resume(cluster, UpOptions(nodes=2, bin_dir=Path("/opt/other/bin"), scope="x"))
     for words in ("--nodes 2 (was 3)", "--bin-dir /opt/other/bin", "--scope x (was demo)"):
-        assert words in str(refused.value)
+        assert words in str(caught.value)
 
 
 def test_a_missing_or_old_postgresql_is_refused(tmp_path: Path) -> None:

@@ -141,7 +141,7 @@ async def test_restarts_back_off(tmp_path: Path) -> None:
         await until("three exits", lambda: len(exits()) >= 3)
         delays = ("in 0.1 s", "in 0.2 s", "in 0.4 s")
         for event, delay in zip(exits(), delays, strict=False):
-            assert event["why"].startswith("process exited with code 1: broken")
+            assert event["code"] == 1 and "broken" in event["why"]
             assert event["why"].endswith(delay)
 
 
@@ -162,6 +162,6 @@ async def test_a_failed_start_is_reported_and_retried(tmp_path: Path) -> None:
     one = ProcessSpec("gate", ("/nonexistent/program",), tmp_path / "log", tmp_path / "lock")
     async with supervised(one) as (_, events):
         await until("two attempts", lambda: len(events) >= 2)
-        assert "could not be started" in events[0]["why"]
+        assert events[0]["event"] == "exited" and one.argv[0] in events[0]["why"]
     with suppress(ProcessLookupError):
         assert lock_holder(one.lock) is None

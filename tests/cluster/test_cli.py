@@ -466,7 +466,8 @@ def restarted(cluster: Cluster, before: dict[str, str]) -> set[str]:
 def test_restart_pending_restarts_only_members_that_need_it(cluster: Cluster) -> None:
     before = started(cluster)
     name = cluster.standbys()[0]
-    assert "There is no member to restart" in cluster.cli("restart", "--pending", "--force").out
+    assert cluster.cli("restart", "--pending", "--force").code == 0
+    assert started(cluster) == before
     as_the_manual_says(cluster, "pgregent edit-config --pg max_connections=250 --force")
     done = cluster.cli("restart", name, "--pending", "--pg-version", "99.0", "--force")
     assert f"{name}: restarted after " in done.out, done.message
@@ -484,7 +485,9 @@ def test_restart_pending_restarts_only_members_that_need_it(cluster: Cluster) ->
     assert undo.code == 0, undo.message
     # A lower value takes effect on the standbys only after the primary's restart.
     assert cluster.cli("restart", "--pending", "--force", timeout=60).code == 0
-    assert "There is no member to restart" in cluster.cli("restart", "--pending", "--force").out
+    lowered = started(cluster)
+    assert cluster.cli("restart", "--pending", "--force").code == 0
+    assert started(cluster) == lowered
 
 
 def test_reinit_reclones_a_standby(cluster: Cluster) -> None:

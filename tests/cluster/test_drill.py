@@ -14,6 +14,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from pgregent.adapters.postgres.process.liveness import is_stopped
 from pgregent.drill.table import APPLICATION, MARK
+from pgregent.drill.verdict import LOST
 from tests.cluster.cluster import Cluster
 from tests.cluster.command import COMMAND, clean_environment, run_cli
 from tests.cluster.processes import alive, wait_for
@@ -103,7 +104,7 @@ def test_a_lost_row_is_reported(cluster: Cluster, started: list[subprocess.Popen
     assert "1 acknowledged row lost" in out
     found = json.loads(reports(cluster)[-1].read_text())
     assert found["rows"]["lost"] == 1
-    assert found["violations"][0].startswith("acknowledged and lost: key ")
+    assert found["violations"][0].startswith(f"{LOST}: ")
 
 
 def test_ctrl_c_thaws_what_is_frozen(
@@ -134,13 +135,13 @@ def schema(cluster: Cluster) -> Iterator[None]:
 def test_a_foreign_schema_or_another_drill_is_left_alone(cluster: Cluster) -> None:
     done = cluster.cli("drill", "--fault", "postgres")
     assert (done.code, done.out) == (2, "")
-    assert "schema pgregent_drill exists and was not created by a drill: rename it" in done.err
+    assert "[foreign_schema]" in done.err
     assert query(cluster, "SELECT mine FROM pgregent_drill.written") == []
     query(cluster, f"COMMENT ON SCHEMA pgregent_drill IS '{MARK}'")
     with psycopg.connect(cluster.dsn, application_name=APPLICATION):
         done = cluster.cli("drill", "--fault", "postgres")
     assert (done.code, done.out) == (2, "")
-    assert "another drill is running on this cluster" in done.err
+    assert "[drill_in_progress]" in done.err
 
 
 @pytest.mark.usefixtures("schema")
@@ -154,7 +155,7 @@ def test_agents_hit_their_own_members_only_if_their_files_allow_that(cluster: Cl
     command = ("drill", "-c", str(files[0]), "--fault", "postgres")
     done = run_cli(*command)
     assert (done.code, done.out) == (2, "")
-    assert "drills are not enabled on n1, n2, n3;" in done.err
+    assert "[drills_disabled]" in done.err and "n1, n2, n3" in done.err
     assert cluster.postmaster(primary) == postmaster
     for file in files:
         file.write_text(file.read_text().replace("\npgregent:\n", "\npgregent:\n  drill: true\n"))

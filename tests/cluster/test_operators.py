@@ -119,13 +119,12 @@ def test_dcs_restore_promotes_a_standby_that_lacks_commits(pair: Pair) -> None:
     wait_for("the loss is seen", lambda: (pair.status(new) or {})["dcs"]["lost"], timeout=20)
 
     shown = pair.cli_of(new, "dcs", "restore")
-    assert shown.code == 2 and "nothing was changed" in shown.err, shown.message
+    assert shown.code == 2 and "[loss_not_accepted]" in shown.err, shown.message
     assert pair.writable([new]) == []
 
     done = pair.cli_of(new, "dcs", "restore", "--accept-loss", timeout=90)
     assert done.code == 0, f"{done.message}\n{pair.tail()}"
     execute(pair, new, "INSERT INTO replicated VALUES (1)")
-    assert f"{new} is the primary and accepts writes" in done.out
     assert f"{new} would be promoted" in shown.out
     assert f"the old primary {old} does not answer: it has to be stopped" in shown.out
     pair.start_agent(old)

@@ -101,7 +101,7 @@ def test_the_sites_change_places(sites: tuple[Site, Site]) -> None:
     leader = second.wait_for("/standby-leader")
     first.sql("a1", "INSERT INTO rows VALUES (1)")
     refused = first.cli("demote-cluster", "--force", "--host", f"{HOST}:{second.ports[leader]}")
-    assert refused.code == 2 and "expected hosts without ports" in refused.err
+    assert refused.code == 2 and "--host: " in refused.err
     demoted = first.cli(
         "demote-cluster", "--force", "--host", HOST, "--port", str(second.ports[leader])
     )

@@ -306,9 +306,7 @@ def test_a_switchover_with_another_password_is_refused(
         other.write_text(text.replace("password: rep-pass", "password: another"))
         done = run_cli("switchover", "-c", str(other), "--force")
         assert done.code == 2, done.message
-        assert (
-            "check that the file belongs to this cluster and has its current password" in done.err
-        )
+        assert "[unauthorized]" in done.err
         assert "another" not in done.err, "the password is not printed"
         assert pair.wait_healthy() == trial.primary
         assert not trial.events("switchover")

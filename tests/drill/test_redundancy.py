@@ -65,4 +65,4 @@ def test_tags_may_exclude_a_standby_from_the_sync_set(
 
 
 def test_an_agent_that_does_not_answer() -> None:
-    assert why_not_redundant(Statuses({"n1": None})) == "no answer from the agents of n1"
+    assert "n1" in why_not_redundant(Statuses({"n1": None}))

@@ -88,7 +88,7 @@ def test_adopt_and_release(bin_dir: Path, tmp_path: Path) -> None:
             for name in HOSTS:
                 site.stop(name)
             refused = site.on_host("b2", "adopt")
-            assert refused.code == 2 and "adopt the primary first: it is b1" in refused.err
+            assert refused.code == 2 and "[primary_first]" in refused.err and "b1" in refused.err
             for name in HOSTS:
                 done(site, "adopt", name)
                 site.start(name).wait_for("/health", *HOSTS[: HOSTS.index(name) + 1])

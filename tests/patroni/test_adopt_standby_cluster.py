@@ -64,7 +64,7 @@ def test_patroni_promoted_it_meanwhile(bin_dir: Path, tmp_path: Path) -> None:
             wait_for("its keys go", lambda: not any(value(etcd, key) for key in gone), timeout=60)
             for command in ("adopt", "agent"):
                 refused = second.on_host("b1", command)
-                assert refused.code == 2 and "it has promoted b2 since" in refused.err
+                assert refused.code == 2 and "[superseded]" in refused.err and "b2" in refused.err
         finally:
             etcd.kill()
 

@@ -25,7 +25,10 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
         raise Refused("--accept-loss requires --candidate, the member to promote")
     statuses = poll_agents_or_fail(target)
     if candidate not in statuses.by_node:
-        raise Refused(f"--candidate {candidate}: expected one of {', '.join(statuses.by_node)}")
+        raise Refused(
+            f"--candidate {candidate}: expected one of {', '.join(statuses.by_node)}",
+            "unknown_member",
+        )
     status = statuses.by_node[candidate]
     if status is None:
         raise Unavailable(f"agent {candidate}", f"no answer, so {candidate} cannot be promoted")

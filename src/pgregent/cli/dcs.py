@@ -100,19 +100,26 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
     statuses = poll_agents_or_fail(target)
     chosen = member or statuses.best_name or ""
     if chosen not in statuses.by_node:
-        raise Refused(f"--member {chosen}: expected one of {', '.join(statuses.by_node)}")
+        raise Refused(
+            f"--member {chosen}: expected one of {', '.join(statuses.by_node)}", "unknown_member"
+        )
     status = statuses.by_node[chosen]
     register: dict[str, Any] | None = status.get("register") if status else None
     if status is None or register is None:
         raise Refused(f"{chosen} has no saved cluster state; choose another member with --member")
     if not status["dcs"].get("lost"):
-        raise Refused(f"nothing to restore: {chosen} has detected no data loss in the DCS")
+        raise Refused(
+            f"nothing to restore: {chosen} has detected no data loss in the DCS",
+            "nothing_to_restore",
+        )
     cluster, unreachable = Succession.of(statuses, status), _unreachable_members(status, statuses)
     _print_possible_loss(chosen, status, cluster, unreachable)
     if cluster.register.term:
         _print_next_primary(status, cluster, unreachable)
     if not accept_loss:
-        raise Refused("nothing was changed; add --accept-loss to restore this copy")
+        raise Refused(
+            "nothing was changed; add --accept-loss to restore this copy", "loss_not_accepted"
+        )
     steps = Steps()
     restore_register(target, chosen, register["seq"], steps)
     restored = PrimarySearch(target, unreachable, steps).run().register

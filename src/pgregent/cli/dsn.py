@@ -50,7 +50,9 @@ def _member_dsn(statuses: Statuses, role: str, wanted: str | None) -> str:
             return f"host={member['host']} port={member['port']}"
     known = ", ".join(m["name"] for m in members) or "none"
     asked = f"--member {wanted}" if wanted else f"--role {role}"
-    raise Refused(f"{asked}: no such member; known: {known}, primary: {statuses.primary}")
+    raise Refused(
+        f"{asked}: no such member; known: {known}, primary: {statuses.primary}", "unknown_member"
+    )
 
 
 def _multi_host_dsn(statuses: Statuses, read_only: bool) -> str:

@@ -85,7 +85,9 @@ class Commands(click.Group):
         # The command gets the leading options, so that one without them rejects them.
         leading = [f"--{key}={ctx.params[key]}" for key in ("config", "dir") if ctx.params.get(key)]
         if leading and any(_SELECTS.match(word) for word in args):
-            raise Refused("-c or -d is given both before and after the command; use only one")
+            raise Refused(
+                "-c or -d is given both before and after the command; use only one", "two_clusters"
+            )
         return super().resolve_command(ctx, [*args, *leading])
 
     def invoke(self, ctx: click.Context) -> Any:

@@ -35,9 +35,12 @@ def command(target: Target, name: str, *, force: bool) -> None:
     member = find_member(status, name)
     if not member:
         known = ", ".join(m["name"] for m in status["members"])
-        raise Refused(f"no member {name!r}; {target.scope} has {known}")
+        raise Refused(f"no member {name!r}; {target.scope} has {known}", "unknown_member")
     if "beat" not in member:
-        raise Refused(f"the pgregent version on {primary} cannot remove members; upgrade it first")
+        raise Refused(
+            f"the pgregent version on {primary} cannot remove members; upgrade it first",
+            "older_release",
+        )
     confirm(f"{target.scope}: remove {name} permanently?", force)
     call_agent(target, primary, REMOVE, {"name": name, "beat": member["beat"]})
     click.echo(f"{name}: removal requested from the primary, {primary}")

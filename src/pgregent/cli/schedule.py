@@ -61,7 +61,8 @@ def schedule_restarts(
     for name, status in statuses.items():
         if not force and (other := (status or {}).get("scheduled_restart")):
             raise Refused(
-                f"{name}: another restart is scheduled for {other['schedule']}; --force replaces it"
+                f"{name}: another restart is scheduled for {other['schedule']}; --force replaces it",
+                "already_scheduled",
             )
     confirm(f"{target.scope}: restart {', '.join(statuses)} at {when}?", force)
     for name, status in statuses.items():

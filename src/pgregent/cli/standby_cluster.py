@@ -29,7 +29,7 @@ def promote_cluster(target: Target, force: bool) -> None:
     """
     statuses = poll_agents(target)
     if statuses.standby_leader is None:
-        raise Refused(f"{target.scope} is not a standby cluster")
+        raise Refused(f"{target.scope} is not a standby cluster", "no_change")
     for line in warnings(statuses):
         click.echo(line, err=True)
     confirm(f"Promote {target.scope}, so that it accepts writes?", force)
@@ -62,7 +62,9 @@ def demote_cluster(target: Target, force: bool, **options: object) -> None:
             "--port 5432,5433"
         )
     if read_stored(target).config.get(KEY):
-        raise Refused(f"{target.scope} is already a standby cluster; use `pgregent edit-config`")
+        raise Refused(
+            f"{target.scope} is already a standby cluster; use `pgregent edit-config`", "no_change"
+        )
     confirm(f"Demote {target.scope}, so that it stops accepting writes?", force)
     _set_standby_cluster(target, given)
     _wait_for_role(target, "standby_leader")

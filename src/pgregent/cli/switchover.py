@@ -61,9 +61,11 @@ def switchover(
     if primary is None:
         raise Unavailable(f"cluster {target.scope}", f"there is no primary: {status.get('why')}")
     if leader not in (None, primary):
-        raise Refused(f"--leader {leader}: the primary is {primary}")
+        raise Refused(f"--leader {leader}: the primary is {primary}", "leader_mismatch")
     if candidate and candidate == primary:
-        raise Refused(f"--candidate {candidate}: this member is already the primary")
+        raise Refused(
+            f"--candidate {candidate}: this member is already the primary", "already_primary"
+        )
     to, when = candidate or "the best standby", "" if at is None else f" at {at.isoformat()}"
     warn_of_unlogged_tables(target, statuses)
     confirm(f"{target.scope}: switch over from {primary} to {to}{when}?", force)
@@ -118,7 +120,9 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
         standbys = sorted({m["name"] for m in status.get("members") or ()} - {primary})
         candidate = str(click.prompt(f"Candidate ({', '.join(standbys)})"))
     if candidate == primary:
-        raise Refused(f"--candidate {candidate}: this member is already the primary")
+        raise Refused(
+            f"--candidate {candidate}: this member is already the primary", "already_primary"
+        )
     warn_of_unlogged_tables(target, statuses)
     confirm(f"{target.scope}: fail over from {primary} to {candidate}?", force)
     switch_over(target, status, candidate, "failed over")

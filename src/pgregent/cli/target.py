@@ -40,7 +40,8 @@ def cluster_argument(command: Callable[..., Any]) -> Callable[..., Any]:
     def checked(target: Target, cluster: str | None, **others: Any) -> Any:
         if cluster not in (None, target.scope):
             raise Refused(
-                f"wrong cluster name {cluster!r}: {target.origin} belongs to {target.scope!r}"
+                f"wrong cluster name {cluster!r}: {target.origin} belongs to {target.scope!r}",
+                "wrong_cluster",
             )
         return command(target, **others)
 

@@ -30,7 +30,8 @@ def call_agent(
     if reply.code == 401 and not target.has_secret:
         raise Refused(
             f"{target.origin}: this request must be signed; add the members' `pgregent.key`, or if "
-            "they have none, their `postgresql.authentication.replication.password`"
+            "they have none, their `postgresql.authentication.replication.password`",
+            "no_key",
         )
     return reply.expect_success(
         "check that the file belongs to this cluster and has its current password"

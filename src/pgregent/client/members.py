@@ -18,7 +18,9 @@ def select_members(
         names = names[1:]
     for name in names:
         if name not in known:
-            raise Refused(f"no member {name!r}; {target.scope} has {', '.join(known)}")
+            raise Refused(
+                f"no member {name!r}; {target.scope} has {', '.join(known)}", "unknown_member"
+            )
     chosen = [
         n for n in names or known if has_role(n, statuses.primary, role, statuses.standby_leader)
     ]

@@ -38,15 +38,17 @@ def choose_member(
     """Return the member that restores. Raises Refused, Unavailable."""
     last, known = _last_restore(statuses.best), statuses.by_node
     if member is not None and member not in known:
-        raise Refused(f"--member {member!r}: expected one of {', '.join(sorted(known))}")
+        raise Refused(
+            f"--member {member!r}: expected one of {', '.join(sorted(known))}", "unknown_member"
+        )
     if older := sorted(name for name, s in known.items() if s and "restore" not in s):
-        raise Refused(f"first upgrade pgregent on {', '.join(older)}")
+        raise Refused(f"first upgrade pgregent on {', '.join(older)}", "older_release")
     if last.get("unfenced") and known.get(last["member"]["name"]) and not (undo or stopped):
-        raise Refused("another restore is in progress: see `pgregent why`")
+        raise Refused("another restore is in progress: see `pgregent why`", "restore_in_progress")
     if undo and not last:
-        raise Refused("there is no restore to undo")
+        raise Refused("there is no restore to undo", "nothing_to_undo")
     if undo and last.get("is_undo"):
-        raise Refused("the last restore has been undone already")
+        raise Refused("the last restore has been undone already", "nothing_to_undo")
     usual = last["old_primary"]["name"] if undo else statuses.primary
     if undo and member is None and not known.get(usual or ""):
         raise Refused(
@@ -95,7 +97,7 @@ class Restore:
     def require_no_other(self) -> None:
         for name in self._members:
             if self._call(name, "status")["busy"]:
-                raise Refused(f"another restore is in progress on {name}")
+                raise Refused(f"another restore is in progress on {name}", "restore_in_progress")
 
     def archive(self, name: str, *, checkpoint: bool = False) -> str:
         """Have a primary archive its newest WAL. Return why it has not; empty if it has."""

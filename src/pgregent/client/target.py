@@ -74,7 +74,10 @@ def find_target(directory: str | None, config_file: str | None, named: str | Non
     """Return the cluster that -d, -c or the environment selects. `named` is the command's first
     argument, which names the cluster if the file does not. Raises Refused."""
     if directory and config_file:
-        raise Refused(f"-d {directory} and -c {config_file} both select a cluster; use only one")
+        raise Refused(
+            f"-d {directory} and -c {config_file} both select a cluster; use only one",
+            "two_clusters",
+        )
     chosen = config_file or (None if directory else _file_from_environment())
     if chosen:
         path = Path(chosen).absolute()

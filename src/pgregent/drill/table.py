@@ -35,7 +35,8 @@ class Table:
         if found != system_id:
             raise Refused(
                 "the entry point leads to a different cluster than the one in the drill: check "
-                "PGHOST and PGPORT"
+                "PGHOST and PGPORT",
+                "wrong_cluster",
             )
 
     def create(self) -> None:
@@ -50,10 +51,14 @@ class Table:
         if found and found[0][0] != MARK:
             raise Refused(
                 f"schema {SCHEMA} exists and was not created by a drill: rename it, because a "
-                "drill creates a schema of this name and drops it at the end"
+                "drill creates a schema of this name and drops it at the end",
+                "foreign_schema",
             )
         if found and found[0][1] != "0":
-            raise Refused("another drill is running on this cluster: wait until it has finished")
+            raise Refused(
+                "another drill is running on this cluster: wait until it has finished",
+                "drill_in_progress",
+            )
         if found:
             self.remove()
         self._run(

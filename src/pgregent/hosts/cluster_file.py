@@ -166,7 +166,10 @@ def read(directory: Path) -> Cluster | None:
     if file.is_file():
         return _validate(read_document(file), str(file))
     if directory.exists() and (not directory.is_dir() or any(directory.iterdir())):
-        raise Refused(f"{directory} is not empty, and has no {NAME}: choose another --output")
+        raise Refused(
+            f"{directory} is not empty, and has no {NAME}: choose another --output",
+            "foreign_directory",
+        )
     return None
 
 
@@ -180,21 +183,24 @@ def apply(request: Request, before: Cluster | None, file: Path) -> Cluster:
         if value not in (None, values[key]):
             raise Refused(
                 f"--{key}: found {value}, but {file} has {values[key] or 'none'}: for another "
-                "cluster, choose another --output"
+                "cluster, choose another --output",
+                "cluster_mismatch",
             )
     for name, address in given.items():
         if values["hosts"].setdefault(name, address) != address:
             raise Refused(
                 f"{name}: found {address}, but {file} has {values['hosts'][name]}: if the host's "
-                "address has changed, edit that file"
+                "address has changed, edit that file",
+                "cluster_mismatch",
             )
     for name in request.remove:
         if name in values["dcs_hosts"]:
             raise Refused(
-                f"--remove: {name} runs a DCS server; first move it, as docs/operations.md says"
+                f"--remove: {name} runs a DCS server; first move it, as docs/operations.md says",
+                "runs_dcs",
             )
         if values["hosts"].pop(name, None) is None:
-            raise Refused(f"--remove: {name} is not one of the hosts in {file}")
+            raise Refused(f"--remove: {name} is not one of the hosts in {file}", "unknown_member")
     values["pgbouncer"] |= request.pgbouncer
     chosen = {"pg_version": request.pg_version, "virtual_ip": request.virtual_ip}
     values |= {key: value for key, value in chosen.items() if value is not None}

@@ -20,7 +20,8 @@ def load_members(files: tuple[str, ...]) -> list[AgentConfig]:
         if config.scope != first.scope:
             raise Refused(
                 f"{file}: scope: found {config.scope!r}, expected {first.scope!r} as in "
-                f"{files[0]}: all files must belong to one cluster"
+                f"{files[0]}: all files must belong to one cluster",
+                "files_differ",
             )
         if config.name in named:
             raise Refused(
@@ -32,13 +33,15 @@ def load_members(files: tuple[str, ...]) -> list[AgentConfig]:
             raise Refused(
                 f"{file}: restapi.certfile: found {config.restapi.certfile or 'none'}, but "
                 f"{first.restapi.certfile or 'none'} in {files[0]}: either all agents or none must "
-                "use TLS"
+                "use TLS",
+                "files_differ",
             )
         if config.secret != first.secret:
             has_key = any(one.pgregent.key is not None for one in (first, config))
             key = "pgregent.key" if has_key else "postgresql.authentication.replication.password"
             raise Refused(
-                f"{file}: {key}: differs from that in {files[0]}, expected the same for all members"
+                f"{file}: {key}: differs from that in {files[0]}, expected the same for all members",
+                "files_differ",
             )
     check_distinct_addresses(dict(zip(files, configs, strict=True)))
     return configs
@@ -64,6 +67,7 @@ def common_hold_timeout(
         if config.pgregent.hold_timeout != expected:
             raise Refused(
                 f"{file}: pgregent.hold_timeout: found {config.pgregent.hold_timeout:g}, expected "
-                f"{expected:g} as in {files[0]}: use one value in all files{hint}"
+                f"{expected:g} as in {files[0]}: use one value in all files{hint}",
+                "files_differ",
             )
     return expected

@@ -67,7 +67,8 @@ def plan_update(path: Path, base: Path, generated: str, keep: Collection[Path]) 
     if previous is None:
         raise Refused(
             f"{path} exists, and pgregent did not write it: move it away, or leave it as it is "
-            f"with --keep {path}"
+            f"with --keep {path}",
+            "foreign_file",
         )
     return Update(path, base, generated, _merge(path, base, generated), "merge your changes in")
 
@@ -84,6 +85,7 @@ def _merge(path: Path, base: Path, generated: str) -> str:
         raise Refused(
             f"{path}: your changes conflict with the new ones; `diff {base} {path}` shows yours. "
             "Move the file away, repeat the command, and make your changes again; or leave it as "
-            f"it is with --keep {path}"
+            f"it is with --keep {path}",
+            "merge_conflict",
         )
     return done.stdout

@@ -111,7 +111,9 @@ class Manifest:
         try:
             found = TypeAdapter(cls).validate_json(text)
         except ValidationError:
-            raise Refused(f"{file} is damaged: copy it again from the folder of `init`") from None
+            raise Refused(
+                f"{file} is damaged: copy it again from the folder of `init`", "damaged_file"
+            ) from None
         if unknown := set(found.services) - SERVICES.keys():
             raise Refused(f"{file}: unknown service {min(unknown)!r}: upgrade pgregent here")
         return found

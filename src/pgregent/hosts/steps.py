@@ -106,7 +106,8 @@ def _read(folder: Path, file: str) -> str:
     if text is None:
         raise Refused(
             f"{folder / file} does not exist: expected one host's complete folder from "
-            "`pgregent init`, such as pgregent-hosts/db1"
+            "`pgregent init`, such as pgregent-hosts/db1",
+            "missing_file",
         )
     return text
 
@@ -125,7 +126,8 @@ def _check_host(host: Manifest, folder: Path) -> None:
     if _bind_error(host.address, 0):
         raise Refused(
             f"{folder} is for {host.name}, but this host does not have the address "
-            f"{host.address}: use this host's own folder"
+            f"{host.address}: use this host's own folder",
+            "wrong_host",
         )
     if os.geteuid() != 0:
         raise Refused("only root can install a host: use sudo")
@@ -142,7 +144,8 @@ def _check_host(host: Manifest, folder: Path) -> None:
             raise Refused(
                 f"this host is {installed.name} of the cluster {installed.scope}, and {folder} is "
                 "for another host or cluster: use the folder from the directory in which "
-                "`pgregent init` created this cluster"
+                "`pgregent init` created this cluster",
+                "wrong_host",
             )
 
 
@@ -196,7 +199,8 @@ def _free_ports(host: Manifest, stopped: Collection[Service]) -> Iterator[Step]:
         if _bind_error(host.address, port):
             raise Refused(
                 f"{unit} needs port {port}, which is in use: stop the program that "
-                f"`ss -ltnp sport {port}` shows"
+                f"`ss -ltnp sport {port}` shows",
+                "port_in_use",
             )
 
 

@@ -29,12 +29,16 @@ async def release_host(config: AgentConfig) -> None:
         if is_guard_running(scope.state_dir):
             raise Refused(
                 "PostgreSQL still runs under its guard because its agent was killed or got "
-                "SIGUSR1; start the agent again, then stop it with SIGTERM"
+                "SIGUSR1; start the agent again, then stop it with SIGTERM",
+                "still_running",
             )
         postmaster = postmaster_of(scope.data_dir)
         own_files = scope.server(config.bootstrap.dcs)
         if postmaster is not None and patroni_files.is_managed(own_files):
-            raise Refused(f"PostgreSQL is still running (process {postmaster}); stop it first")
+            raise Refused(
+                f"PostgreSQL is still running (process {postmaster}); stop it first",
+                "still_running",
+            )
         control = _read_control_file(scope)
         plan = release(
             scope.store.load(config.name),

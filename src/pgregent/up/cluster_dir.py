@@ -171,7 +171,9 @@ class ClusterDir:
                 return node
         names = [node.name for node in self.nodes]
         hint = did_you_mean(name, names)
-        raise Refused(f"{self.path} has no node {name!r}, only {', '.join(names)}{hint}")
+        raise Refused(
+            f"{self.path} has no node {name!r}, only {', '.join(names)}{hint}", "unknown_member"
+        )
 
 
 def up_lock(path: Path) -> Path:
@@ -193,7 +195,9 @@ def _quoted(value: str) -> str:
 def resolve_dir(argument: str | None, option: str | None) -> Path:
     """Return the cluster's directory: the argument, else -d, $PGREGENT_DIR, ./pgregent-data."""
     if argument and option and Path(argument).resolve() != Path(option).resolve():
-        raise Refused(f"two directories given, {argument} and -d {option}; use only one")
+        raise Refused(
+            f"two directories given, {argument} and -d {option}; use only one", "two_clusters"
+        )
     chosen = argument or option or os.environ.get("PGREGENT_DIR") or DEFAULT_DIR
     return Path(chosen).expanduser().resolve()
 
@@ -206,7 +210,8 @@ def open_cluster(path: Path) -> ClusterDir:
     except FileNotFoundError:
         what = "has no cluster.json" if path.exists() else "does not exist"
         raise Refused(
-            f"{path} {what}: select a cluster with -d, or create one with `pgregent up {path}`"
+            f"{path} {what}: select a cluster with -d, or create one with `pgregent up {path}`",
+            "no_cluster",
         ) from None
     except (OSError, UnicodeDecodeError) as error:
         raise Refused(f"could not read {file}: {error}") from None
@@ -222,7 +227,8 @@ def parse_cluster(path: Path, content: str) -> ClusterDir:
         if found != FORMAT:
             raise Refused(
                 f"{file} has format {found!r}, but this pgregent supports format {FORMAT}: use the "
-                "version that created it, or another directory"
+                "version that created it, or another directory",
+                "unknown_format",
             )
         return ClusterDir(
             path=path,
@@ -240,7 +246,8 @@ def parse_cluster(path: Path, content: str) -> ClusterDir:
     except (ValueError, KeyError, TypeError) as error:
         raise Refused(
             f"{file} is damaged or not pgregent's ({type(error).__name__}: {error}):"
-            " restore it, or use another directory"
+            " restore it, or use another directory",
+            "damaged_file",
         ) from None
 
 

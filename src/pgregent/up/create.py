@@ -70,7 +70,8 @@ def _place_nodes(cluster: ClusterDir, owner: Owner | None) -> None:
         return
     if nodes.is_symlink():
         raise Refused(
-            f"symbolic link {nodes} points to {nodes.readlink()}, which does not exist: restore it"
+            f"symbolic link {nodes} points to {nodes.readlink()}, which does not exist: restore it",
+            "missing_file",
         )
     if owner is None or can_enter(owner, cluster.path):
         nodes.mkdir(mode=0o711)
@@ -98,7 +99,10 @@ def _make_secrets(cluster: ClusterDir) -> None:
         if file.exists():
             continue
         if used and name != "restapi":
-            raise Refused(f"password file {file} is missing, and the cluster uses it: restore it")
+            raise Refused(
+                f"password file {file} is missing, and the cluster uses it: restore it",
+                "missing_file",
+            )
         write_file(file, secrets.token_urlsafe(_PASSWORD_BYTES) + "\n")
     password = cluster.secret(APP)
     ports = filter(None, (cluster.entry_port, cluster.entry_ro_port, cluster.pooler_port))
@@ -140,7 +144,8 @@ def _check_agent_file(cluster: ClusterDir, name: str) -> float:
         if found != expected:
             raise Refused(
                 f"{file}: {key} is {found}, but the cluster in {cluster.path} needs {expected}: "
-                "change it back (was the directory moved or copied?)"
+                "change it back (was the directory moved or copied?)",
+                "cluster_mismatch",
             )
     if config.restapi.certfile is not None:
         raise Refused(
@@ -158,7 +163,8 @@ def _with_hold_timeout(cluster: ClusterDir, holds: Mapping[str, float]) -> Clust
         if holds[name] != holds[first]:
             raise Refused(
                 f"{cluster.agent_file(name)}: pgregent.hold_timeout is {holds[name]:g}, but "
-                f"{holds[first]:g} in {cluster.agent_file(first)}: use one value in all files"
+                f"{holds[first]:g} in {cluster.agent_file(first)}: use one value in all files",
+                "files_differ",
             )
     if holds[first] != cluster.hold_timeout:
         cluster = replace(cluster, hold_timeout=holds[first])

@@ -41,12 +41,13 @@ def find_cluster(path: Path) -> ClusterDir | None:
     if not path.exists():
         return None
     if not path.is_dir():
-        raise Refused(f"{path} is not a directory")
+        raise Refused(f"{path} is not a directory", "foreign_directory")
     foreign = sorted(p.name for p in path.iterdir() if p.name != "up.lock")
     if foreign:
         raise Refused(
             f"{path} is not empty and has no cluster.json (it contains {foreign[0]!r}): choose a "
-            "new or empty directory"
+            "new or empty directory",
+            "foreign_directory",
         )
     return None
 
@@ -139,7 +140,8 @@ def check_resume(cluster: ClusterDir, options: UpOptions) -> None:
     if wrong:
         raise Refused(
             f"the cluster in {cluster.path} was created with other options: {', '.join(wrong)}; "
-            "omit them to resume it, or choose another directory"
+            "omit them to resume it, or choose another directory",
+            "cluster_mismatch",
         )
 
 
@@ -159,7 +161,8 @@ def check_ports(cluster: ClusterDir) -> None:
         raise Refused(
             "; ".join(problems)
             + ": stop those processes, or create the cluster with --entry-port 0 --port-base 0 "
-            "(any free ports)"
+            "(any free ports)",
+            "port_in_use",
         )
 
 
@@ -190,5 +193,6 @@ def _check_disk(path: Path, count: int) -> None:
     if free < needed:
         raise Refused(
             f"{path}: {free >> 20} MB free on the disk, but {count} nodes need at least "
-            f"{needed >> 20} MB: free some space, or choose a directory on another disk"
+            f"{needed >> 20} MB: free some space, or choose a directory on another disk",
+            "disk_full",
         )

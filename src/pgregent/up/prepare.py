@@ -49,7 +49,8 @@ def _check_no_other_up(path: Path) -> None:
     if holder is not None:
         raise Refused(
             f"`pgregent up` is already running for {path} (process {holder}): stop it first with "
-            "Ctrl-C, or choose another directory"
+            "Ctrl-C, or choose another directory",
+            "already_running",
         )
 
 

@@ -25,6 +25,7 @@ from pgregent.config.sections.base import NO_EFFECT
 from pgregent.config.yaml_document import Document, Finding, Keys
 from pgregent.core.errors import Refused
 
+WOULD_START = "would start with these settings"
 _SECTIONS: tuple[Keys, ...] = (("postgresql",), ("bootstrap", "dcs", "postgresql"), ("bootstrap",))
 _PARAMETER = re.compile(r'^postgresql\.parameters\.([\w.]+)|parameter "([\w.]+)"')
 _ENTRY = re.compile(r"entry (\d+) of (pg_hba|pg_ident)")
@@ -82,7 +83,7 @@ def _server_to_test(config: AgentConfig) -> tuple[ServerConfig, bool, str]:
         test_start = f"test start skipped: this user cannot write to {data_dir.parent}"
         return build_server_config(config, dcs, bin_dir, None), False, test_start
     server = build_server_config(config, dcs, bin_dir, load_custom_conf(config))
-    return server, True, "would start with these settings"
+    return server, True, WOULD_START
 
 
 def _hba_warnings(document: Document, server: ServerConfig) -> Iterator[Finding]:

@@ -48,7 +48,8 @@ def abort(target: Target) -> None:
         way = "`--rollback`" if upgrade.get("kept") and upgrade["phase"] != FINISHED else "a backup"
         raise Refused(
             f"too late to abort: PostgreSQL {upgrade['major']} uses the old cluster's files; only "
-            f"{way} can bring the old version back"
+            f"{way} can bring the old version back",
+            "upgrade_committed",
         )
     if not status["serving"]:
         raise Unavailable("upgrade", f"cancelled, but writes still wait: {status['why']}")
@@ -86,7 +87,9 @@ def finish(target: Target, confirm: Callable[[str], None]) -> None:
 def _last_upgrade(target: Target) -> tuple[Status, Status]:
     status = poll_agents_or_fail(target).best or {}
     if not status.get("upgrade"):
-        raise Refused("this cluster has had no major upgrade; --to BIN_DIR starts one")
+        raise Refused(
+            "this cluster has had no major upgrade; --to BIN_DIR starts one", "no_upgrade"
+        )
     return status, status["upgrade"]
 
 

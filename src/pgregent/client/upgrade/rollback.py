@@ -22,11 +22,14 @@ def check_kept(target: Target, name: str) -> list[str]:
     """Return what the operator has to know about keeping this member. Raises Refused."""
     statuses = poll_agents_or_fail(target)
     if name not in statuses.by_node:
-        raise Refused(f"--keep {name!r}: expected one of {', '.join(sorted(statuses.by_node))}")
+        raise Refused(
+            f"--keep {name!r}: expected one of {', '.join(sorted(statuses.by_node))}",
+            "unknown_member",
+        )
     if older := sorted(n for n, s in statuses.by_node.items() if s and "rollback" not in s):
-        raise Refused(f"--keep: first upgrade pgregent on {', '.join(older)}")
+        raise Refused(f"--keep: first upgrade pgregent on {', '.join(older)}", "older_release")
     if statuses.primary is None:
-        raise Refused("--keep: there is no primary: see `pgregent why`")
+        raise Refused("--keep: there is no primary: see `pgregent why`", "no_primary")
     call_agent(target, statuses.primary, UPGRADE, {"action": "check", "id": 0, "keep": name})
     notes = [f"{name} stays stopped until --finish; then it needs room for a clone"]
     if len(statuses.by_node) == 2:
@@ -39,11 +42,15 @@ def run(target: Target, confirm: Callable[[str], None]) -> None:
     statuses = poll_agents_or_fail(target)
     upgrade: Mapping[str, Any] = (statuses.best or {}).get("upgrade") or {}
     if upgrade.get("pending"):
-        raise Refused("the upgrade is not committed yet: `pgregent upgrade --abort` loses nothing")
+        raise Refused(
+            "the upgrade is not committed yet: `pgregent upgrade --abort` loses nothing",
+            "upgrade_in_progress",
+        )
     if not upgrade.get("kept") or upgrade["phase"] not in (ANALYZING, UPGRADED):
         raise Refused(
             "nothing to roll back: no member keeps the old version, as it does between "
-            "`upgrade --keep MEMBER` and `--finish`"
+            "`upgrade --keep MEMBER` and `--finish`",
+            "no_kept_member",
         )
     name = upgrade["kept"]
     members = require_status(name, statuses.by_node.get(name))["members"]

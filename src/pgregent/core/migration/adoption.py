@@ -126,7 +126,8 @@ def check_scope(
         raise Refused(
             f"Patroni still runs in this scope: found the keys of {', '.join(patroni.running)}; "
             "pause it, stop it on all hosts, and wait until the keys expire (`ttl`, 30 s by "
-            "default)"
+            "default)",
+            "patroni_runs",
         )
     in_force = register if register is not None and not register.is_released_to_patroni else None
     expected = in_force.system_id if in_force is not None else patroni.system_id
@@ -136,11 +137,12 @@ def check_scope(
         raise Refused(
             "the data directory belongs to another cluster: it has system identifier "
             f"{data.system_id}, and the cluster in this scope has {expected}; correct scope or "
-            "data_dir"
+            "data_dir",
+            "wrong_cluster",
         )
     known = register or own.register
     if known is not None and (why := why_superseded(known, patroni)):
-        raise Refused(why)
+        raise Refused(why, "superseded")
     if register is None and own.register is not None:
         raise Refused(
             "this member belongs to a pgregent cluster whose register is missing from the "
@@ -167,18 +169,21 @@ def _join_existing(
         raise Refused(
             f"the data directory is a primary's, on timeline {data.timeline}, but the cluster's "
             f"primary is {primary.name}, in term {register.term}: let Patroni make it a standby "
-            "before you stop Patroni, or move it away so that the agent clones it"
+            "before you stop Patroni, or move it away so that the agent clones it",
+            "not_standby",
         )
     if data.timeline > register.term:
         raise Refused(
             f"the data directory is on timeline {data.timeline}, past the primary's timeline "
-            f"{register.term}, so it was promoted: move it away so that the agent clones it"
+            f"{register.term}, so it was promoted: move it away so that the agent clones it",
+            "diverged",
         )
     if _has_foreign_timeline(data, register):
         raise Refused(
             f"this host's timeline {data.timeline} is not the primary's: it forks from timeline "
             f"{data.lineage[-1].timeline} at another LSN, because two hosts were promoted to the "
-            "same timeline; move the data directory away so that the agent clones it"
+            "same timeline; move the data directory away so that the agent clones it",
+            "diverged",
         )
     return Join(own)
 
@@ -256,37 +261,44 @@ def _check_last_primary(name: str, data: DataDir, patroni: PatroniState) -> None
     if data.is_standby:
         who = patroni.last_primary
         found = f"it is {who}" if who and who != name else "see `patronictl list` or `history`"
-        raise Refused(f"the data directory is a standby's: adopt the primary first: {found}")
+        raise Refused(
+            f"the data directory is a standby's: adopt the primary first: {found}", "primary_first"
+        )
     keys = {"leader": patroni.leader, "sync": patroni.primary}
     named = {key: who for key, who in keys.items() if who}
     if not named:
         # The key `history` may show a promotion only after many commits.
         raise Refused(
             "Patroni's keys `leader` and `sync` name no primary, so another host may have been "
-            f"promoted last: {_SHOW_PRIMARY}"
+            f"promoted last: {_SHOW_PRIMARY}",
+            "primary_unknown",
         )
     for key, who in named.items():
         if who != name:
             raise Refused(
-                f"Patroni's last primary is {who} (key `{key}`), not {name}: adopt that host first"
+                f"Patroni's last primary is {who} (key `{key}`), not {name}: adopt that host first",
+                "primary_first",
             )
     if not patroni.primary and not data.followed:
         # While Patroni is paused, a former primary that still runs gets the key `leader`, too.
         raise Refused(
             "no standby streams from this server, so another host may have been promoted since: "
-            f"{_SHOW_PRIMARY}"
+            f"{_SHOW_PRIMARY}",
+            "primary_unknown",
         )
     if data.timeline < patroni.timeline:
         raise Refused(
             f"the data directory is on timeline {data.timeline}, but Patroni's key `history` "
             f"shows timeline {patroni.timeline}: another host has newer commits; adopt the last "
-            "primary"
+            "primary",
+            "lacks_commits",
         )
     _check_end(data)
     if data.wal_end < patroni.wal_end:
         raise Refused(
             f"this host's WAL ends {patroni.wal_end - data.wal_end} bytes before the position in "
-            "Patroni's key `status`: commits are missing here; adopt the last primary"
+            "Patroni's key `status`: commits are missing here; adopt the last primary",
+            "lacks_commits",
         )
 
 
@@ -294,7 +306,8 @@ def _check_end(data: DataDir) -> None:
     if not data.wal_end:
         raise Refused(
             "cannot find the end of WAL, because PostgreSQL is neither running nor shut down "
-            "cleanly: start it (pg_ctl start), and run this command again"
+            "cleanly: start it (pg_ctl start), and run this command again",
+            "unclean_shutdown",
         )
 
 

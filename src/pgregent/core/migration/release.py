@@ -49,7 +49,8 @@ def release(
     if live:
         raise Refused(
             f"agents of this cluster still run: {', '.join(live)}; stop all of them first, and if "
-            "one was killed, wait until its key expires (10 s)"
+            "one was killed, wait until its key expires (10 s)",
+            "still_running",
         )
     if register is not None and register.is_released_to_patroni:
         return None
@@ -58,7 +59,8 @@ def release(
     if known is None or (register is None and not late):
         raise Refused(
             "the DCS has no register of this cluster, so there is nothing to release; if the DCS "
-            "was emptied, start the agents, which restore the register"
+            "was emptied, start the agents, which restore the register",
+            "no_register",
         )
     is_last_primary = not late and not known.follows and not is_untouched(known)
     if is_last_primary:
@@ -66,7 +68,7 @@ def release(
     # If Patroni has a newer primary, any host may do it: that primary may be all that is left. In a
     # standby cluster, no host has commits that the others could lack.
     elif not late and not known.follows and own.incarnation != known.primary:
-        raise Refused(f"release the primary, {known.primary.name}, first")
+        raise Refused(f"release the primary, {known.primary.name}, first", "primary_first")
     expected = register.seq if register is not None else 0
     return Release(expected, _released(own.incarnation.name, known), is_last_primary)
 
@@ -78,20 +80,23 @@ def _check_last_primary(
         running = ", ".join(patroni.running)
         raise Refused(
             f"Patroni already runs in this scope: {running}; stop it first (if it was killed, its "
-            "keys in the DCS last for `ttl`)"
+            "keys in the DCS last for `ttl`)",
+            "patroni_runs",
         )
     if register.electing or register.term == 0:
         raise Refused(
             "the cluster has no primary, because an election is in progress: start the agents, "
-            "and stop them once there is a primary"
+            "and stop them once there is a primary",
+            "no_primary",
         )
     name = register.primary.name
     if own.incarnation != register.primary:
-        raise Refused(f"release the primary, {name}, first")
+        raise Refused(f"release the primary, {name}, first", "primary_first")
     if not (data.clean and data.was_primary and data.timeline == register.term):
         raise Refused(
             f"PostgreSQL on {name} was not shut down cleanly as the primary of term "
-            f"{register.term}: start the agents, and stop them again, {name} last"
+            f"{register.term}: start the agents, and stop them again, {name} last",
+            "unclean_shutdown",
         )
 
 

@@ -31,7 +31,8 @@ def adopt_standby(
         raise Refused(
             f"the data directory is a primary's, on timeline {data.timeline}, and the dynamic "
             "configuration has a section standby_cluster: remove that section (`patronictl "
-            "edit-config`), or have Patroni demote this server"
+            "edit-config`), or have Patroni demote this server",
+            "not_standby",
         )
     if in_force is not None and in_force.primary != me:
         return Join(own)
