@@ -10,7 +10,7 @@ from pgregent.api.signing import ACCEPT_LOSS
 from pgregent.cli.options import confirm
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.follow import Operation
-from pgregent.client.members import state_message
+from pgregent.client.members import require_member, state_message
 from pgregent.client.succession import longest_lease
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
@@ -24,11 +24,7 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
     if candidate is None:
         raise Refused("--accept-loss requires --candidate, the member to promote")
     statuses = poll_agents_or_fail(target)
-    if candidate not in statuses.by_node:
-        raise Refused(
-            f"--candidate {candidate}: expected one of {', '.join(statuses.by_node)}",
-            "unknown_member",
-        )
+    require_member("--candidate", candidate, statuses)
     status = statuses.by_node[candidate]
     if status is None:
         raise Unavailable(f"agent {candidate}", f"no answer, so {candidate} cannot be promoted")

@@ -7,6 +7,7 @@ import click
 from pgregent.api.client import Statuses
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
+from pgregent.client.members import require_member
 from pgregent.client.output import Steps
 from pgregent.client.restored_primary import PrimarySearch, describe_refusals, restore_register
 from pgregent.client.succession import Succession, longest_lease
@@ -99,10 +100,7 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
     """
     statuses = poll_agents_or_fail(target)
     chosen = member or statuses.best_name or ""
-    if chosen not in statuses.by_node:
-        raise Refused(
-            f"--member {chosen}: expected one of {', '.join(statuses.by_node)}", "unknown_member"
-        )
+    require_member("--member", chosen, statuses)
     status = statuses.by_node[chosen]
     register: dict[str, Any] | None = status.get("register") if status else None
     if status is None or register is None:

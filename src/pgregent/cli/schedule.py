@@ -60,10 +60,8 @@ def schedule_restarts(
     when = at.isoformat()
     for name, status in statuses.items():
         if not force and (other := (status or {}).get("scheduled_restart")):
-            raise Refused(
-                f"{name}: another restart is scheduled for {other['schedule']}; --force replaces it",
-                "already_scheduled",
-            )
+            why = f"another restart is scheduled for {other['schedule']}; --force replaces it"
+            raise Refused(f"{name}: {why}", "already_scheduled")
     confirm(f"{target.scope}: restart {', '.join(statuses)} at {when}?", force)
     for name, status in statuses.items():
         _schedule(target, name, status, "restart", {**conditions, "schedule": when})

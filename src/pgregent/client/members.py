@@ -39,6 +39,13 @@ def state_message(status: Mapping[str, Any]) -> str:
     return str(find_member(status, status["name"]).get("why", ""))
 
 
+def require_member(option: str, name: str, statuses: Statuses) -> None:
+    """Raise Refused unless the value of an option names a member."""
+    if name not in statuses.by_node:
+        known = ", ".join(sorted(statuses.by_node))
+        raise Refused(f"{option} {name}: expected one of {known}", "unknown_member")
+
+
 def require_status(name: str, status: Mapping[str, Any] | None) -> Mapping[str, Any]:
     """Return the member's status. Raises Unavailable if its agent did not answer."""
     if status is None:

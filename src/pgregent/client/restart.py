@@ -38,7 +38,7 @@ def restart_members(
 ) -> None:
     """Restart `members` in turn; the primary must be the last. A standby that lowers a limit has a
     turn after the primary. Raises Refused if no member was stopped, and Unavailable."""
-    standbys = members[:-1] if members[-1] == statuses.primary else []
+    standbys = members[:-1] if members[-1] == statuses.primary else ()
     after_primary = [name for name in standbys if _lowered(pending[name])]
     restarted: list[str] = []
     try:

@@ -12,7 +12,7 @@ from pgregent.api.client import Status, Statuses
 from pgregent.api.signing import RESTORE
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.follow import Operation, polls
-from pgregent.client.members import find_member, require_status, state_message
+from pgregent.client.members import find_member, require_member, require_status, state_message
 from pgregent.client.output import Steps, say, warn
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
@@ -37,10 +37,8 @@ def choose_member(
 ) -> str:
     """Return the member that restores. Raises Refused, Unavailable."""
     last, known = _last_restore(statuses.best), statuses.by_node
-    if member is not None and member not in known:
-        raise Refused(
-            f"--member {member!r}: expected one of {', '.join(sorted(known))}", "unknown_member"
-        )
+    if member is not None:
+        require_member("--member", member, statuses)
     if older := sorted(name for name, s in known.items() if s and "restore" not in s):
         raise Refused(f"first upgrade pgregent on {', '.join(older)}", "older_release")
     if last.get("unfenced") and known.get(last["member"]["name"]) and not (undo or stopped):

@@ -39,10 +39,8 @@ def load_members(files: tuple[str, ...]) -> list[AgentConfig]:
         if config.secret != first.secret:
             has_key = any(one.pgregent.key is not None for one in (first, config))
             key = "pgregent.key" if has_key else "postgresql.authentication.replication.password"
-            raise Refused(
-                f"{file}: {key}: differs from that in {files[0]}, expected the same for all members",
-                "files_differ",
-            )
+            why = f"differs from that in {files[0]}, expected the same for all members"
+            raise Refused(f"{file}: {key}: {why}", "files_differ")
     check_distinct_addresses(dict(zip(files, configs, strict=True)))
     return configs
 

@@ -7,7 +7,7 @@ from typing import Any
 from pgregent.api.signing import UPGRADE
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.follow import Operation
-from pgregent.client.members import require_status
+from pgregent.client.members import require_member, require_status
 from pgregent.client.output import say
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.client.upgrade import major
@@ -21,11 +21,7 @@ _TIMEOUT_S = 86400.0
 def check_kept(target: Target, name: str) -> list[str]:
     """Return what the operator has to know about keeping this member. Raises Refused."""
     statuses = poll_agents_or_fail(target)
-    if name not in statuses.by_node:
-        raise Refused(
-            f"--keep {name!r}: expected one of {', '.join(sorted(statuses.by_node))}",
-            "unknown_member",
-        )
+    require_member("--keep", name, statuses)
     if older := sorted(n for n, s in statuses.by_node.items() if s and "rollback" not in s):
         raise Refused(f"--keep: first upgrade pgregent on {', '.join(older)}", "older_release")
     if statuses.primary is None:
