@@ -39,7 +39,7 @@ def command(target: Target, name: str, *, force: bool) -> None:
     if "beat" not in member:
         raise Refused(
             f"the pgregent version on {primary} cannot remove members; upgrade it first",
-            "older_release",
+            "old_release",
         )
     confirm(f"{target.scope}: remove {name} permanently?", force)
     call_agent(target, primary, REMOVE, {"name": name, "beat": member["beat"]})

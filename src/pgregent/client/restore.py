@@ -40,7 +40,7 @@ def choose_member(
     if member is not None:
         require_member("--member", member, statuses)
     if older := sorted(name for name, s in known.items() if s and "restore" not in s):
-        raise Refused(f"first upgrade pgregent on {', '.join(older)}", "older_release")
+        raise Refused(f"first upgrade pgregent on {', '.join(older)}", "old_release")
     if last.get("unfenced") and known.get(last["member"]["name"]) and not (undo or stopped):
         raise Refused("another restore is in progress: see `pgregent why`", "restore_in_progress")
     if undo and not last:

@@ -23,7 +23,7 @@ def check_kept(target: Target, name: str) -> list[str]:
     statuses = poll_agents_or_fail(target)
     require_member("--keep", name, statuses)
     if older := sorted(n for n, s in statuses.by_node.items() if s and "rollback" not in s):
-        raise Refused(f"--keep: first upgrade pgregent on {', '.join(older)}", "older_release")
+        raise Refused(f"--keep: first upgrade pgregent on {', '.join(older)}", "old_release")
     if statuses.primary is None:
         raise Refused("--keep: there is no primary: see `pgregent why`", "no_primary")
     call_agent(target, statuses.primary, UPGRADE, {"action": "check", "id": 0, "keep": name})
