@@ -126,7 +126,7 @@ class SimulatedCluster:
         why = f"the change of synchronous standbys is complete: {sync_set.effect}"
         register = Register(5, 0, 1, primary, (sync_set,), False, system_id, terms, why)
         options = EtcdOptions(hosts=(etcd_host,))
-        clients = [await EtcdDcs.open(options, f"{name} of {self.scope}") for name in NAMES]
+        clients = [await EtcdDcs(options, f"{name} of {self.scope}").open() for name in NAMES]
         await clients[0].put(self.keys.register, encode(register))
         for member, dcs in zip((primary, *standbys), clients, strict=True):
             durable = Durable(member, register, promoted=int(member == primary))

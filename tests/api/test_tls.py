@@ -176,20 +176,20 @@ async def test_ctl_configures_the_client_context(
 
 
 @pytest.mark.parametrize(
-    ("change", "words"),
+    ("key", "value"),
     [
-        ({"certfile": "/no/such.pem"}, "restapi.certfile, keyfile: could not load /no/such.pem"),
-        ({"keyfile": "/no/such.key"}, "No such file"),
-        ({"cafile": "/no/such.pem"}, "restapi.cafile: could not load /no/such.pem: No such file"),
-        ({"ciphers": "NONSENSE"}, "restapi.ciphers: found 'NONSENSE'"),
+        ("certfile", "/no/such.pem"),
+        ("keyfile", "/no/such.key"),
+        ("cafile", "/no/such.pem"),
+        ("cafile", __file__),
+        ("ciphers", "NONSENSE"),
     ],
 )
 def test_unusable_files_and_ciphers_are_named(
-    authority: Authority, agent: tuple[Path, Path], change: dict[str, str], words: str
+    authority: Authority, agent: tuple[Path, Path], key: str, value: str
 ) -> None:
-    with pytest.raises(Refused, match="expected") as error:
-        server_context(security(authority, agent, **change))
-    assert words in str(error.value)
+    with pytest.raises(Refused, match=f"^restapi.{key}: .*{value}"):
+        server_context(security(authority, agent, **{key: value}))
 
 
 def test_a_key_that_the_password_does_not_open(

@@ -150,3 +150,13 @@ def test_the_environment() -> None:
         found = from_environment(**environ).etcd3
         assert found is not None
         assert found.members == (HostPort("a", 2379),)
+
+
+@pytest.mark.parametrize("section", ["etcd3", "zookeeper"])
+@pytest.mark.parametrize(
+    "host",
+    ["a:port", "a:99999", "a:1/chroot", ":1", "http://a:1", "a:1,b:2", "me@a", "a#b", "[a:b]:1"],
+)
+def test_a_host_that_no_client_could_use_is_an_error(section: str, host: str) -> None:
+    config, (error,) = check_config(MINIMAL.replace(LOCAL, f"{section}: {{hosts: ['{host}']}}"))
+    assert (config, error.key) == (None, f"{section}.hosts")

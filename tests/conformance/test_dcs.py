@@ -62,7 +62,7 @@ async def zookeeper_store(tmp_path: Path) -> AsyncGenerator[Connect]:
 
     async def connect() -> Dcs:
         options = ZookeeperOptions(hosts=(server.host,))
-        return await ZookeeperDcs.open(options, f"node{next(numbers)}")
+        return await ZookeeperDcs(options, f"node{next(numbers)}").open()
 
     yield connect
 
@@ -73,7 +73,7 @@ async def etcd_store(tmp_path: Path) -> AsyncGenerator[Connect]:
     numbers = count()
 
     async def connect() -> Dcs:
-        return await EtcdDcs.open(EtcdOptions(hosts=(server.host,)), f"node{next(numbers)}")
+        return await EtcdDcs(EtcdOptions(hosts=(server.host,)), f"node{next(numbers)}").open()
 
     yield connect
 
@@ -87,7 +87,7 @@ async def consul_store(tmp_path: Path) -> AsyncGenerator[Connect]:
         """Each client has another server, so most of them talk to a follower."""
         number = next(numbers)
         section = servers[number % len(servers)].section()
-        return await ConsulDcs.open(consul_options(section), "/service/demo", f"node{number}")
+        return await ConsulDcs(consul_options(section), "/service/demo", f"node{number}").open()
 
     yield connect
 
@@ -98,7 +98,9 @@ async def kubernetes_store(tmp_path: Path) -> AsyncGenerator[Connect]:
     numbers = count()
 
     async def connect() -> Dcs:
-        return await KubernetesDcs.open(kubernetes_options(section), "demo", f"node{next(numbers)}")
+        return await KubernetesDcs(
+            kubernetes_options(section), "demo", f"node{next(numbers)}"
+        ).open()
 
     yield connect
 

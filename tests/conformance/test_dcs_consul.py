@@ -41,7 +41,7 @@ async def connect() -> AsyncIterator[Connect]:
 
     async def connect_to(host: str, **settings: object) -> ConsulDcs:
         section = Consul.model_validate({"host": host, **settings})
-        clients.append(await ConsulDcs.open(consul_options(section), "/service/demo", "n1"))
+        clients.append(await ConsulDcs(consul_options(section), "/service/demo", "n1").open())
         return clients[-1]
 
     yield connect_to

@@ -12,6 +12,7 @@ import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Generator, Iterator
 from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from pathlib import Path
 
@@ -21,11 +22,11 @@ from aiohttp.test_utils import TestServer
 
 from pgregent.adapters.dcs.etcd import compaction, watch
 from pgregent.adapters.dcs.etcd.connection import Link
-from pgregent.adapters.dcs.etcd.options import Login
 from pgregent.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, CALLS_MAX, CONNECT_TIMEOUT_S
-from pgregent.agent.open_dcs import open_dcs
+from pgregent.agent.open_dcs import etcd_options, open_dcs
 from pgregent.config.load import check_config
+from pgregent.config.sections.etcd import Etcd3
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Versioned
 from tests.config.test_etcd import LOCAL
@@ -43,6 +44,7 @@ CALL_BOUND_S = CALL_TIMEOUT_S + 0.3
 POLL_S = 1.0
 SILENCE_BOUND_S = 2 * POLL_S + CALL_TIMEOUT_S + CONNECT_TIMEOUT_S + 1.0
 PASSWORD = "s3cret-w0rd"
+Secure = Callable[..., EtcdOptions]
 
 
 @pytest.fixture(autouse=True)
@@ -56,9 +58,15 @@ def server() -> Iterator[EtcdServer]:
         yield server
 
 
+def configured(**section: object) -> EtcdOptions:
+    """Return the options for this section `etcd3`."""
+    given = {k: str(v) if isinstance(v, Path) else v for k, v in section.items()}
+    return etcd_options(Etcd3.model_validate(given))
+
+
 @asynccontextmanager
 async def client(*hosts: str, name: str = "node1", **options: object) -> AsyncGenerator[EtcdDcs]:
-    dcs = await EtcdDcs.open(EtcdOptions(hosts=hosts, **options), name)  # pyright: ignore
+    dcs = await EtcdDcs(configured(hosts=hosts, **options), name).open()
     try:
         yield dcs
     finally:
@@ -164,7 +172,7 @@ def partitioned(leader: EtcdServer, others: list[EtcdServer], peers: Peers) -> G
 async def test_open_before_the_server_starts(tmp_path: Path) -> None:
     server = EtcdServer(tmp_path / "etcd")
     async with bounded_without_blocking():
-        dcs = await EtcdDcs.open(EtcdOptions(hosts=(server.host,)), "node1")
+        dcs = await EtcdDcs(EtcdOptions(hosts=(server.host,)), "node1").open()
     changes = dcs.watch(PREFIX)
     await next_of(changes)
     with pytest.raises(Unavailable, match=f"{server.host}: .*refused"):
@@ -224,7 +232,7 @@ async def test_frozen_and_thawed(server: EtcdServer) -> None:
 
 
 async def test_close_does_not_wait_for_a_frozen_server(server: EtcdServer) -> None:
-    dcs = await EtcdDcs.open(EtcdOptions(hosts=(server.host,)), "node1")
+    dcs = await EtcdDcs(EtcdOptions(hosts=(server.host,)), "node1").open()
     with server.frozen():
         reading = asyncio.ensure_future(dcs.read(PREFIX))
         await asyncio.sleep(0)
@@ -819,8 +827,9 @@ def secure_server(tmp_path: Path) -> Iterator[EtcdServer]:
 
 
 @pytest.fixture
-def secure(secure_server: EtcdServer, tmp_path: Path) -> EtcdOptions:
-    return EtcdOptions(
+def secure(secure_server: EtcdServer, tmp_path: Path) -> Secure:
+    return partial(
+        configured,
         hosts=(secure_server.host,),
         protocol="https",
         cacert=tmp_path / "ca.pem",
@@ -830,11 +839,11 @@ def secure(secure_server: EtcdServer, tmp_path: Path) -> EtcdOptions:
 
 
 @pytest.mark.needs("openssl")
-async def test_tls_with_a_private_ca(secure: EtcdOptions, tmp_path: Path) -> None:
+async def test_tls_with_a_private_ca(secure: Secure, tmp_path: Path) -> None:
     both = tmp_path / "both.pem"
     both.write_text((tmp_path / "agent.pem").read_text() + (tmp_path / "agent.key").read_text())
-    for options in (secure, replace(secure, cert=both, key=None)):
-        dcs = await EtcdDcs.open(options, "node1")
+    for options in (secure(), secure(cert=both, key=None)):
+        dcs = await EtcdDcs(options, "node1").open()
         changes = dcs.watch(PREFIX)
         await next_of(changes)
         await dcs.put(KEY, bytes(200_000))
@@ -845,10 +854,10 @@ async def test_tls_with_a_private_ca(secure: EtcdOptions, tmp_path: Path) -> Non
 
 
 @pytest.mark.needs("openssl")
-async def test_renewed_files_need_no_new_client(secure: EtcdOptions, tmp_path: Path) -> None:
+async def test_renewed_files_need_no_new_client(secure: Secure, tmp_path: Path) -> None:
     ca_file = tmp_path / "renewed.pem"
     ca_file.write_bytes((tmp_path / "nameless.pem").read_bytes())
-    dcs = await EtcdDcs.open(replace(secure, cacert=ca_file), "node1")
+    dcs = await EtcdDcs(secure(cacert=ca_file), "node1").open()
     try:
         with pytest.raises(Unavailable):
             await dcs.read(PREFIX)
@@ -859,15 +868,15 @@ async def test_renewed_files_need_no_new_client(secure: EtcdOptions, tmp_path: P
 
 
 @pytest.mark.needs("openssl")
-async def test_tls_checks_ca_host_and_client_certificate(secure: EtcdOptions) -> None:
-    named = replace(secure, hosts=(secure.hosts[0].replace("127.0.0.1", "localhost"),))
+async def test_tls_checks_ca_host_and_client_certificate(secure: Secure) -> None:
+    named = secure(hosts=(secure().hosts[0].replace("127.0.0.1", "localhost"),))
     for options, words in (
         (named, "certificate"),
-        (replace(secure, cacert=None), "certificate"),
-        (replace(secure, cert=None, key=None), "etcd https://"),
-        (replace(secure, protocol="http"), "etcd http://"),
+        (secure(cacert=None), "certificate"),
+        (secure(cert=None, key=None), "etcd https://"),
+        (replace(secure(), tls=None), "etcd http://"),
     ):
-        dcs = await EtcdDcs.open(options, "node1")
+        dcs = await EtcdDcs(options, "node1").open()
         with pytest.raises(Unavailable, match=words):
             await dcs.read(PREFIX)
         await dcs.close()
@@ -875,16 +884,16 @@ async def test_tls_checks_ca_host_and_client_certificate(secure: EtcdOptions) ->
 
 @pytest.mark.needs("openssl")
 async def test_with_passwords_a_certificate_must_have_no_common_name(
-    secure: EtcdOptions, secure_server: EtcdServer, tmp_path: Path
+    secure: Secure, secure_server: EtcdServer, tmp_path: Path
 ) -> None:
     enable_users(secure_server)
-    named = replace(secure, username="agent", password=PASSWORD)
-    dcs = await EtcdDcs.open(named, "node1")
+    named = secure(username="agent", password=PASSWORD)
+    dcs = await EtcdDcs(named, "node1").open()
     with pytest.raises(Unavailable, match=r"HTTP status 400: CommonName of client .* ignored"):
         await dcs.read(PREFIX)
     await dcs.close()
     nameless = {"cert": tmp_path / "nameless.pem", "key": tmp_path / "nameless.key"}
-    dcs = await EtcdDcs.open(replace(named, **nameless), "node1")  # pyright: ignore
+    dcs = await EtcdDcs(replace(named, tls=secure(**nameless).tls), "node1").open()
     await cas_must_succeed(dcs, KEY, 0, b"x")
     await dcs.close()
 
@@ -907,7 +916,7 @@ async def test_token_that_a_keep_alive_finds_expired_is_renewed(code: str) -> No
     app.add_routes([web.post("/v3/auth/authenticate", login)])
     app.add_routes([web.post("/v3/lease/keepalive", keep_alive)])
     async with TestServer(app) as stand_in:
-        link = Link(str(stand_in.make_url("")), tls=None, login=Login("agent", PASSWORD))
+        link = Link(str(stand_in.make_url("")), EtcdOptions((), login=("agent", PASSWORD)))
         deadline = time.monotonic() + BOUND_S
         await link._authenticate("", deadline)
         answer = await link.request("lease/keepalive", {"ID": "7"}, deadline)
@@ -934,8 +943,8 @@ async def test_only_the_authorized_user_can_write(
 ) -> None:
     caplog.set_level(logging.DEBUG)
     enable_users(server)
-    options = EtcdOptions(hosts=(server.host,), username="agent", password=PASSWORD)
-    dcs = await EtcdDcs.open(options, "node1")
+    options = configured(hosts=(server.host,), username="agent", password=PASSWORD)
+    dcs = await EtcdDcs(options, "node1").open()
     changes = dcs.watch(PREFIX)
     await next_of(changes)
     version = await cas_must_succeed(dcs, KEY, 0, b"x")
@@ -1063,30 +1072,18 @@ async def test_missing_gateway_is_reported() -> None:
 
 
 @pytest.mark.parametrize(
-    ("change", "message"),
+    ("files", "code", "named"),
     [
-        ({"hosts": ()}, "etcd3.hosts: found nothing"),
-        ({"hosts": ("etcd:port",)}, "found 'etcd:port', expected host:port"),
-        ({"hosts": ("http://etcd:2379",)}, "found 'http://etcd:2379'"),
-        ({"hosts": ("a:1,b:2",)}, "found 'a:1,b:2'"),
-        ({"protocol": "tcp"}, "etcd3.protocol: found 'tcp'"),
-        ({"username": "agent"}, "only one of username and password"),
-        ({"password": PASSWORD}, "only one of username and password"),
-        (
-            {"protocol": "https", "cacert": Path("/nowhere/ca.pem")},
-            "cacert: could not read /nowhere",
-        ),
-        ({"protocol": "https", "cacert": Path(__file__)}, "cacert: could not load"),
-        ({"protocol": "https", "key": Path(__file__)}, "key without cert"),
-        ({"protocol": "https", "cert": Path(__file__), "key": Path("/nowhere")}, "could not read"),
-        ({"protocol": "https", "cert": Path(__file__), "key": Path(__file__)}, "could not load"),
+        ({"cacert": "/nowhere/ca.pem"}, "unreadable_file", "cacert"),
+        ({"cacert": __file__}, "invalid_pem", "cacert"),
+        ({"cert": __file__, "key": "/nowhere"}, "unreadable_file", "key"),
+        ({"cert": __file__, "key": __file__}, "invalid_pem", "cert"),
     ],
 )
-async def test_bad_options_are_refused(change: dict[str, object], message: str) -> None:
-    options = EtcdOptions(**({"hosts": ("127.0.0.1:1",)} | change))  # pyright: ignore
-    with pytest.raises(Refused, match=message) as caught:
-        await EtcdDcs.open(options, "node1")
-    assert PASSWORD not in str(caught.value)
+def test_unusable_files_are_refused(files: dict[str, str], code: str, named: str) -> None:
+    with pytest.raises(Refused, match=f"^etcd3.{named}.* {files[named]}") as caught:
+        configured(hosts=("127.0.0.1:1",), protocol="https", **files)
+    assert caught.value.code == code
 
 
 async def test_a_small_etcd_never_fills(

@@ -55,7 +55,7 @@ async def connect(namespace: Namespace) -> AsyncIterator[Connect]:
 
     async def connect_with(scope: str = "demo", **settings: object) -> KubernetesDcs:
         section = Kubernetes.model_validate({**namespace.settings, **settings})
-        clients.append(await KubernetesDcs.open(kubernetes_options(section), scope, "n1"))
+        clients.append(await KubernetesDcs(kubernetes_options(section), scope, "n1").open())
         return clients[-1]
 
     yield connect_with

@@ -11,7 +11,6 @@ import sys
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -23,6 +22,8 @@ from kazoo.security import make_acl, make_digest_acl, make_digest_acl_credential
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, CALLS_MAX
 from pgregent.adapters.dcs.zookeeper.connection import Link
 from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs, ZookeeperOptions
+from pgregent.agent.open_dcs import zookeeper_options
+from pgregent.config.sections.zookeeper import Zookeeper
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Versioned
 from tests.conformance import pg, zookeeper_servers
@@ -35,6 +36,7 @@ KEY = f"{PREFIX}/register"
 BOUND_S = 15.0
 CALL_BOUND_S = CALL_TIMEOUT_S + 0.3
 PASSWORD = "s3cret-w0rd"
+Secure = tuple[ZookeeperServer, Callable[..., ZookeeperOptions]]
 REFUSALS = ("sessionRequireClientSASLAuth", "allowSaslFailedClients")
 SASL_PASSWORD = 's3cret:w"\u00f6rd'
 
@@ -45,11 +47,17 @@ def server() -> Iterator[ZookeeperServer]:
         yield server
 
 
+def configured(**section: object) -> ZookeeperOptions:
+    """Return the options for this section `zookeeper`."""
+    given = {k: str(v) if isinstance(v, Path) else v for k, v in section.items()}
+    return zookeeper_options(Zookeeper.model_validate(given))
+
+
 @asynccontextmanager
 async def client(
     *hosts: str, name: str = "node1", **options: object
 ) -> AsyncGenerator[ZookeeperDcs]:
-    dcs = await ZookeeperDcs.open(ZookeeperOptions(hosts=hosts, **options), name)  # pyright: ignore
+    dcs = await ZookeeperDcs(configured(hosts=hosts, **options), name).open()
     try:
         yield dcs
     finally:
@@ -109,7 +117,7 @@ async def bounded_without_blocking(seconds: float = CALL_BOUND_S) -> AsyncGenera
 async def test_open_before_the_server_starts(tmp_path: Path) -> None:
     server = ZookeeperServer(tmp_path / "zookeeper", {})
     async with bounded_without_blocking():
-        dcs = await ZookeeperDcs.open(ZookeeperOptions(hosts=(server.host,)), "node1")
+        dcs = await ZookeeperDcs(ZookeeperOptions(hosts=(server.host,)), "node1").open()
     changes = dcs.watch(PREFIX)
     await next_of(changes)
     with pytest.raises(Unavailable, match=f"{server.host}: .*refused"):
@@ -171,7 +179,7 @@ async def test_frozen_and_thawed(server: ZookeeperServer) -> None:
 
 
 async def test_close_does_not_wait_for_a_frozen_server(server: ZookeeperServer) -> None:
-    dcs = await ZookeeperDcs.open(ZookeeperOptions(hosts=(server.host,)), "node1")
+    dcs = await ZookeeperDcs(ZookeeperOptions(hosts=(server.host,)), "node1").open()
     with server.frozen():
         async with bounded_without_blocking():
             await dcs.close()
@@ -262,7 +270,6 @@ async def test_nothing_is_sent_on_a_later_connection(server: ZookeeperServer) ->
     # To kazoo two servers, of which it would take the second after the first.
     link = Link(
         f"{server.host},{server.host}",
-        session_timeout_s=10.0,
         tls=None,
         auth_data=(),
         login=None,
@@ -468,7 +475,7 @@ async def connected_to(
     """A client of the whole ensemble that happens to use this server at first."""
     async with asyncio.timeout(BOUND_S):
         while True:
-            dcs = await ZookeeperDcs.open(ZookeeperOptions(hosts=tuple(hosts)), name)
+            dcs = await ZookeeperDcs(ZookeeperOptions(hosts=tuple(hosts)), name).open()
             if caplog.records[-1].getMessage() == f"{name}: connected to ZooKeeper {server.host}":
                 return dcs
             await dcs.close()
@@ -558,7 +565,7 @@ def certify(folder: Path, name: str, extension: str) -> None:
 
 
 @pytest.fixture
-def secure(tmp_path: Path) -> Iterator[tuple[ZookeeperServer, ZookeeperOptions]]:
+def secure(tmp_path: Path) -> Iterator[Secure]:
     ca = "req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -days 2 -subj /CN=test-ca"
     openssl(tmp_path, *ca.split())
     certify(tmp_path, "zookeeper", "subjectAltName = IP:127.0.0.1")
@@ -575,7 +582,8 @@ def secure(tmp_path: Path) -> Iterator[tuple[ZookeeperServer, ZookeeperOptions]]
         "ssl.keyStore.passwordPath": tmp_path / "store-password",
         "ssl.trustStore.location": tmp_path / "ca.pem",
     }
-    options = ZookeeperOptions(
+    options = partial(
+        configured,
         hosts=(f"127.0.0.1:{port}",),
         use_ssl=True,
         cacert=tmp_path / "ca.pem",
@@ -588,13 +596,13 @@ def secure(tmp_path: Path) -> Iterator[tuple[ZookeeperServer, ZookeeperOptions]]
 
 
 @pytest.mark.needs("openssl")
-async def test_tls(secure: tuple[ZookeeperServer, ZookeeperOptions], tmp_path: Path) -> None:
+async def test_tls(secure: Secure, tmp_path: Path) -> None:
     """The client starts with the wrong CA file, which is then replaced."""
-    server, options = secure
+    server, with_tls = secure
     ca_file = tmp_path / "renewed.pem"
     ca_file.write_bytes((tmp_path / "agent.pem").read_bytes())
-    options = replace(options, cacert=ca_file, set_acls={"CN=agent": ("ALL",)})
-    dcs = await ZookeeperDcs.open(options, "node1")
+    options = with_tls(cacert=ca_file, set_acls={"CN=agent": ("ALL",)})
+    dcs = await ZookeeperDcs(options, "node1").open()
     with pytest.raises(Unavailable):
         await dcs.read(PREFIX)
     ca_file.write_bytes((tmp_path / "ca.pem").read_bytes())
@@ -614,11 +622,11 @@ async def test_tls(secure: tuple[ZookeeperServer, ZookeeperOptions], tmp_path: P
 
 @pytest.mark.needs("openssl")
 async def test_tls_refuses_another_host_name(
-    secure: tuple[ZookeeperServer, ZookeeperOptions],
+    secure: Secure,
 ) -> None:
-    options = secure[1]
-    named = replace(options, hosts=(options.hosts[0].replace("127.0.0.1", "localhost"),))
-    dcs = await ZookeeperDcs.open(named, "node1")
+    with_tls = secure[1]
+    named = partial(with_tls, hosts=(with_tls().hosts[0].replace("127.0.0.1", "localhost"),))
+    dcs = await ZookeeperDcs(named(), "node1").open()
 
     async def certificate_is_refused() -> bool:
         with pytest.raises(Unavailable) as refused:
@@ -628,7 +636,7 @@ async def test_tls_refuses_another_host_name(
     # ZooKeeper's first answers in TLS may come too late.
     await pg.eventually("the certificate is refused", certificate_is_refused, timeout=40.0)
     await dcs.close()
-    dcs = await ZookeeperDcs.open(replace(named, verify=False), "node1")
+    dcs = await ZookeeperDcs(named(verify=False), "node1").open()
     assert await dcs.read(PREFIX) == {}
     await dcs.close()
 
@@ -643,7 +651,7 @@ async def test_nobody_writes_without_the_credentials(
         set_acls={f"digest:{credential}": ("ALL",), "world:anyone": ("READ",)},
         auth_data={"digest": f"agent:{PASSWORD}"},
     )
-    dcs = await ZookeeperDcs.open(options, "node1")
+    dcs = await ZookeeperDcs(options, "node1").open()
     version = await cas_must_succeed(dcs, KEY, 0, b"x")
     async with client(server.host, name="outsider") as outsider:
         found = await outsider.read(PREFIX)
@@ -731,7 +739,7 @@ async def test_credentials_that_are_not_accepted(
     server: ZookeeperServer, caplog: pytest.LogCaptureFixture
 ) -> None:
     options = ZookeeperOptions(hosts=(server.host,), auth_data={"no-such-scheme": PASSWORD})
-    dcs = await ZookeeperDcs.open(options, "node1")
+    dcs = await ZookeeperDcs(options, "node1").open()
     for _ in range(3):
         with pytest.raises(Unavailable, match="AUTH_FAILED"):
             await dcs.read(PREFIX)
@@ -754,7 +762,7 @@ async def test_only_the_sasl_user_can_write(
             set_acls={"sasl:agent": ("ALL",), "world:anyone": ("READ",)},
             auth_data={"sasl": f"agent:{SASL_PASSWORD}"},
         )
-        dcs = await ZookeeperDcs.open(options, "node1")
+        dcs = await ZookeeperDcs(options, "node1").open()
         version = await cas_must_succeed(dcs, KEY, 0, b"x")
         for auth_data in ({}, {"sasl": f"other:{PASSWORD}"}):
             async with client(server.host, name="outsider", auth_data=auth_data) as outsider:
@@ -808,7 +816,7 @@ async def test_sasl_is_refused_without_its_library(monkeypatch: pytest.MonkeyPat
     monkeypatch.setitem(sys.modules, "puresasl", None)
     options = ZookeeperOptions(hosts=("127.0.0.1:1",), auth_data={"sasl": f"agent:{PASSWORD}"})
     with pytest.raises(Refused, match=r"pip install pgregent\[zookeeper\]") as caught:
-        await ZookeeperDcs.open(options, "node1")
+        await ZookeeperDcs(options, "node1").open()
     assert PASSWORD not in str(caught.value)
 
 
@@ -818,24 +826,15 @@ async def test_sasl_is_refused_without_its_library(monkeypatch: pytest.MonkeyPat
 @pytest.mark.parametrize(
     ("change", "message"),
     [
-        ({"hosts": ()}, "zookeeper.hosts: found nothing"),
-        ({"hosts": ("zoo:port",)}, "found 'zoo:port', expected host:port"),
-        ({"hosts": ("zoo:99999",)}, "found 'zoo:99999'"),
-        ({"hosts": ("zoo:2181/chroot",)}, "found 'zoo:2181/chroot'"),
-        ({"hosts": (":2181",)}, "found ':2181'"),
-        ({"hosts": ("a:1,b:2",)}, "found 'a:1,b:2'"),
-        ({"use_ssl": True, "cacert": Path("/nowhere/ca.pem")}, "cacert: could not read /nowhere"),
-        ({"use_ssl": True, "cacert": Path(__file__)}, "cacert: could not load"),
-        ({"use_ssl": True, "cert": Path(__file__)}, "only one of cert and key"),
-        ({"use_ssl": True, "cert": Path(__file__), "key": Path("/nowhere")}, "key: could not read"),
-        ({"use_ssl": True, "cert": Path(__file__), "key": Path(__file__)}, "could not load"),
-        ({"set_acls": {"CN=a": ("FLY",)}}, "CN=a: found FLY, expected some of CREATE"),
-        ({"auth_data": {"sasl": PASSWORD}}, "expected user:password for the scheme sasl"),
-        ({"auth_data": {"sasl": f"m\u00fcller:{PASSWORD}"}}, "'m\u00fcller' .* expected ASCII"),
+        ({"use_ssl": True, "cacert": "/nowhere/ca.pem"}, "cacert: .* /nowhere/ca.pem"),
+        ({"use_ssl": True, "cacert": __file__}, f"cacert: .* {__file__}"),
+        ({"use_ssl": True, "cert": __file__, "key": "/nowhere"}, "key: .* /nowhere"),
+        ({"use_ssl": True, "cert": __file__, "key": __file__}, f"cert and key: .* {__file__}"),
+        ({"auth_data": {"sasl": PASSWORD}}, "auth_data: .*user:password"),
+        ({"auth_data": {"sasl": f"m\u00fcller:{PASSWORD}"}}, "auth_data: .*'m\u00fcller'"),
     ],
 )
 async def test_bad_options_are_refused(change: dict[str, object], message: str) -> None:
-    options = ZookeeperOptions(**({"hosts": ("127.0.0.1:1",)} | change))  # pyright: ignore
-    with pytest.raises(Refused, match=message) as caught:
-        await ZookeeperDcs.open(options, "node1")
+    with pytest.raises(Refused, match=f"^zookeeper.{message}") as caught:
+        await ZookeeperDcs(configured(hosts=("127.0.0.1:1",), **change), "node1").open()
     assert PASSWORD not in str(caught.value)

@@ -14,6 +14,7 @@ from pgregent.adapters import dns as adapters_dns
 from pgregent.adapters import http
 from pgregent.adapters.dcs.etcd.connection import Link as EtcdLink
 from pgregent.adapters.dcs.etcd.connection import OutcomeUnknown
+from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.zookeeper.connection import Link as ZookeeperLink
 from pgregent.adapters.entry.sockets import dial
 from pgregent.adapters.peers.channel import PeerChannel
@@ -87,11 +88,10 @@ async def connect(kind: str, host: str, to: Listener) -> None:
     match kind:
         case "etcd" | "zookeeper":
             link = (
-                EtcdLink(url, tls=None, login=None)
+                EtcdLink(url, EtcdOptions(()))
                 if kind == "etcd"
                 else ZookeeperLink(
                     f"{host}:{to.port}",
-                    session_timeout_s=10,
                     tls=None,
                     auth_data=(),
                     login=None,
@@ -193,7 +193,7 @@ async def test_a_cancellation_within_aiohttp_is_an_error_of_the_link(
         raise asyncio.CancelledError
 
     monkeypatch.setattr(adapters_dns, "addresses", cancelled)
-    link = EtcdLink("http://localhost:1", tls=None, login=None)
+    link = EtcdLink("http://localhost:1", EtcdOptions(()))
     with pytest.raises(OutcomeUnknown, match="closed"):
         await link.request("kv/range", {}, asyncio.get_running_loop().time() + BOUND_S)
     await link.close()

@@ -82,3 +82,25 @@ def stamp(file: Path) -> Stamp:
     except OSError:
         return None
     return found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
+
+
+def load_pem(section: str, load: Callable[[], object], expected: str, **files: Path | None) -> None:
+    """Call `load`, which reads `files`, given by their keys in this section of the configuration.
+    Raises Refused."""
+    paths = {name: path for name, path in files.items() if path is not None}
+    for name, path in paths.items():
+        try:
+            path.open("rb").close()
+        except OSError as error:
+            raise Refused(
+                f"{section}.{name}: could not read {path}: {error.strerror}; specify a PEM file "
+                "that the agent's user can read",
+                "unreadable_file",
+            ) from None
+    try:
+        load()
+    except (OSError, ValueError) as error:
+        reason = (getattr(error, "reason", None) or "invalid content").lower().replace("_", " ")
+        names, where = " and ".join(paths), " and ".join(map(str, paths.values()))
+        why = f"{section}.{names}: could not load {where}: {reason}; expected {expected}"
+        raise Refused(why, "invalid_pem") from None

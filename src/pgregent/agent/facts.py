@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from pgregent.adapters.certificates import expiry_times
-from pgregent.adapters.dcs.address import host_of
+from pgregent.adapters.dcs.network import host_of
 from pgregent.adapters.postgres.monitor.disk_space import disk_space
 from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.queries.doctor import server_facts
@@ -150,13 +150,13 @@ async def _ask_dcs(config: AgentConfig) -> DcsFacts:
     if config.consul is not None:
         from pgregent.adapters.dcs.consul import health as consul
 
-        return await consul.health(
-            consul_options(config.consul), f"{config.namespace}/{config.scope}"
-        )
+        return await consul.health(consul_options(config.consul), config.dcs_path)
     if config.kubernetes is not None:
-        from pgregent.adapters.dcs.kubernetes import health as kubernetes
+        from pgregent.adapters.dcs.health import examine
+        from pgregent.adapters.dcs.kubernetes.connection import Link
 
-        return await kubernetes.health(kubernetes_options(config.kubernetes), config.scope)
+        options = kubernetes_options(config.kubernetes)
+        return await examine("kubernetes", Link(options.url, options, config.scope))
     return DcsFacts("local")
 
 

@@ -84,7 +84,7 @@ def check_scope(
             "run `pgregent adopt` to take the cluster over"
         )
     if known is not None and (why := why_superseded(known, patroni, durable.promoted)):
-        raise Refused(f"the DCS keys under {config.namespace}/{config.scope}: {why}", "superseded")
+        raise Refused(f"the DCS keys under {config.dcs_path}: {why}", "superseded")
 
 
 def check_system_id(name: str, dcs_keys: Keys, own: Register | None, stored: Register) -> None:

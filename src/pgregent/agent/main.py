@@ -111,7 +111,7 @@ async def _run(
         known = at_start.known
         dynamic_config = DynamicConfig(
             dcs,
-            f"{config.namespace}/{config.scope}/config",
+            f"{config.dcs_path}/config",
             state_dir,
             initial_dynamic_config(config) if known is None else config.bootstrap.dcs,
             lambda dynamic: check_configuration(in_use(dynamic), in_use(dynamic_config.current)),

@@ -1,10 +1,10 @@
 """Opens the DCS that a configuration names, for agents and for commands."""
 
-from typing import TYPE_CHECKING, cast
+import ssl
+from typing import TYPE_CHECKING, Any
 
-from pgregent.adapters import dns
-from pgregent.adapters.dcs.address import host_of
 from pgregent.adapters.dcs.network import NetworkDcs
+from pgregent.adapters.dcs.tls import client_context
 from pgregent.agent.memory import import_aiohttp_without_certificates
 from pgregent.config.schema import DCS_SECTIONS, AgentConfig
 from pgregent.config.sections.consul import Consul
@@ -29,43 +29,35 @@ async def open_dcs(config: AgentConfig, client: str, *, skip_dns: bool = False) 
     The servers may be unreachable: calls then raise Unavailable until they respond. Raises
     Refused, and Unavailable if the file of `local` is locked.
     """
-    dcs: Dcs = await _open(config, client, skip_dns=skip_dns)
-    if isinstance(dcs, NetworkDcs) and not skip_dns:
+    if config.local is not None:
+        from pgregent.adapters.dcs.local import LocalDcs
+
+        return await LocalDcs.open(config.local.path)
+    dcs = await _network_client(config, client).open(wait_for_dns=not skip_dns)
+    if not skip_dns:
         await dcs.await_distant_servers()
-    return cast(Dcs, dcs)
+    return dcs
 
 
-async def _open(config: AgentConfig, client: str, *, skip_dns: bool) -> Dcs:
+def _network_client(config: AgentConfig, client: str) -> NetworkDcs[Any]:
     if config.zookeeper is not None:
-        await dns.resolve_first(() if skip_dns else (s.host for s in config.zookeeper.hosts))
         from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs
 
-        return await ZookeeperDcs.open(zookeeper_options(config.zookeeper), client)
-    if config.local is None:
-        import_aiohttp_without_certificates()
+        return ZookeeperDcs(zookeeper_options(config.zookeeper), client)
+    import_aiohttp_without_certificates()
     if config.etcd3 is not None:
-        await dns.resolve_first(() if skip_dns else (m.host for m in config.etcd3.members))
         from pgregent.adapters.dcs.etcd.store import EtcdDcs
 
-        return await EtcdDcs.open(etcd_options(config.etcd3), client)
+        return EtcdDcs(etcd_options(config.etcd3), client)
     if config.consul is not None:
-        await dns.resolve_first(() if skip_dns else (host_of(config.consul.connect_string),))
         from pgregent.adapters.dcs.consul.store import ConsulDcs
 
-        base = f"{config.namespace}/{config.scope}"
-        return await ConsulDcs.open(consul_options(config.consul), base, client)
+        return ConsulDcs(consul_options(config.consul), config.dcs_path, client)
     if config.kubernetes is not None:
-        from pgregent.adapters.dcs.kubernetes.options import server_url
         from pgregent.adapters.dcs.kubernetes.store import KubernetesDcs
 
-        options = kubernetes_options(config.kubernetes)
-        await dns.resolve_first(() if skip_dns else (host_of(server_url(options)),))
-        return await KubernetesDcs.open(options, config.scope, client)
-    if config.local is None:
-        raise Refused(f"no DCS is configured; expected one of {', '.join(DCS_SECTIONS)}")
-    from pgregent.adapters.dcs.local import LocalDcs
-
-    return await LocalDcs.open(config.local.path)
+        return KubernetesDcs(kubernetes_options(config.kubernetes), config.scope, client)
+    raise Refused(f"no DCS is configured; expected one of {', '.join(DCS_SECTIONS)}")
 
 
 async def keep_etcd_compact(section: Etcd3) -> None:
@@ -75,29 +67,26 @@ async def keep_etcd_compact(section: Etcd3) -> None:
     await Compactor(etcd_options(section)).run()
 
 
-def check_tls_files(config: AgentConfig) -> None:
-    """Raise Refused if the certificates or keys for the DCS cannot be loaded. Blocks."""
-    if config.zookeeper is not None:
-        from pgregent.adapters.dcs.zookeeper import options as zookeeper
-
-        zookeeper.tls(zookeeper_options(config.zookeeper))
-    if config.etcd3 is not None:
-        from pgregent.adapters.dcs.etcd import options as etcd
-
-        etcd.tls(etcd_options(config.etcd3))
-    if config.consul is not None:
-        from pgregent.adapters.dcs.consul import options as consul
-
-        consul.tls_context(consul_options(config.consul))
-    if config.kubernetes is not None:
-        from pgregent.adapters.dcs.kubernetes import options as kubernetes
-
-        kubernetes.tls_context(kubernetes_options(config.kubernetes))
+def tls_context(dcs: Zookeeper | Etcd3 | Consul | Kubernetes | None) -> ssl.SSLContext | None:
+    """Return a context that reloads changed files; None without TLS. Blocks, and raises Refused."""
+    match dcs:
+        case Zookeeper(use_ssl=True):
+            password = dcs.key_password.get_secret_value() if dcs.key_password else ""
+            files = dcs.cacert, dcs.cert, dcs.key
+            return client_context("zookeeper", *files, password=password, verify=dcs.verify)
+        case Etcd3(scheme="https"):
+            return client_context("etcd3", dcs.cacert, dcs.cert, dcs.key)
+        case Consul(uses_tls=True):
+            return client_context("consul", dcs.cacert, dcs.cert, dcs.key, verify=dcs.verify)
+        case Kubernetes():
+            return client_context("kubernetes", dcs.cacert, None, None)
+        case _:
+            return None
 
 
 def keys(config: AgentConfig) -> Keys:
     """Return the cluster's keys in the DCS."""
-    return Keys(f"{config.namespace}/{config.scope}/pgregent")
+    return Keys(f"{config.dcs_path}/pgregent")
 
 
 # Each adapter is imported only when used: an agent needs only one, and has to restart fast.
@@ -106,15 +95,9 @@ def keys(config: AgentConfig) -> Keys:
 def zookeeper_options(zookeeper: Zookeeper) -> "ZookeeperOptions":
     from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
 
-    password = zookeeper.key_password
     return ZookeeperOptions(
         hosts=tuple(str(host) for host in zookeeper.hosts),
-        use_ssl=zookeeper.use_ssl,
-        cacert=zookeeper.cacert,
-        cert=zookeeper.cert,
-        key=zookeeper.key,
-        key_password=password.get_secret_value() if password is not None else None,
-        verify=zookeeper.verify,
+        tls=tls_context(zookeeper),
         set_acls=zookeeper.set_acls,
         auth_data={k: v.get_secret_value() for k, v in zookeeper.auth_data.items()},
     )
@@ -123,16 +106,7 @@ def zookeeper_options(zookeeper: Zookeeper) -> "ZookeeperOptions":
 def etcd_options(etcd: Etcd3) -> "EtcdOptions":
     from pgregent.adapters.dcs.etcd.options import EtcdOptions
 
-    username, password = etcd.login or (None, None)
-    return EtcdOptions(
-        hosts=tuple(str(member) for member in etcd.members),
-        protocol=etcd.scheme,
-        username=username,
-        password=password,
-        cacert=etcd.cacert,
-        cert=etcd.cert,
-        key=etcd.key,
-    )
+    return EtcdOptions(tuple(map(str, etcd.members)), tls_context(etcd), etcd.login)
 
 
 def consul_options(consul: Consul) -> "ConsulOptions":
@@ -141,10 +115,7 @@ def consul_options(consul: Consul) -> "ConsulOptions":
     return ConsulOptions(
         url=consul.connect_string,
         token=consul.token.get_secret_value() if consul.token is not None else None,
-        verify=consul.verify,
-        cacert=consul.cacert,
-        cert=consul.cert,
-        key=consul.key,
+        tls=tls_context(consul),
         dc=consul.dc,
         checks=consul.checks,
         register_service=consul.register_service,
@@ -155,13 +126,13 @@ def consul_options(consul: Consul) -> "ConsulOptions":
 
 
 def kubernetes_options(kubernetes: Kubernetes) -> "KubernetesOptions":
-    from pgregent.adapters.dcs.kubernetes.options import KubernetesOptions
+    from pgregent.adapters.dcs.kubernetes.options import KubernetesOptions, pod_server_url
 
     return KubernetesOptions(
         namespace=kubernetes.namespace,
         labels=kubernetes.labels,
         scope_label=kubernetes.scope_label,
-        url=kubernetes.url,
+        url=kubernetes.url or pod_server_url(),
         token_file=kubernetes.token_file,
-        cacert=kubernetes.cacert,
+        tls=tls_context(kubernetes),
     )

@@ -16,7 +16,7 @@ from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Server
 from pgregent.agent.facts import attempt, in_own_thread
-from pgregent.agent.open_dcs import check_tls_files
+from pgregent.agent.open_dcs import tls_context
 from pgregent.agent.settings import build_server_config, load_custom_conf
 from pgregent.api.tls import client_context, server_context
 from pgregent.config.dynamic import Dcs
@@ -118,7 +118,7 @@ def _next_start(
     try:
         server_context(config.restapi)
         client_context(config.restapi, config.ctl)
-        check_tls_files(config)
+        tls_context(config.zookeeper or config.etcd3 or config.consul or config.kubernetes)
         data_dir = config.postgresql.data_dir
         bin_dir = upgraded_bin_dir.find(config.postgresql.bin_dir, data_dir)
         if data_dir != server.data_dir or bin_dir != server.bin_dir:

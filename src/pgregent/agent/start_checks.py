@@ -57,7 +57,7 @@ async def check_dcs(
     await check_name_unused(config.name, config.scope, place, entries, tls, skip_dns=guarded)
     register = _stored_register(entries, place, durable)
     known = register or durable.register
-    patroni = read_patroni_state(entries, f"{config.namespace}/{config.scope}", leader_counts=False)
+    patroni = read_patroni_state(entries, config.dcs_path, leader_counts=False)
     if not guarded:
         check_scope(config, durable, register, patroni)
         check_slot_name_unused(config.name, place, entries, known)

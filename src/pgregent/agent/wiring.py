@@ -117,7 +117,7 @@ async def serve(
     backup_config = BackupConfig.attach(dynamic_config, server, state, reload.apply_dynamic)
     failover = FailoverKey(
         dcs,
-        f"{config.namespace}/{config.scope}/failover",
+        f"{config.dcs_path}/failover",
         node,
         post=agent.post,
         announce=events.announce,

@@ -4,9 +4,11 @@ import ssl
 from functools import partial
 from pathlib import Path
 
-from pgregent.adapters.tls_reload import RenewingContext, system_ca_file
+from pgregent.adapters.tls_reload import RenewingContext, load_pem, system_ca_file
 from pgregent.config.sections.rest import Ctl, RestSecurity
 from pgregent.core.errors import Refused
+
+_CERTIFICATE = "a PEM certificate and its key, with keyfile_password if the key is encrypted"
 
 
 def server_context(restapi: RestSecurity) -> RenewingContext | None:
@@ -24,7 +26,7 @@ def _server_context(restapi: RestSecurity) -> ssl.SSLContext:
         required = restapi.verify_client == "required"
         context.verify_mode = ssl.CERT_REQUIRED if required else ssl.CERT_OPTIONAL
     if restapi.cafile is not None:
-        _load_ca_file(context, restapi.cafile, "restapi.cafile")
+        _load_ca_file(context, "restapi", "cafile", restapi.cafile)
     if restapi.ciphers is not None:
         try:
             context.set_ciphers(restapi.ciphers)
@@ -56,9 +58,9 @@ def _client_context(restapi: RestSecurity, ctl: Ctl) -> ssl.SSLContext:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
     elif ctl.cacert is not None:
-        _load_ca_file(context, ctl.cacert, "ctl.cacert")
+        _load_ca_file(context, "ctl", "cacert", ctl.cacert)
     elif restapi.cafile is not None:
-        _load_ca_file(context, restapi.cafile, "restapi.cafile")
+        _load_ca_file(context, "restapi", "cafile", restapi.cafile)
     if ctl.certfile is not None:
         _load_certificate(context, ctl, "ctl")
     else:
@@ -78,28 +80,10 @@ def _load_certificate(context: ssl.SSLContext, own: RestSecurity | Ctl, section:
     """Load the section's certificate and key. Raises Refused."""
     assert own.certfile is not None
     password = own.keyfile_password.get_secret_value() if own.keyfile_password is not None else ""
-    try:
-        # Always pass a password: otherwise OpenSSL would prompt for one on the terminal.
-        context.load_cert_chain(own.certfile, own.keyfile, password)
-    except (OSError, ValueError) as error:
-        files = f"{own.certfile} and {own.keyfile}" if own.keyfile else str(own.certfile)
-        key = f"{section}.certfile" if own.keyfile is None else f"{section}.certfile, keyfile"
-        raise Refused(
-            f"{key}: could not load {files}: {_reason(error)}; expected a PEM certificate and its "
-            "private key, with keyfile_password if the key is encrypted"
-        ) from None
+    # Always pass a password: otherwise OpenSSL would prompt for one on the terminal.
+    load = partial(context.load_cert_chain, own.certfile, own.keyfile, password)
+    load_pem(section, load, _CERTIFICATE, certfile=own.certfile, keyfile=own.keyfile)
 
 
-def _load_ca_file(context: ssl.SSLContext, path: Path, key: str) -> None:
-    try:
-        context.load_verify_locations(cafile=path)
-    except (OSError, ValueError) as error:
-        raise Refused(
-            f"{key}: could not load {path}: {_reason(error)}; expected PEM certificates"
-        ) from None
-
-
-def _reason(error: Exception) -> str:
-    if isinstance(error, ssl.SSLError):
-        return (error.reason or "invalid content").lower().replace("_", " ")
-    return error.strerror or str(error) if isinstance(error, OSError) else str(error)
+def _load_ca_file(context: ssl.SSLContext, section: str, key: str, path: Path) -> None:
+    load_pem(section, partial(context.load_verify_locations, path), "PEM", **{key: path})

@@ -526,6 +526,11 @@ class AgentConfig(Section):
         return self.postgresql.authentication.replication.secret
 
     @property
+    def dcs_path(self) -> str:
+        """The path of the cluster's keys in the DCS."""
+        return f"{self.namespace}/{self.scope}"
+
+    @property
     def uses_initdb_hba(self) -> bool:
         """Whether a new cluster's pg_hba.conf begins with the lines that initdb writes."""
         if self.postgresql.pg_hba or self.bootstrap.dcs.postgresql.pg_hba:

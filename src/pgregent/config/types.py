@@ -1,9 +1,11 @@
 """Types of configuration values. The ValueError for a wrong value says what was expected."""
 
 import re
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Any, cast
+from urllib.parse import SplitResult, urlsplit
 
 from pydantic import BeforeValidator, PlainValidator
 
@@ -68,6 +70,15 @@ def parse_host_port(value: object) -> HostPort:
     if not host or any(c.isspace() or c == "/" for c in host):
         raise ValueError(expected)
     return HostPort(host, int(port))
+
+
+def split_url(value: object) -> SplitResult | None:
+    """Return the parts of a URL; None unless it has one host, and a valid port if any."""
+    with suppress(ValueError):
+        parts = urlsplit(value if isinstance(value, str) else "")
+        if parts.hostname and parts.port != 0 and not re.search("[ ,]", parts.hostname):
+            return parts
+    return None
 
 
 @dataclass(frozen=True, slots=True)
@@ -251,6 +262,8 @@ def _host(item: object, port: int, expected: str) -> HostPort:
         raise ValueError(expected)
     text = item.strip().strip("'\"").strip()
     host = parse_host_port(text if re.search(r":\d+$", text) else f"{text}:{port}")
+    if split_url(f"//{host}") is None or re.search("[@?#]", host.host):
+        raise ValueError(expected)
     if host.is_wildcard:
         raise ValueError(f"{expected}, not a wildcard address")
     return host

@@ -378,7 +378,7 @@ class ZookeeperStores(ServerStores):
         return zookeeper_servers.proxy_to(self._zookeeper)
 
     async def open_at(self, host: str, name: str) -> Dcs:
-        return await ZookeeperDcs.open(ZookeeperOptions(hosts=(host,)), name)
+        return await ZookeeperDcs(ZookeeperOptions(hosts=(host,)), name).open()
 
 
 class EtcdStores(ServerStores):
@@ -392,7 +392,7 @@ class EtcdStores(ServerStores):
         return etcd_servers.proxy_to(self._etcd)
 
     async def open_at(self, host: str, name: str) -> Dcs:
-        return await EtcdDcs.open(EtcdOptions(hosts=(host,)), name)
+        return await EtcdDcs(EtcdOptions(hosts=(host,)), name).open()
 
 
 @asynccontextmanager

@@ -8,6 +8,7 @@ import json
 import os
 import ssl
 import time
+from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -16,13 +17,14 @@ from typing import Any
 import aiohttp
 
 from pgregent.adapters import dns, http
-from pgregent.adapters.dcs.address import host_of
 from pgregent.adapters.dcs.network import (
     CLOSE_TIMEOUT_S,
+    CONNECT_TIMEOUT_S,
     IO_TIMEOUT_S,
     RETRY_S,
     CallLimit,
     OutcomeUnknown,
+    host_of,
 )
 from pgregent.core.errors import Unavailable
 
@@ -64,8 +66,8 @@ class Response:
         return f"HTTP status {self.status}" + (f": {line[:LINE_CHARS_MAX]}" if is_text else "")
 
 
-class HttpLink:
-    """Implements network.Link, except for `connect`."""
+class HttpLink(ABC):
+    """Implements network.Link."""
 
     def __init__(self, product: str, url: str, tls: ssl.SSLContext | None) -> None:
         self.url = url
@@ -73,7 +75,8 @@ class HttpLink:
         self.ended = asyncio.Event()
         self.retry_s = RETRY_S
         self.limit = CallLimit()
-        self._reason = ""
+        self.reason = ""
+        """Why the link has ended."""
         self._closing: asyncio.Task[None] | None = None
         self._session = aiohttp.ClientSession(
             connector=http.connector(tls, keepalive_timeout=KEEPALIVE_S),
@@ -83,11 +86,11 @@ class HttpLink:
 
     @property
     def why(self) -> str:
-        return f"{self.name}: {self._reason or 'no answer'}"
+        return f"{self.name}: {self.reason or 'no answer'}"
 
     def end(self, why: str) -> None:
         if not self.ended.is_set():
-            self._reason = why
+            self.reason = why
             self.ended.set()
             self._closing = asyncio.create_task(self._session.close())
 
@@ -97,13 +100,20 @@ class HttpLink:
         if self._closing is not None:
             await asyncio.wait([self._closing], timeout=CLOSE_TIMEOUT_S)
 
-    async def _resolve(self) -> None:
-        """Look up the server's address; end the link if there is none."""
+    async def connect(self) -> None:
+        """Look up the server's address, and check the server. Raises Unavailable."""
         try:
             # After this timeout the lookup continues, while other servers are tried.
             await dns.addresses(host_of(self.url), first_s=IO_TIMEOUT_S)
         except OSError as error:
             self.end(error.strerror or str(error))
+        await self._check(time.monotonic() + CONNECT_TIMEOUT_S)
+        if self.ended.is_set():
+            raise Unavailable("dcs", self.why)
+
+    @abstractmethod
+    async def _check(self, deadline: float) -> None:
+        """End the link unless the server can be used. May also raise Unavailable then."""
 
     async def _exchange(self, request: Request, deadline: float) -> Response:
         """Return the response; `deadline` is in time.monotonic() seconds. Without one, end the

@@ -21,12 +21,13 @@ from pathlib import Path
 from typing import TypeVar
 from urllib.parse import quote
 
+from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown, as_unavailable
+from pgregent.adapters.dcs.versions import is_under
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasResult, CasUnknown, Versioned
 
 FORMAT = 1
 APPLICATION_ID = 0x70677267
-CALL_TIMEOUT_S = 1.2
 # A call stops waiting for a lock this long before its deadline, so it is known to have no effect.
 LOCK_MARGIN_S = 0.2
 QUEUE_MAX = 32
@@ -54,10 +55,6 @@ SCHEMA = f"""
 UNDER_PREFIX = "(key = ?1 OR (key >= ?2 || '/' AND key < ?2 || '0'))"
 
 T = TypeVar("T")
-
-
-class _OutcomeUnknown(Exception):
-    """A job timed out or its commit failed, so it may still take effect."""
 
 
 class LocalDcs:
@@ -89,11 +86,9 @@ class LocalDcs:
         path = Path(os.path.realpath(path))
         dcs = cls(path)
         try:
-            await dcs._writes.call(lambda deadline: _create_if_absent(path))
-            await dcs._reads.call(dcs._reader.connection)
-        except _OutcomeUnknown as error:
-            await dcs.close()
-            raise Unavailable("dcs", str(error)) from None
+            with as_unavailable(OutcomeUnknown):
+                await dcs._writes.call(lambda deadline: _create_if_absent(path))
+                await dcs._reads.call(dcs._reader.connection)
         except BaseException:
             await dcs.close()
             raise
@@ -107,34 +102,29 @@ class LocalDcs:
             return {key: Versioned(value, version) for key, value, version in rows}
 
         try:
-            return await self._reads.call(lambda deadline: self._reader.use(job, deadline))
-        except (_OutcomeUnknown, Refused, Unavailable) as error:
+            with as_unavailable(OutcomeUnknown, Refused):
+                return await self._reads.call(partial(self._reader.use, job))
+        except Unavailable:
             # The poller notifies the watchers once reading works again.
             self._was_unavailable = True
-            if isinstance(error, Unavailable):
-                raise
-            raise Unavailable("dcs", str(error)) from None
+            raise
 
     async def cas(self, key: str, expected_version: int, value: bytes) -> CasResult:
         try:
             return await self._write(key, expected_version, value)
-        except _OutcomeUnknown as error:
+        except OutcomeUnknown as error:
             return CasUnknown(str(error))
 
     async def put(self, key: str, value: bytes) -> None:
-        try:
+        with as_unavailable(OutcomeUnknown):
             await self._write(key, None, value)
-        except _OutcomeUnknown as error:
-            raise Unavailable("dcs", str(error)) from None
 
     async def remove(self, key: str) -> None:
         def job(connection: sqlite3.Connection, deadline: float) -> None:
             connection.execute("DELETE FROM entries WHERE key = ?", (key,))
 
-        try:
-            await self._writes.call(lambda deadline: self._writer.use(job, deadline))
-        except (_OutcomeUnknown, Refused) as error:
-            raise Unavailable("dcs", str(error)) from None
+        with as_unavailable(OutcomeUnknown, Refused):
+            await self._writes.call(partial(self._writer.use, job))
 
     async def watch(self, prefix: str) -> AsyncIterator[None]:
         watcher = _Watcher(prefix)
@@ -162,21 +152,16 @@ class LocalDcs:
         await asyncio.wait([asyncio.wrap_future(end) for end in ends], timeout=CALL_TIMEOUT_S)
 
     async def _write(self, key: str, expected_version: int | None, value: bytes) -> CasResult:
-        def job(connection: sqlite3.Connection, deadline: float) -> CasResult:
-            return _transact(connection, key, expected_version, value, deadline)
-
         def use(deadline: float) -> CasResult:
-            result = self._writer.use(job, deadline)
+            result = self._writer.use(partial(_transact, key, expected_version, value), deadline)
             self._writer.checkpoint_if_large()
             return result
 
-        try:
+        with as_unavailable(Refused):
             result = await self._writes.call(use)
-        except Refused as error:
-            raise Unavailable("dcs", str(error)) from None
         if isinstance(result, CasDone):
             for watcher in self._watchers:
-                if watcher.covers(key):
+                if is_under(key, watcher.prefix):
                     watcher.update((result.version, watcher.seen[1]))
         return result
 
@@ -217,9 +202,6 @@ class _Watcher:
         self.seen = (0, 0)
         """The newest version below `prefix`, and the number of keys."""
         self.changed = asyncio.Event()
-
-    def covers(self, key: str) -> bool:
-        return key == self.prefix or key.startswith(self.prefix.rstrip("/") + "/")
 
     def update(self, state: tuple[int, int]) -> None:
         if state != self.seen:
@@ -268,13 +250,13 @@ def _prefix_arguments(prefix: str) -> tuple[str, str]:
 
 
 def _transact(
-    connection: sqlite3.Connection,
     key: str,
     expected_version: int | None,
     value: bytes,
+    connection: sqlite3.Connection,
     deadline: float,
 ) -> CasResult:
-    """Store the value. Raises _OutcomeUnknown if the commit fails; other errors mean no effect.
+    """Store the value. Raises OutcomeUnknown if the commit fails; other errors mean no effect.
 
     A put is not flushed until the next CAS or checkpoint. That shortens the write lock, and nothing
     depends on a put that a power cut undoes.
@@ -295,7 +277,7 @@ def _transact(
         connection.execute("COMMIT")
     except sqlite3.Error as error:
         # SQLite's WAL may hold the complete transaction, which recovery would then apply.
-        raise _OutcomeUnknown(f"could not commit: {error}") from None
+        raise OutcomeUnknown(f"could not commit: {error}") from None
     return CasDone(version)
 
 
@@ -384,7 +366,7 @@ class _Worker:
     async def call(self, job: Callable[[float], T]) -> T:
         """Run job(deadline in time.monotonic() seconds).
 
-        Raises Unavailable if the job had no effect, _OutcomeUnknown if it runs past the deadline,
+        Raises Unavailable if the job had no effect, OutcomeUnknown if it runs past the deadline,
         and what the job raises (sqlite3.Error and OSError as Unavailable).
         """
         deadline = time.monotonic() + CALL_TIMEOUT_S
@@ -392,7 +374,7 @@ class _Worker:
         if self._closed:
             raise Unavailable("dcs", "the client is closed")
         try:
-            self._queue.put_nowait(lambda: _run(job, deadline, future))
+            self._queue.put_nowait(lambda: _run(partial(job, deadline), future))
         except queue.Full:
             raise Unavailable("dcs", f"{QUEUE_MAX} requests are already in progress") from None
         answer = asyncio.wrap_future(future)
@@ -402,7 +384,7 @@ class _Worker:
                 return answer.result()
             if future.cancel():
                 raise Unavailable("dcs", f"the request was still queued after {CALL_TIMEOUT_S} s")
-            raise _OutcomeUnknown(f"no answer within {CALL_TIMEOUT_S} s")
+            raise OutcomeUnknown(f"no answer within {CALL_TIMEOUT_S} s")
         except (sqlite3.Error, OSError) as error:
             raise Unavailable("dcs", str(error)) from None
         finally:
@@ -421,20 +403,18 @@ class _Worker:
         self._at_end()
 
 
-def _run(job: Callable[[float], T], deadline: float, future: "Future[T]") -> None:
+def _run(job: Callable[[], T], future: "Future[T]") -> None:
     if not future.set_running_or_notify_cancel():
         return
     try:
-        future.set_result(job(deadline))
+        future.set_result(job())
     except BaseException as error:
         future.set_exception(error)
 
 
 def _spawn(name: str, main: Callable[[], None]) -> "Future[None]":
     ended: Future[None] = Future()
-    thread = threading.Thread(target=lambda: _run(lambda _: main(), 0, ended), name=name)
-    thread.daemon = True
-    thread.start()
+    threading.Thread(target=_run, args=(main, ended), name=name, daemon=True).start()
     return ended
 
 

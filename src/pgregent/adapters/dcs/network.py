@@ -11,13 +11,13 @@ import random
 import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Generator, Sequence
-from contextlib import contextmanager, suppress
-from typing import Generic, Protocol, Self, TypeVar
+from contextlib import AbstractContextManager, contextmanager, suppress
+from typing import Generic, NamedTuple, Protocol, Self, TypeVar
+from urllib.parse import urlsplit
 
 from pgregent.adapters import dns
-from pgregent.adapters.dcs.address import host_of
 from pgregent.core.errors import Unavailable
-from pgregent.ports.dcs import CasResult, CasUnknown
+from pgregent.ports.dcs import CasResult, CasUnknown, Dcs
 
 CALL_TIMEOUT_S = 1.2
 """The limit of a call, unless the server is far away: see CallLimit."""
@@ -43,6 +43,15 @@ log = logging.getLogger("pgregent")
 
 class OutcomeUnknown(Exception):
     """A request may have taken effect: its reply is missing or inconclusive."""
+
+
+@contextmanager
+def as_unavailable(*errors: type[Exception]) -> Generator[None]:
+    """Turn these errors into Unavailable. Not for OutcomeUnknown of a CAS that was sent."""
+    try:
+        yield
+    except errors as error:
+        raise Unavailable("dcs", str(error)) from None
 
 
 class CallLimit:
@@ -85,13 +94,24 @@ class Link(Protocol):
 
 
 L = TypeVar("L", bound=Link)
-C = TypeVar("C")
+
+
+class Call(NamedTuple, Generic[L]):
+    """One call's link, and its deadline in time.monotonic() seconds."""
+
+    link: L
+    deadline: float
+
+
+StartCall = Callable[[], AbstractContextManager[Call[L]]]
+"""Starts a call on a client's current link: NetworkDcs._call."""
 
 
 class Watcher(ABC, Generic[L]):
     """The state of one `watch`, which moves from link to link."""
 
-    def __init__(self) -> None:
+    def __init__(self, prefix: str) -> None:
+        self.prefix = prefix
         self.changed = asyncio.Event()
         self.complete = asyncio.Event()
         """Set while the server's watches are in place."""
@@ -105,8 +125,27 @@ class Watcher(ABC, Generic[L]):
         """Stop watching."""
 
 
-class NetworkDcs(ABC, Generic[L, C]):
-    """A client that uses one server at a time, through a link of type L and calls of type C.
+class TaskWatcher(Watcher[L]):
+    """A watcher that follows each link in a task."""
+
+    _task: asyncio.Task[None] | None = None
+
+    def start(self, link: L) -> None:
+        self.stop()
+        self.complete.clear()
+        self._task = asyncio.create_task(self._follow(link))
+
+    def stop(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+
+    @abstractmethod
+    async def _follow(self, link: L) -> None:
+        """Watch until the link ends."""
+
+
+class NetworkDcs(Dcs, Generic[L]):
+    """A client that uses one server at a time, through a link of type L.
 
     Every call ends within the link's limit. If the server has not answered by then, the client
     tries all servers in parallel, and takes the first that is part of a majority. It prefers one on
@@ -115,7 +154,7 @@ class NetworkDcs(ABC, Generic[L, C]):
     """
 
     def __init__(self, client: str, servers: Sequence[str], link_to: Callable[[str], L]) -> None:
-        """Connect, and reconnect until `close`. `client` is the agent's name, for the log."""
+        """`client` is the agent's name, for the log."""
         self._client = client
         self._servers = random.sample(servers, len(servers))
         self._new_link = link_to
@@ -132,17 +171,21 @@ class NetworkDcs(ABC, Generic[L, C]):
         self._watchers: list[Watcher[L]] = []
         self._calls = 0
         self._closed = False
-        self._connecting = asyncio.create_task(self._keep_connected())
 
-    @abstractmethod
-    def _new_call(self, link: L, deadline: float) -> C:
-        """Return the context of one call; `deadline` is in time.monotonic() seconds."""
+    async def open(self, *, wait_for_dns: bool = False) -> Self:
+        """Connect, and reconnect until `close`. Returns once there is a link, or after
+        CALL_TIMEOUT_S."""
+        if wait_for_dns:
+            await dns.resolve_first(map(host_of, self._servers))
+        self._connecting = asyncio.create_task(self._keep_connected())
+        await self._wait_or_close(self._connected, CALL_TIMEOUT_S)
+        return self
 
     @abstractmethod
     def _new_watcher(self, prefix: str) -> Watcher[L]: ...
 
     @abstractmethod
-    async def _cas(self, call: C, key: str, expected_version: int, value: bytes) -> CasResult:
+    async def _cas(self, call: Call[L], key: str, expected_version: int, value: bytes) -> CasResult:
         """Send the write at most once. Raises OutcomeUnknown, or Unavailable if nothing is
         stored."""
 
@@ -183,11 +226,6 @@ class NetworkDcs(ABC, Generic[L, C]):
     async def await_distant_servers(self) -> None:
         """Wait for first attempts that take longer than `open` waits."""
         await self._wait_or_close(self._tried_all, CONNECT_TIMEOUT_S - CALL_TIMEOUT_S)
-
-    async def _await_connection(self) -> Self:
-        """Return this client once it is connected, or after CALL_TIMEOUT_S."""
-        await self._wait_or_close(self._connected, CALL_TIMEOUT_S)
-        return self
 
     async def _wait_or_close(self, event: asyncio.Event, seconds: float) -> None:
         try:
@@ -277,7 +315,7 @@ class NetworkDcs(ABC, Generic[L, C]):
             self._logged.add(reason)
 
     @contextmanager
-    def _call(self) -> Generator[C]:
+    def _call(self) -> Generator[Call[L]]:
         """Run one call on the current link, or raise Unavailable before anything is sent.
 
         OutcomeUnknown from the block becomes Unavailable: only `cas` distinguishes the two.
@@ -288,9 +326,8 @@ class NetworkDcs(ABC, Generic[L, C]):
             raise Unavailable("dcs", f"{CALLS_MAX} requests are already in progress")
         self._calls += 1
         try:
-            yield self._new_call(self._link, time.monotonic() + self._link.limit.seconds)
-        except OutcomeUnknown as error:
-            raise Unavailable("dcs", str(error)) from None
+            with as_unavailable(OutcomeUnknown):
+                yield Call(self._link, time.monotonic() + self._link.limit.seconds)
         finally:
             self._calls -= 1
 
@@ -299,6 +336,11 @@ def version_number(generation: int, write_id: int) -> int:
     """Return a key's version. `generation` counts how often the DCS was found emptied or restored,
     which makes it reuse the 64-bit ids of its writes; versions still only grow."""
     return (generation << 64) + write_id
+
+
+def host_of(server: str) -> str:
+    """Return the host of a host:port, or of a URL."""
+    return urlsplit(server if "//" in server else f"//{server}").hostname or ""
 
 
 def _is_local(server: str) -> bool:

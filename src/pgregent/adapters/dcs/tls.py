@@ -1,12 +1,10 @@
 """Builds the TLS context for connections to the DCS from the configured files."""
 
 import ssl
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from pgregent.adapters.tls_reload import RenewingContext, system_ca_file
-from pgregent.core.errors import Refused
+from pgregent.adapters.tls_reload import RenewingContext, load_pem, system_ca_file
 
 
 def client_context(
@@ -24,28 +22,7 @@ def client_context(
     trusted. Without `key`, `cert` contains the key. `password` is None if the section has no
     key_password. `verify`: check the server's certificate and host name.
     """
-    if key is not None and cert is None:
-        raise Refused(f"{section}: found key without cert, expected both or neither")
     expected = "PEM" if password is None else "PEM, and key_password if the key is encrypted"
-
-    def load(loader: Callable[[], object], **files: Path | None) -> None:
-        paths = {name: path for name, path in files.items() if path is not None}
-        for name, path in paths.items():
-            try:
-                path.open("rb").close()
-            except OSError as error:
-                raise Refused(
-                    f"{section}.{name}: could not read {path}: {error.strerror}; specify a PEM "
-                    "file that the agent's user can read"
-                ) from None
-        try:
-            loader()
-        except (OSError, ValueError) as error:
-            reason = getattr(error, "reason", None) or type(error).__name__
-            names, where = " and ".join(paths), " and ".join(map(str, paths.values()))
-            raise Refused(
-                f"{section}.{names}: could not load {where}: {reason}; expected {expected}"
-            ) from None
 
     def make() -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -55,10 +32,11 @@ def client_context(
         if cacert is None:
             context.load_default_certs(ssl.Purpose.SERVER_AUTH)
         else:
-            load(partial(context.load_verify_locations, cacert), cacert=cacert)
+            load_pem(section, partial(context.load_verify_locations, cacert), "PEM", cacert=cacert)
         if cert is not None:
             # With None as the password, OpenSSL would prompt for one on the terminal.
-            load(partial(context.load_cert_chain, cert, key, password or ""), cert=cert, key=key)
+            load = partial(context.load_cert_chain, cert, key, password or "")
+            load_pem(section, load, expected, cert=cert, key=key)
         return context
 
     return RenewingContext(make, (cacert or system_ca_file(), cert, key))

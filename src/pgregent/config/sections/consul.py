@@ -2,7 +2,6 @@
 
 import re
 from typing import Annotated, Self
-from urllib.parse import urlsplit
 
 from pydantic import BeforeValidator, Field, model_validator
 
@@ -24,6 +23,7 @@ from pgregent.config.types import (
     choice,
     integer,
     matching,
+    split_url,
 )
 
 
@@ -36,14 +36,10 @@ def _split(value: object) -> object:
 
 def _url(value: object) -> str:
     """Return the URL without its path, which Patroni ignores too."""
-    try:
-        parts = urlsplit(value if isinstance(value, str) else "")
-        is_usable = parts.port != 0 and "@" not in parts.netloc and " " not in parts.netloc
-        if parts.scheme in ("http", "https") and parts.hostname and is_usable:
-            return f"{parts.scheme}://{HostPort(parts.hostname, parts.port or CONSUL_PORT)}"
-    except ValueError:
-        pass
-    raise ValueError("a URL without a user, as in `https://127.0.0.1:8501`")
+    parts = split_url(value)
+    if parts is None or parts.scheme not in ("http", "https") or "@" in parts.netloc:
+        raise ValueError("a URL without a user, as in `https://127.0.0.1:8501`")
+    return f"{parts.scheme}://{HostPort(str(parts.hostname), parts.port or CONSUL_PORT)}"
 
 
 _Words = Annotated[tuple[str, ...], LINES, BeforeValidator(_split)]

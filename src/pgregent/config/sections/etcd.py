@@ -6,7 +6,7 @@ from urllib.parse import SplitResult, unquote, urlsplit
 from pydantic import Field, model_validator
 
 from pgregent.config.sections.base import AbsolutePath, Flag, Secret, Section, Text, config_error
-from pgregent.config.types import ETCD_HOST, ETCD_HOSTS, ETCD_PORT, HostPort, choice
+from pgregent.config.types import ETCD_HOST, ETCD_HOSTS, ETCD_PORT, HostPort, choice, split_url
 
 _TLS_ONLY = ("cacert", "cert", "key")
 _URL = "a URL, as in `https://etcd1:2379`"
@@ -97,17 +97,8 @@ class Etcd3(Section):
 
 
 def _is_usable(url: str) -> bool:
-    try:
-        parts = urlsplit(url)
-        port = parts.port
-    except ValueError:
+    if (parts := split_url(url)) is None:
         return False
     has_login = "@" not in url or bool(parts.username and parts.password)
     is_plain = parts.path in ("", "/") and not parts.query and not parts.fragment
-    return (
-        parts.scheme in ("http", "https")
-        and bool(parts.hostname)
-        and port != 0
-        and is_plain
-        and has_login
-    )
+    return parts.scheme in ("http", "https") and is_plain and has_login

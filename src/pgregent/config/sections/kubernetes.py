@@ -3,12 +3,11 @@
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated, Any
-from urllib.parse import urlsplit
 
 from pydantic import BeforeValidator, Field
 
 from pgregent.config.sections.base import NO_EFFECT, AbsolutePath, Flag, Section, Text
-from pgregent.config.types import matching
+from pgregent.config.types import matching, split_url
 
 _SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _DNS_LABEL = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
@@ -19,14 +18,10 @@ _ENDPOINTS = f"{NO_EFFECT}: the keys are always ConfigMaps, and agents write no 
 
 
 def _url(value: object) -> str:
-    try:
-        parts = urlsplit(value if isinstance(value, str) else "")
-        is_plain = "@" not in parts.netloc and not parts.query and not parts.fragment
-        if parts.scheme == "https" and parts.hostname and parts.port != 0 and is_plain:
-            return parts.geturl().rstrip("/")
-    except ValueError:
-        pass
-    raise ValueError("a URL with https, as in `https://192.0.2.1:6443`")
+    url = split_url(value)
+    if url is None or url.scheme != "https" or "@" in url.netloc or url.query or url.fragment:
+        raise ValueError("a URL with https, as in `https://192.0.2.1:6443`")
+    return url.geturl().rstrip("/")
 
 
 _Namespace = Annotated[str, matching(_DNS_LABEL, "at most 63 lower-case letters, digits and '-'")]

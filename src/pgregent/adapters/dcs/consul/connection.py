@@ -3,15 +3,13 @@
 import base64
 import json
 import secrets
-import ssl
-import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 from urllib.parse import quote, urlencode
 
 from pgregent.adapters.dcs.consul.options import ConsulOptions
 from pgregent.adapters.dcs.http_link import DENIED_RETRY_S, HttpLink, Request, Response
-from pgregent.adapters.dcs.network import CONNECT_TIMEOUT_S, OutcomeUnknown
+from pgregent.adapters.dcs.network import OutcomeUnknown
 from pgregent.adapters.dcs.versions import Entry, is_under
 from pgregent.core.errors import Unavailable
 
@@ -34,26 +32,21 @@ class Conflict(Exception):
 class Link(HttpLink):
     """Implements network.Link. `base` is the path of the cluster's keys."""
 
-    def __init__(
-        self, url: str, *, tls: ssl.SSLContext | None, options: ConsulOptions, base: str
-    ) -> None:
-        super().__init__("Consul", url, tls)
+    def __init__(self, url: str, options: ConsulOptions, base: str) -> None:
+        super().__init__("Consul", url, options.tls)
         self._options = options
         self._base = base
 
-    async def connect(self) -> None:
-        """Check that Consul has a leader, and that the keys may be read. Raises Unavailable."""
-        await self._resolve()
+    async def _check(self, deadline: float) -> None:
+        """Check that Consul has a leader, and that the keys may be read."""
         try:
-            await self._check_access(self._base, time.monotonic() + CONNECT_TIMEOUT_S)
+            await self._check_access(self._base, deadline)
         except Unavailable as error:
             if not self.ended.is_set():
                 self.retry_s = DENIED_RETRY_S
             self.end(error.reason.removeprefix(f"{self.name}: "))
         except OutcomeUnknown as error:
             self.end(str(error).removeprefix(f"{self.name}: "))
-        if self.ended.is_set():
-            raise Unavailable("dcs", self.why)
 
     async def request(
         self, method: str, path: str, deadline: float, body: Any = None, query: Query | None = None

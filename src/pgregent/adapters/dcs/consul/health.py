@@ -4,7 +4,8 @@ import time
 from typing import Any
 
 from pgregent.adapters.dcs.consul.connection import Link
-from pgregent.adapters.dcs.consul.options import ConsulOptions, tls_context
+from pgregent.adapters.dcs.consul.options import ConsulOptions
+from pgregent.adapters.dcs.health import examine
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
 from pgregent.core.doctor.facts import DcsFacts, DcsServer
 from pgregent.core.doctor.unchecked import Unchecked
@@ -12,16 +13,8 @@ from pgregent.core.errors import Unavailable
 
 
 async def health(options: ConsulOptions, base: str) -> DcsFacts:
-    """Return what Consul reports. Raises Refused for unusable files."""
-    link = Link(options.url, tls=tls_context(options), options=options, base=base)
-    try:
-        await link.connect()
-        return await _ask_about_servers(link)
-    except Unavailable as error:
-        why = error.reason.removeprefix(f"{link.name}: ")
-        return DcsFacts("consul", (DcsServer(link.name, why),))
-    finally:
-        await link.close()
+    """Return what Consul reports."""
+    return await examine("consul", Link(options.url, options, base), _ask_about_servers)
 
 
 async def _ask_about_servers(link: Link) -> DcsFacts:

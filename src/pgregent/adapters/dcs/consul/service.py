@@ -2,12 +2,11 @@
 
 import re
 import time
-from collections.abc import Callable
-from contextlib import AbstractContextManager
 from urllib.parse import urljoin
 
 from pgregent.adapters.dcs.consul.connection import Link, Message
 from pgregent.adapters.dcs.consul.options import ConsulOptions
+from pgregent.adapters.dcs.network import StartCall
 from pgregent.core.errors import Unavailable
 from pgregent.ports.service import Offer
 
@@ -26,7 +25,7 @@ class ConsulService:
 
     def __init__(
         self,
-        call: Callable[[], AbstractContextManager[tuple[Link, float]]],
+        call: StartCall[Link],
         options: ConsulOptions,
         scope: str,
         member: str,

@@ -1,39 +1,27 @@
 """The DCS in Consul's key-value store. Reads are linearizable, and a CAS is never sent twice."""
 
 from collections.abc import Mapping
-from functools import partial
-from typing import Self
 
 from pgregent.adapters.dcs.consul.connection import Conflict, Link, operation
-from pgregent.adapters.dcs.consul.options import ConsulOptions, tls_context
+from pgregent.adapters.dcs.consul.options import ConsulOptions
 from pgregent.adapters.dcs.consul.patroni_keys import ConsulKeys
 from pgregent.adapters.dcs.consul.service import ConsulService
 from pgregent.adapters.dcs.consul.watch import Watcher
-from pgregent.adapters.dcs.network import NetworkDcs, OutcomeUnknown
+from pgregent.adapters.dcs.network import Call, NetworkDcs, OutcomeUnknown, as_unavailable
 from pgregent.adapters.dcs.versions import Versions
-from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasResult, Versioned
 
 
-class ConsulDcs(NetworkDcs[Link, tuple[Link, float]]):
+class ConsulDcs(NetworkDcs[Link]):
     """A client of one Consul agent. A CAS conflicts until this client has read the key.
 
-    A call is a link and a deadline. `base` is the path of the cluster's keys.
+    `base` is the path of the cluster's keys.
     """
 
     def __init__(self, options: ConsulOptions, base: str, client: str) -> None:
-        link_to = partial(Link, tls=tls_context(options), options=options, base=base)
+        super().__init__(client, (options.url,), lambda url: Link(url, options, base))
         self._options = options
         self._versions = Versions()
-        super().__init__(client, (options.url,), link_to)
-
-    @classmethod
-    async def open(cls, options: ConsulOptions, base: str, client: str) -> Self:
-        """Return a client, even if Consul does not answer yet. Ra Raises Refused."""
-        return await cls(options, base, client)._await_connection()
-
-    def _new_call(self, link: Link, deadline: float) -> tuple[Link, float]:
-        return link, deadline
 
     def _new_watcher(self, prefix: str) -> Watcher:
         return Watcher(prefix)
@@ -48,17 +36,15 @@ class ConsulDcs(NetworkDcs[Link, tuple[Link, float]]):
         return self._versions.record_read(before, index, prefix, entries)
 
     async def _cas(
-        self, call: tuple[Link, float], key: str, expected_version: int, value: bytes
+        self, call: Call[Link], key: str, expected_version: int, value: bytes
     ) -> CasResult:
         (link, deadline), index = call, 0
         if expected_version != 0:
             if self._versions.known(key, expected_version) is None:
                 return CasConflict()
             # An emptied Consul reuses indexes, and a transaction cannot compare values.
-            try:
+            with as_unavailable(OutcomeUnknown):
                 found = (await self._read(link, key, deadline)).get(key)
-            except OutcomeUnknown as error:
-                raise Unavailable("dcs", str(error)) from None
             if found is None or (known := self._versions.known(key, expected_version)) is None:
                 return CasConflict()
             index = known.revision

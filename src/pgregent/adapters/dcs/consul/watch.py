@@ -3,9 +3,8 @@
 import asyncio
 import time
 
-from pgregent.adapters.dcs import network
 from pgregent.adapters.dcs.consul.connection import Link
-from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, RETRY_S, OutcomeUnknown
+from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, RETRY_S, OutcomeUnknown, TaskWatcher
 from pgregent.adapters.dcs.versions import Entry
 from pgregent.core.errors import Unavailable
 
@@ -15,23 +14,9 @@ _JITTER = 1 + 1 / 16
 """Consul waits up to this much longer."""
 
 
-class Watcher(network.Watcher[Link]):
+class Watcher(TaskWatcher[Link]):
     """One `watch`, on one link after another. It compares keys, because indexes can fall, and also
     move for other keys whose names begin alike."""
-
-    def __init__(self, prefix: str) -> None:
-        super().__init__()
-        self._prefix = prefix
-        self._task: asyncio.Task[None] | None = None
-
-    def start(self, link: Link) -> None:
-        self.stop()
-        self.complete.clear()
-        self._task = asyncio.create_task(self._follow(link))
-
-    def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
 
     async def _follow(self, link: Link) -> None:
         index = 0
@@ -40,7 +25,7 @@ class Watcher(network.Watcher[Link]):
             started, query = time.monotonic(), {"index": index, "wait": f"{WAIT_S:g}s"}
             deadline = started + WAIT_S * _JITTER + CALL_TIMEOUT_S
             try:
-                newest, entries = await link.list(self._prefix, deadline, query)
+                newest, entries = await link.list(self.prefix, deadline, query)
             except (Unavailable, OutcomeUnknown):
                 # Reads fail as well, and report the reason.
                 newest, entries = 0, None

@@ -11,10 +11,10 @@ import time
 from dataclasses import dataclass
 
 from pgregent.adapters.dcs.etcd import metrics
-from pgregent.adapters.dcs.etcd import options as etcd_options
 from pgregent.adapters.dcs.etcd.connection import Link
+from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.errors import Unavailable
 
 CHECK_EVERY_S = 60.0
 KEEP_S = 300.0
@@ -41,7 +41,7 @@ class Usage:
 class Compactor:
     """Every agent has one. All of them wait for KEEP_S again after anybody's compaction."""
 
-    def __init__(self, options: etcd_options.EtcdOptions) -> None:
+    def __init__(self, options: EtcdOptions) -> None:
         self._options = options
         self._first: Usage | None = None
         """The first report of a full database since the last compaction."""
@@ -71,10 +71,10 @@ class Compactor:
     async def _read_usage(self) -> Usage | None:
         """Ask the first member that answers: all have the same keys."""
         why = ""
-        for url in etcd_options.urls(self._options):
+        for url in self._options.urls:
             try:
-                text = await metrics.read(url, etcd_options.tls(self._options))
-            except (*metrics.ERRORS, Refused):
+                text = await metrics.read(url, self._options.tls)
+            except metrics.ERRORS:
                 continue  # The agent reports an unreachable DCS.
             try:
                 names = (_IN_USE, metrics.QUOTA, _REVISION, _COMPACTED)
@@ -98,7 +98,7 @@ class Compactor:
             return
         try:
             await self._request(usage.url, revision)
-        except (OutcomeUnknown, Refused, Unavailable) as error:
+        except (OutcomeUnknown, Unavailable) as error:
             if "has been compacted" in str(error):
                 self._compacted = revision
             else:
@@ -115,8 +115,7 @@ class Compactor:
 
     async def _request(self, url: str, revision: int) -> None:
         """Use a connection of its own, which an error may end."""
-        options = self._options
-        link = Link(url, tls=etcd_options.tls(options), login=etcd_options.login(options))
+        link = Link(url, self._options)
         try:
             await link.connect()
             deadline = time.monotonic() + CALL_TIMEOUT_S

@@ -3,14 +3,13 @@
 import asyncio
 import base64
 import json
-import ssl
 import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import Any, cast
 
-from pgregent.adapters.dcs.etcd.options import Login
+from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.http_link import DENIED_RETRY_S, HttpLink, Request, Response
 from pgregent.adapters.dcs.network import CONNECT_TIMEOUT_S, OutcomeUnknown
 from pgregent.core.errors import Unavailable
@@ -58,27 +57,16 @@ class SharedToken:
 class Link(HttpLink):
     """A connection to one member, with the user's token. Implements network.Link."""
 
-    def __init__(
-        self,
-        url: str,
-        *,
-        tls: ssl.SSLContext | None,
-        login: Login | None,
-        shared: SharedToken | None = None,
-    ) -> None:
-        super().__init__("etcd", url, tls)
-        self._login = login
+    def __init__(self, url: str, options: EtcdOptions, shared: SharedToken | None = None) -> None:
+        super().__init__("etcd", url, options.tls)
+        self._login = options.login
         self._token = ""
         self._shared = shared or SharedToken()
         self._authenticating = asyncio.Lock()
 
-    async def connect(self) -> None:
-        """Check that the member is part of a majority, and log in if it asks for that.
-
-        Raises Unavailable. Each of the two steps has CONNECT_TIMEOUT_S.
-        """
-        await self._resolve()
-        deadline = time.monotonic() + CONNECT_TIMEOUT_S
+    async def _check(self, deadline: float) -> None:
+        """Check that the member is part of a majority, and log in if it asks for that. Each of the
+        two steps has CONNECT_TIMEOUT_S."""
         try:
             try:
                 await self._post("kv/range", _ANY_READ, deadline)
@@ -95,9 +83,8 @@ class Link(HttpLink):
             self.end("no answer to a login")
         except OutcomeUnknown:
             pass
-        if self.ended.is_set():
-            raise Unavailable("dcs", self.why)
-        self._shared.text = self._token
+        if not self.ended.is_set():
+            self._shared.text = self._token
 
     async def _log_in(self, turn_by: float) -> None:
         """Raises TimeoutError if other links log in until `turn_by`, and what `request` raises."""
@@ -186,7 +173,7 @@ class Link(HttpLink):
         if etcd_error.startswith(_INVALID_TOKEN):
             return "the auth token had expired"
         if etcd_error.startswith(_NO_PERMISSION) and self._login is not None:
-            return f"permission denied: {self._login.username} needs readwrite on the namespace"
+            return f"permission denied: {self._login[0]} needs readwrite on the namespace"
         return etcd_error
 
     async def _authenticate(self, rejected_token: str, deadline: float) -> None:
@@ -196,7 +183,7 @@ class Link(HttpLink):
             if self._token != rejected_token:
                 return
             self._token = ""
-            user = {"name": self._login.username, "password": self._login.password}
+            user = {"name": self._login[0], "password": self._login[1]}
             try:
                 answer = await self._post("auth/authenticate", user, deadline)
             except Rejected as rejected:
@@ -216,3 +203,16 @@ def to_base64(text: str | bytes) -> str:
 def from_base64(text: Any) -> bytes:
     """Decode the gateway's base64; an omitted field is empty."""
     return base64.b64decode(text or "")
+
+
+def has_revision(key: str, revision: int) -> Message:
+    """Return a transaction's condition that `revision` wrote the key; 0: that it is absent."""
+    if revision == 0:
+        return {"key": to_base64(key), "target": "CREATE", "create_revision": "0"}
+    return {"key": to_base64(key), "target": "MOD", "mod_revision": str(revision)}
+
+
+def found_keys(answer: Message) -> list[Message]:
+    """Return the keys that the ranges of a transaction have found."""
+    parts = (part.get("response_range", {}) for part in answer.get("responses", []))
+    return [kv for part in parts for kv in part.get("kvs", [])]

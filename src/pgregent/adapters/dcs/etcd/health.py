@@ -4,10 +4,12 @@ import asyncio
 import ssl
 import time
 from dataclasses import replace
+from functools import partial
 
 from pgregent.adapters.dcs.etcd import metrics
-from pgregent.adapters.dcs.etcd import options as etcd_options
 from pgregent.adapters.dcs.etcd.connection import ALARMS, Link
+from pgregent.adapters.dcs.etcd.options import EtcdOptions
+from pgregent.adapters.dcs.health import examine
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
 from pgregent.core.doctor.facts import DcsFacts, DcsServer
 from pgregent.core.doctor.unchecked import Unchecked
@@ -16,14 +18,10 @@ from pgregent.core.errors import Unavailable
 _SIZE = "etcd_mvcc_db_total_size_in_bytes"
 
 
-async def health(options: etcd_options.EtcdOptions) -> DcsFacts:
-    """Return what the members report. Raises Refused for invalid options."""
-    tls, login = etcd_options.tls(options), etcd_options.login(options)
-    links = [Link(url, tls=tls, login=login) for url in etcd_options.urls(options)]
-    try:
-        answers = await asyncio.gather(*(_ask(link, tls) for link in links))
-    finally:
-        await asyncio.gather(*(link.close() for link in links))
+async def health(options: EtcdOptions) -> DcsFacts:
+    """Return what the members report."""
+    links, ask = (Link(url, options) for url in options.urls), partial(_ask, tls=options.tls)
+    answers = await asyncio.gather(*(examine("etcd3", link, ask) for link in links))
     return DcsFacts(
         "etcd3",
         servers=tuple(server for one in answers for server in one.servers),
@@ -34,11 +32,6 @@ async def health(options: etcd_options.EtcdOptions) -> DcsFacts:
 
 
 async def _ask(link: Link, tls: ssl.SSLContext | None) -> DcsFacts:
-    try:
-        await link.connect()
-    except Unavailable as error:
-        why = error.reason.removeprefix(f"{link.name}: ")
-        return DcsFacts("etcd3", (DcsServer(link.name, why),))
     cluster, server = await asyncio.gather(_ask_about_cluster(link), _read_size(link, tls))
     return replace(cluster, servers=server.servers, unchecked=cluster.unchecked + server.unchecked)
 

@@ -2,10 +2,17 @@
 
 import time
 from collections.abc import Callable, Collection
-from contextlib import AbstractContextManager
 
-from pgregent.adapters.dcs.etcd.call import Call
-from pgregent.adapters.dcs.etcd.connection import Message, Rejected, from_base64, to_base64
+from pgregent.adapters.dcs.etcd.connection import (
+    Link,
+    Message,
+    Rejected,
+    found_keys,
+    from_base64,
+    has_revision,
+    to_base64,
+)
+from pgregent.adapters.dcs.network import StartCall
 from pgregent.ports.patroni_keys import Precondition, StoredKey
 
 _NO_LEASE = "etcdserver: requested lease not found"
@@ -20,7 +27,7 @@ class EtcdKeys:
 
     def __init__(
         self,
-        call: Callable[[], AbstractContextManager[Call]],
+        call: StartCall[Link],
         comparison: Callable[[str, int], list[Message] | None],
         ttl: int,
     ) -> None:
@@ -29,16 +36,13 @@ class EtcdKeys:
         self._renewed_at = 0.0
 
     async def read(self, keys: Collection[str]) -> dict[str, StoredKey]:
-        found: dict[str, StoredKey] = {}
         await self._keep_alive()
-        with self._call() as call:
-            reads = [{"request_range": {"key": to_base64(key)}} for key in keys]
-            answer = await self._request(call, "kv/txn", {"success": reads})
-            for key, part in zip(keys, answer.get("responses", []), strict=True):
-                for kv in part.get("response_range", {}).get("kvs", []):
-                    held = bool(self._lease) and kv.get("lease") == self._lease
-                    value = from_base64(kv.get("value"))
-                    found[key] = StoredKey(value, int(kv["mod_revision"]), held)
+        reads = [{"request_range": {"key": to_base64(key)}} for key in keys]
+        found: dict[str, StoredKey] = {}
+        for kv in found_keys(await self._request("kv/txn", {"success": reads})):
+            held = bool(self._lease) and kv.get("lease") == self._lease
+            key, value = from_base64(kv["key"]).decode(), from_base64(kv.get("value"))
+            found[key] = StoredKey(value, int(kv["mod_revision"]), held)
         return found
 
     async def put(
@@ -50,55 +54,44 @@ class EtcdKeys:
         ephemeral: bool = False,
         guard: Precondition | None = None,
     ) -> bool:
-        lease = (self._lease or await self._grant_lease()) if ephemeral else ""
-        with self._call() as call:
-            compare = [_unchanged_condition(key, found)]
-            if guard:
-                known = self._comparison(guard.key, guard.version)
-                if known is None:
-                    return False
-                compare += known
-            put: dict[str, str] = {"key": to_base64(key), "value": to_base64(value)}
-            if ephemeral:
-                put["lease"] = lease
-            message = {"compare": compare, "success": [{"request_put": put}]}
-            return bool((await self._request(call, "kv/txn", message)).get("succeeded"))
+        put = {"key": to_base64(key), "value": to_base64(value)}
+        if ephemeral:
+            put["lease"] = self._lease or await self._grant_lease()
+        guards = self._comparison(guard.key, guard.version) if guard else []
+        if guards is None:
+            return False
+        unchanged = has_revision(key, found.version if found else 0)
+        return await self._write([unchanged, *guards], {"request_put": put})
 
     async def remove(self, key: str, found: StoredKey) -> bool:
-        with self._call() as call:
-            delete = {"request_delete_range": {"key": to_base64(key)}}
-            message = {"compare": [_unchanged_condition(key, found)], "success": [delete]}
-            return bool((await self._request(call, "kv/txn", message)).get("succeeded"))
+        delete = {"request_delete_range": {"key": to_base64(key)}}
+        return await self._write([has_revision(key, found.version)], delete)
 
-    # Each request is a separate call: with a shared deadline, a slow link would be dropped.
+    async def _write(self, conditions: list[Message], change: Message) -> bool:
+        answer = await self._request("kv/txn", {"compare": conditions, "success": [change]})
+        return bool(answer.get("succeeded"))
 
     async def _grant_lease(self) -> str:
-        with self._call() as call:
-            answer = await self._request(call, "lease/grant", {"TTL": str(self._ttl)})
+        answer = await self._request("lease/grant", {"TTL": str(self._ttl)})
         self._lease, self._renewed_at = str(answer["ID"]), time.monotonic()
         return self._lease
 
     async def _keep_alive(self) -> None:
         if not self._lease or time.monotonic() - self._renewed_at < self._ttl / 4:
             return
-        with self._call() as call:
-            answer = await self._request(call, "lease/keepalive", {"ID": self._lease})
+        answer = await self._request("lease/keepalive", {"ID": self._lease})
         self._renewed_at = time.monotonic()
         if not int(answer.get("TTL", 0)):
             self._lease = ""
 
-    async def _request(self, call: Call, path: str, message: Message) -> Message:
-        """Return the response, or {} if the lease expired and nothing was written."""
+    async def _request(self, path: str, message: Message) -> Message:
+        """Return the response, or {} if the lease expired and nothing was written. Each request is
+        a separate call: with a shared deadline, a slow link would be dropped."""
         try:
-            return await call.request(path, message)
+            with self._call() as (link, deadline):
+                return await link.request(path, message, deadline)
         except Rejected as rejected:
             if not rejected.etcd_error.startswith(_NO_LEASE):
                 raise
             self._lease = ""
             return {}
-
-
-def _unchanged_condition(key: str, found: StoredKey | None) -> Message:
-    if found is None:
-        return {"key": to_base64(key), "target": "CREATE", "create_revision": "0"}
-    return {"key": to_base64(key), "target": "MOD", "mod_revision": str(found.version)}

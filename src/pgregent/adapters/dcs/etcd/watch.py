@@ -12,10 +12,8 @@ import time
 from collections.abc import Mapping
 from typing import Any, cast
 
-from pgregent.adapters.dcs import network
 from pgregent.adapters.dcs.etcd.connection import Link, Message, to_base64
-from pgregent.adapters.dcs.network import OutcomeUnknown
-from pgregent.core.errors import Unavailable
+from pgregent.adapters.dcs.network import TaskWatcher
 
 POLL_S = 5.0
 """Every agent has several watches, so these polls add up. The register does not depend on them: it
@@ -33,7 +31,7 @@ def ranges(prefix: str) -> list[dict[str, Any]]:
     return [{"key": to_base64(path)}, below] if path else [below]
 
 
-class Watcher(network.Watcher[Link]):
+class Watcher(TaskWatcher[Link]):
     """One `watch`, on one link after another.
 
     `changed` is set when etcd reports a change, and whenever a new stream is established, because
@@ -41,21 +39,10 @@ class Watcher(network.Watcher[Link]):
     """
 
     def __init__(self, prefix: str) -> None:
-        super().__init__()
-        self._prefix = prefix
+        super().__init__(prefix)
         self._ranges = ranges(prefix)
         self._start_revision = 0
         self._event_count = 0
-        self._task: asyncio.Task[None] | None = None
-
-    def start(self, link: Link) -> None:
-        self.stop()
-        self.complete.clear()
-        self._task = asyncio.create_task(self._follow(link))
-
-    def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
 
     async def _follow(self, link: Link) -> None:
         while not link.ended.is_set():
@@ -68,19 +55,16 @@ class Watcher(network.Watcher[Link]):
                     task.cancel()
                 await asyncio.wait(tasks)
             ended = done.pop()
-            # A malformed response must not end the watch permanently.
-            why = repr(error) if (error := ended.exception()) else ended.result()
+            # No error must end the watch permanently, not even that of a malformed response.
+            why = ended.exception() or ended.result()
             if not link.ended.is_set():
-                log.warning("restarting the watch of %s on %s: %s", self._prefix, link.name, why)
+                log.warning("restarting the watch of %s on %s: %s", self.prefix, link.name, why)
                 await asyncio.sleep(RESTART_DELAY_S)
 
     async def _listen(self, link: Link) -> str:
-        """Read one stream until it ends or fails, and return the reason."""
-        try:
-            # Renews the token, which a stream cannot, and ends the link if the member is gone.
-            await self._read_newest(link)
-        except (Unavailable, OutcomeUnknown) as error:
-            return str(error)
+        """Read one stream until it ends, and return the reason."""
+        # Renews the token, which a stream cannot, and ends the link if the member is gone.
+        await self._read_newest(link)
         body = "\n".join(json.dumps({"create_request": range_}) for range_ in self._ranges)
         created = 0
         try:
@@ -104,21 +88,16 @@ class Watcher(network.Watcher[Link]):
                         self.changed.set()
         except TimeoutError:
             link.end(f"no answer to a watch within {link.limit.seconds:.2g} s")
-        except OutcomeUnknown as error:
-            return str(error)
         return "the stream was closed"
 
     async def _poll(self, link: Link) -> str:
-        """Poll until the stream misses a change or the link fails, and return the reason."""
+        """Poll until the stream misses a change, and return the reason."""
         await self.complete.wait()
         before: tuple[int, int] | None = None
         events_before, must_exceed = self._event_count, None
         while True:
             events = self._event_count
-            try:
-                now = await self._read_newest(link)
-            except (Unavailable, OutcomeUnknown) as error:
-                return str(error)
+            now = await self._read_newest(link)
             if must_exceed is not None and self._event_count <= must_exceed:
                 return "the stream missed a change"
             has_changed = now[0] > self._start_revision if before is None else now != before

@@ -2,7 +2,6 @@
 
 import json
 import logging
-import ssl
 import time
 from collections.abc import AsyncIterator, Collection
 from contextlib import AbstractAsyncContextManager
@@ -16,7 +15,7 @@ from pgregent.adapters.dcs.kubernetes.options import (
     KubernetesOptions,
     read_token,
 )
-from pgregent.adapters.dcs.network import CONNECT_TIMEOUT_S, OutcomeUnknown
+from pgregent.adapters.dcs.network import OutcomeUnknown
 from pgregent.adapters.dcs.versions import Entry
 from pgregent.core.errors import Refused, Unavailable
 
@@ -43,10 +42,8 @@ class Rejected(Unavailable):
 class Link(HttpLink):
     """Implements network.Link."""
 
-    def __init__(
-        self, url: str, *, tls: ssl.SSLContext, options: KubernetesOptions, scope: str
-    ) -> None:
-        super().__init__("Kubernetes", url, tls)
+    def __init__(self, url: str, options: KubernetesOptions, scope: str) -> None:
+        super().__init__("Kubernetes", url, options.tls)
         self.refusal = ""
         """Why the scope must not be used, if `connect` found that it belongs to Patroni."""
         self._options = options
@@ -55,11 +52,8 @@ class Link(HttpLink):
         self._token = ""
         self._token_read_at = self._throttled_until = float("-inf")
 
-    async def connect(self) -> None:
-        """Check that the ConfigMaps can be listed, and that the scope is not Patroni's. Raises
-        Unavailable."""
-        await self._resolve()
-        deadline = time.monotonic() + CONNECT_TIMEOUT_S
+    async def _check(self, deadline: float) -> None:
+        """Check that the ConfigMaps can be listed, and that the scope is not Patroni's."""
         try:
             _, entries = await self.list(deadline)
             await self._check_for_patroni(entries, deadline)
@@ -70,8 +64,6 @@ class Link(HttpLink):
             self.end(error.reason.removeprefix(f"{self.name}: "))
         except OutcomeUnknown:
             pass
-        if self.ended.is_set():
-            raise Unavailable("dcs", self.why)
 
     async def list(self, deadline: float) -> tuple[int, dict[str, Entry]]:
         """Return the revision and all keys. Raises what `request` raises.

@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.dcs.tls import client_context
 from pgregent.core.errors import Refused
 
 _TOKEN_BYTES_MAX = 1 << 16
@@ -15,26 +14,25 @@ _TOKEN_BYTES_MAX = 1 << 16
 
 @dataclass(frozen=True, slots=True)
 class KubernetesOptions:
-    """The section `kubernetes`. Without `url`, the server is that of the pod."""
+    """The section `kubernetes`. `url` has no slash at the end."""
 
     namespace: str
     labels: Mapping[str, str]
     scope_label: str
-    url: str | None
+    url: str
     token_file: Path
-    cacert: Path
+    tls: ssl.SSLContext | None
 
 
-def server_url(options: KubernetesOptions) -> str:
-    """Return the API server's URL, without a slash at the end. Raises Refused."""
-    if options.url is not None:
-        return options.url
+def pod_server_url() -> str:
+    """Return the URL of this pod's API server. Raises Refused."""
     host = os.environ.get("KUBERNETES_SERVICE_HOST")
     port = os.environ.get("KUBERNETES_SERVICE_PORT", "")
     if not host or not port.isdecimal():
         raise Refused(
             "kubernetes.url: not set, and KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT name "
-            "no server; run this in a pod, or set url, token_file and cacert"
+            "no server; run this in a pod, or set url, token_file and cacert",
+            "not_in_a_pod",
         )
     return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
 
@@ -47,13 +45,12 @@ def read_token(file: Path) -> str:
     except OSError as error:
         raise Refused(
             f"kubernetes.token_file: could not read {file}: {error.strerror}; mount the service "
-            "account's token, or specify a file that the agent's user can read"
+            "account's token, or specify a file that the agent's user can read",
+            "unreadable_file",
         ) from None
     if not re.fullmatch(rb"[!-~]+", token):
-        raise Refused(f"kubernetes.token_file: {file} has no token; expected one line of text")
+        raise Refused(
+            f"kubernetes.token_file: {file} has no token; expected one line of text",
+            "invalid_token",
+        )
     return token.decode()
-
-
-def tls_context(options: KubernetesOptions) -> ssl.SSLContext:
-    """Return a TLS context that reloads a changed CA file. Raises Refused."""
-    return client_context("kubernetes", options.cacert, None, None)

@@ -3,20 +3,14 @@ never sent twice."""
 
 from collections import deque
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Self
 
 from pgregent.adapters.dcs.kubernetes import config_maps
 from pgregent.adapters.dcs.kubernetes.connection import Link, Rejected
-from pgregent.adapters.dcs.kubernetes.options import (
-    KubernetesOptions,
-    read_token,
-    server_url,
-    tls_context,
-)
+from pgregent.adapters.dcs.kubernetes.options import KubernetesOptions, read_token
 from pgregent.adapters.dcs.kubernetes.watch import Feed, Watcher
-from pgregent.adapters.dcs.network import NetworkDcs, OutcomeUnknown
-from pgregent.adapters.dcs.versions import Position, Versions, is_under
+from pgregent.adapters.dcs.network import Call, NetworkDcs, OutcomeUnknown
+from pgregent.adapters.dcs.versions import Versions, is_under
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasResult, Versioned
 
@@ -25,56 +19,44 @@ _APPLY = "application/apply-patch+yaml"
 _MANAGER = "fieldManager=pgregent"
 
 
-@dataclass(frozen=True, slots=True)
-class Call:
-    """A link, a deadline in time.monotonic() seconds, and the store's position before the call."""
-
-    link: Link
-    deadline: float
-    before: Position
-
-
-class KubernetesDcs(NetworkDcs[Link, Call]):
+class KubernetesDcs(NetworkDcs[Link]):
     """A client for the keys of one scope. A CAS conflicts until this client has read the key."""
 
     def __init__(self, options: KubernetesOptions, scope: str, client: str) -> None:
-        url = server_url(options)
+        super().__init__(client, (options.url,), self._link_to)
         read_token(options.token_file)
-        self._tls = tls_context(options)
         self._options = options
         self._scope = scope
         self._versions = Versions()
         self._feed = Feed()
         self._recent: deque[Link] = deque(maxlen=8)
-        super().__init__(client, (url,), self._link_to)
 
-    @classmethod
-    async def open(cls, options: KubernetesOptions, scope: str, client: str) -> Self:
-        """Return a client, even if the server does not answer yet. Raises Refused for unusable
-        files, and if the scope belongs to Patroni."""
-        dcs = await cls(options, scope, client)._await_connection()
-        if refusal := next((link.refusal for link in dcs._recent if link.refusal), ""):
-            await dcs.close()
-            raise Refused(f"kubernetes: {refusal}")
-        return dcs
+    async def open(self, *, wait_for_dns: bool = False) -> Self:
+        """Raises Refused if the scope belongs to Patroni."""
+        await super().open(wait_for_dns=wait_for_dns)
+        if refusal := next((link.refusal for link in self._recent if link.refusal), ""):
+            await self.close()
+            raise Refused(f"kubernetes: {refusal}", "scope_of_patroni")
+        return self
 
     def _link_to(self, url: str) -> Link:
-        self._recent.append(Link(url, tls=self._tls, options=self._options, scope=self._scope))
+        self._recent.append(Link(url, self._options, self._scope))
         return self._recent[-1]
-
-    def _new_call(self, link: Link, deadline: float) -> Call:
-        return Call(link, deadline, self._versions.position())
 
     def _new_watcher(self, prefix: str) -> Watcher:
         return Watcher(prefix, self._feed)
 
     async def read(self, prefix: str) -> Mapping[str, Versioned]:
         with self._call() as call:
+            before = self._versions.position()
             revision, entries = await call.link.list(call.deadline)
             under = {key: entry for key, entry in entries.items() if is_under(key, prefix)}
-            return self._versions.record_read(call.before, revision, prefix, under)
+            return self._versions.record_read(before, revision, prefix, under)
 
-    async def _cas(self, call: Call, key: str, expected_version: int, value: bytes) -> CasResult:
+    async def _cas(
+        self, call: Call[Link], key: str, expected_version: int, value: bytes
+    ) -> CasResult:
+        before = self._versions.position()
         if expected_version == 0:
             body = config_maps.config_map(self._options, self._scope, key, value)
             write = call.link.request("POST", f"configmaps?{_MANAGER}", call.deadline, body)
@@ -91,9 +73,9 @@ class KubernetesDcs(NetworkDcs[Link, Call]):
             if expected_version == 0:
                 await self._check_is_listed(call, key)
             return CasConflict()
-        return CasDone(self._versions.record_write(call.before, revision, key, value))
+        return CasDone(self._versions.record_write(before, revision, key, value))
 
-    async def _check_is_listed(self, call: Call, key: str) -> None:
+    async def _check_is_listed(self, call: Call[Link], key: str) -> None:
         """Raise Unavailable if the key's ConfigMap exists, but no read would show it."""
         try:
             found = await call.link.request("GET", _path(key), call.deadline)
@@ -111,8 +93,9 @@ class KubernetesDcs(NetworkDcs[Link, Call]):
         with self._call() as call:
             body = config_maps.config_map(self._options, self._scope, key, value)
             path = f"{_path(key)}?{_MANAGER}&force=true"
+            before = self._versions.position()
             stored = await call.link.request("PATCH", path, call.deadline, body, _APPLY)
-            self._versions.record_response(call.before, config_maps.revision_of(stored))
+            self._versions.record_response(before, config_maps.revision_of(stored))
 
     async def remove(self, key: str) -> None:
         with self._call() as call:

@@ -110,8 +110,7 @@ class Watcher(network.Watcher[Link]):
     """One `watch`: the part of a feed that is under a prefix."""
 
     def __init__(self, prefix: str, feed: Feed) -> None:
-        super().__init__()
-        self.prefix = prefix
+        super().__init__(prefix)
         self._feed = feed
 
     def start(self, link: Link) -> None:

@@ -1,9 +1,9 @@
-"""The context of one call to ZooKeeper, and the meaning of the server's errors."""
+"""Requests to ZooKeeper, and the meaning of the server's errors."""
 
 import asyncio
 import posixpath
 import time
-from dataclasses import dataclass
+from operator import methodcaller
 from typing import Any, cast
 
 from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
@@ -18,8 +18,8 @@ from kazoo.exceptions import (  # pyright: ignore[reportMissingTypeStubs]
     ThrottledOpError,
 )
 
-from pgregent.adapters.dcs.network import OutcomeUnknown
-from pgregent.adapters.dcs.zookeeper.connection import Answer, Link, Request
+from pgregent.adapters.dcs.network import Call, OutcomeUnknown
+from pgregent.adapters.dcs.zookeeper.connection import Answer, Client, Link, Request
 from pgregent.core.errors import Unavailable
 
 # Errors after which the server has changed nothing. Those in REJECTED do not depend on the contents
@@ -28,32 +28,25 @@ REJECTED = (InvalidACLError, NoAuthError, QuotaExceededError, ThrottledOpError)
 NO_EFFECT = (BadVersionError, NodeExistsError, NoNodeError, *REJECTED)
 
 
-@dataclass(frozen=True, slots=True)
-class Call:
-    """One call's connection and its deadline, in time.monotonic() seconds."""
+async def send(call: Call[Link], *requests: Request) -> list[Answer]:
+    """Send all requests, and return for each kazoo's result or an error in NO_EFFECT.
 
-    link: Link
-    deadline: float
-
-    async def send(self, *requests: Request) -> list[Answer]:
-        """Send all requests, and return for each kazoo's result or an error in NO_EFFECT.
-
-        Raises OutcomeUnknown if a reply is missing, and ends a connection that misses the deadline.
-        """
-        asked_at = time.monotonic()
-        futures = [self.link.send(request) for request in requests]
-        if futures:
-            await asyncio.wait(futures, timeout=max(0.0, self.deadline - asked_at))
-            self.link.limit.note_response(asked_at)
-        if not all(future.done() for future in futures):
-            self.link.end(f"no answer within {self.link.limit.seconds:.2g} s")
-            raise OutcomeUnknown(self.link.why)
-        answers = [future.result() for future in futures]
-        for answer in answers:
-            for part in results_of(answer):
-                if isinstance(part, Exception) and not isinstance(part, NO_EFFECT):
-                    raise OutcomeUnknown(f"{type(part).__name__}, {self.link.why}")
-        return answers
+    Raises OutcomeUnknown if a reply is missing, and ends a connection that misses the deadline.
+    """
+    asked_at = time.monotonic()
+    futures = [call.link.send(request) for request in requests]
+    if futures:
+        await asyncio.wait(futures, timeout=max(0.0, call.deadline - asked_at))
+        call.link.limit.note_response(asked_at)
+    if not all(future.done() for future in futures):
+        call.link.end(f"no answer within {call.link.limit.seconds:.2g} s")
+        raise OutcomeUnknown(call.link.why)
+    answers = [future.result() for future in futures]
+    for answer in answers:
+        for part in results_of(answer):
+            if isinstance(part, Exception) and not isinstance(part, NO_EFFECT):
+                raise OutcomeUnknown(f"{type(part).__name__}, {call.link.why}")
+    return answers
 
 
 def results_of(answer: Answer) -> list[Any]:
@@ -82,6 +75,18 @@ def check_answer(answer: Answer, path: str) -> Any:
         case _:
             return answer
     raise Unavailable("dcs", reason)
+
+
+def transaction(*steps: methodcaller) -> Request:
+    """Return the request that runs all these calls of kazoo's transaction, or none."""
+
+    def request(client: Client) -> Any:
+        together = client.transaction()
+        for step in steps:
+            step(together)
+        return together.commit_async()
+
+    return request
 
 
 def create_request(path: str, value: bytes | None) -> Request:

@@ -35,6 +35,9 @@ from pgregent.adapters.dcs.network import (
 from pgregent.adapters.dcs.zookeeper.sasl import Login, NotAuthenticated, authenticate
 from pgregent.core.errors import Unavailable
 
+SESSION_TIMEOUT_S = 10.0
+"""The server limits it to between 2 and 20 ticks."""
+
 # kazoo has no type annotations.
 Client = Any
 Answer = Any
@@ -48,7 +51,6 @@ class Link:
         self,
         server: str,
         *,
-        session_timeout_s: float,
         tls: ssl.SSLContext | None,
         auth_data: Sequence[tuple[str, str]],
         login: Login | None,
@@ -71,7 +73,7 @@ class Link:
         make: Any = KazooClient
         self._client: Client = make(
             hosts=server,
-            timeout=session_timeout_s,
+            timeout=SESSION_TIMEOUT_S,
             handler=self._handler,
             default_acl=acl,
             auth_data=set(auth_data),

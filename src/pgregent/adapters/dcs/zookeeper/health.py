@@ -6,9 +6,8 @@ import re
 import ssl
 
 from pgregent.adapters import dns
-from pgregent.adapters.dcs.address import host_of
-from pgregent.adapters.dcs.network import CONNECT_TIMEOUT_S
-from pgregent.adapters.dcs.zookeeper import options as zookeeper_options
+from pgregent.adapters.dcs.network import CONNECT_TIMEOUT_S, host_of
+from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
 from pgregent.core.doctor.facts import DcsFacts, DcsServer
 from pgregent.core.doctor.unchecked import Unchecked
 
@@ -16,14 +15,13 @@ _MODE = re.compile(r"^Mode: (\S+)", re.MULTILINE)
 _BYTES_MAX = 1 << 16
 
 
-async def health(options: zookeeper_options.ZookeeperOptions) -> DcsFacts:
-    """Return what the servers report. Raises Refused for invalid options."""
-    tls, addresses = zookeeper_options.tls(options), zookeeper_options.servers(options)
-    answers = await asyncio.gather(*(_ask(address, tls) for address in addresses))
+async def health(options: ZookeeperOptions) -> DcsFacts:
+    """Return what the servers report."""
+    answers = await asyncio.gather(*(_ask(address, options.tls) for address in options.hosts))
     servers: list[DcsServer] = []
     unchecked: list[Unchecked] = []
     standalone = False
-    for address, (text, error) in zip(addresses, answers, strict=True):
+    for address, (text, error) in zip(options.hosts, answers, strict=True):
         name, mode = f"ZooKeeper {address}", found[1] if (found := _MODE.search(text)) else ""
         if mode == "read-only" or "not currently serving" in text:
             error = "it is not part of a majority"

@@ -1,22 +1,23 @@
 """Patroni's keys in ZooKeeper: plain znodes, the ephemeral ones owned by this agent's session."""
-# pyright: reportMissingTypeStubs=false
 
-from collections.abc import Callable, Collection
-from contextlib import AbstractContextManager
-from typing import Any
+# pyright: reportMissingTypeStubs=false
+from collections.abc import Collection, Iterator
+from operator import methodcaller
 
 from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
 
+from pgregent.adapters.dcs.network import Call, StartCall
 from pgregent.adapters.dcs.zookeeper.call import (
-    Call,
     check_answer,
     create_request,
     data_request,
     parents,
     results_of,
+    send,
+    transaction,
 )
-from pgregent.adapters.dcs.zookeeper.connection import Client, Request
-from pgregent.adapters.dcs.zookeeper.versions import KnownKey, Versions
+from pgregent.adapters.dcs.zookeeper.connection import Link, Request
+from pgregent.adapters.dcs.zookeeper.versions import Versions
 from pgregent.adapters.dcs.zookeeper.watch import join
 from pgregent.ports.patroni_keys import Precondition, StoredKey
 
@@ -29,16 +30,14 @@ class ZookeeperKeys:
     `call` starts a call on that connection; `versions` belongs to the ZookeeperDcs.
     """
 
-    def __init__(
-        self, call: Callable[[], AbstractContextManager[Call]], versions: Versions
-    ) -> None:
+    def __init__(self, call: StartCall[Link], versions: Versions) -> None:
         self._call = call
         self._versions = versions
 
     async def read(self, keys: Collection[str]) -> dict[str, StoredKey]:
         found: dict[str, StoredKey] = {}
         with self._call() as call:
-            answers = await call.send(*(data_request(key) for key in keys))
+            answers = await send(call, *(data_request(key) for key in keys))
             for key, answer in zip(keys, answers, strict=True):
                 if not isinstance(answer, NoNodeError):
                     value, stat = check_answer(answer, key)
@@ -56,31 +55,28 @@ class ZookeeperKeys:
         guard: Precondition | None = None,
     ) -> bool:
         with self._call() as call:
-            known = self._versions.known(call.link, guard.key, guard.version) if guard else None
-            if guard and (known is None or known.marker is None):
-                return False
-
-            def request(client: Client) -> Any:
-                transaction = client.transaction()
-                if guard and known:
-                    _add_check(transaction, guard.key, known)
-                _add_write(transaction, key, value, found, ephemeral)
-                return transaction.commit_async()
-
-            if await self._try_write(call, key, request):
+            steps: list[methodcaller] = []
+            if guard:
+                known = self._versions.known(call.link, guard.key, guard.version)
+                if known is None or known.marker is None:
+                    return False
+                steps.append(methodcaller("check", join(guard.key, known.marker), -1))
+                steps.append(methodcaller("check", guard.key, known.data_version))
+            steps += _write_steps(key, value, found, ephemeral)
+            if await self._try_write(call, key, transaction(*steps)):
                 return True
             if found is None:
                 # The key's parents may be missing: create them for the caller's next try.
-                await call.send(*(create_request(path, None) for path in parents(key)))
+                await send(call, *(create_request(path, None) for path in parents(key)))
             return False
 
     async def remove(self, key: str, found: StoredKey) -> bool:
         with self._call() as call:
             return await self._try_write(call, key, lambda c: c.delete_async(key, found.version))
 
-    async def _try_write(self, call: Call, key: str, request: Request) -> bool:
+    async def _try_write(self, call: Call[Link], key: str, request: Request) -> bool:
         """Send a write. False if a key had changed, so nothing was written. Raises Unavailable."""
-        (answer,) = await call.send(request)
+        (answer,) = await send(call, request)
         for part in results_of(answer):
             if isinstance(part, _CONFLICT):
                 return False
@@ -88,22 +84,17 @@ class ZookeeperKeys:
         return True
 
 
-def _add_check(transaction: Any, key: str, known: KnownKey) -> None:
-    transaction.check(join(key, str(known.marker)), -1)
-    transaction.check(key, known.data_version)
-
-
-def _add_write(
-    transaction: Any, key: str, value: bytes, found: StoredKey | None, ephemeral: bool
-) -> None:
+def _write_steps(
+    key: str, value: bytes, found: StoredKey | None, ephemeral: bool
+) -> Iterator[methodcaller]:
     if found is None:
-        transaction.create(key, value, ephemeral=ephemeral)
+        yield methodcaller("create", key, value, ephemeral=ephemeral)
     elif found.held or not ephemeral:
-        transaction.set_data(key, value, found.version)
+        yield methodcaller("set_data", key, value, found.version)
     else:
         # A znode cannot change its owner.
-        transaction.delete(key, found.version)
-        transaction.create(key, value, ephemeral=True)
+        yield methodcaller("delete", key, found.version)
+        yield methodcaller("create", key, value, ephemeral=True)
         if found.version == 0:
             # The new znode starts at version 0, too: raise it, so that the old owner notices.
-            transaction.set_data(key, value, 0)
+            yield methodcaller("set_data", key, value, 0)

@@ -6,27 +6,29 @@ deleted and recreated, or the ensemble is emptied. So a CAS also requires the ma
 confuse the new key with the old one. A manually created key gets a marker from its first CAS, which
 conflicts. Only put, not CAS, turns a parent znode into a key.
 """
-# pyright: reportMissingTypeStubs=false
 
+# pyright: reportMissingTypeStubs=false
 import uuid
 from collections.abc import Mapping
 from functools import partial
-from typing import Any, Self
+from operator import methodcaller
+from typing import Any
 
 from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
 
-from pgregent.adapters.dcs.network import NetworkDcs, OutcomeUnknown, version_number
+from pgregent.adapters.dcs.network import Call, NetworkDcs, OutcomeUnknown, version_number
 from pgregent.adapters.dcs.zookeeper import options as zookeeper_options
 from pgregent.adapters.dcs.zookeeper.call import (
     REJECTED,
-    Call,
     check_answer,
     create_request,
     data_request,
     parents,
     results_of,
+    send,
+    transaction,
 )
-from pgregent.adapters.dcs.zookeeper.connection import Answer, Client, Link, Request
+from pgregent.adapters.dcs.zookeeper.connection import Answer, Link, Request
 from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
 from pgregent.adapters.dcs.zookeeper.patroni_keys import ZookeeperKeys
 from pgregent.adapters.dcs.zookeeper.versions import KnownKey, Versions
@@ -35,30 +37,20 @@ from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasResult, Versioned
 
 
-class ZookeeperDcs(NetworkDcs[Link, Call]):
+class ZookeeperDcs(NetworkDcs[Link]):
     """A client of one ZooKeeper ensemble. On a new connection, a CAS conflicts until this client
     has read the key again."""
 
     def __init__(self, options: ZookeeperOptions, client: str) -> None:
-        servers = zookeeper_options.servers(options)
         link_to = partial(
             Link,
-            session_timeout_s=options.session_timeout_s,
-            tls=zookeeper_options.tls(options),
+            tls=options.tls,
             auth_data=zookeeper_options.auth(options),
             login=zookeeper_options.login(options),
             acl=zookeeper_options.acl(options),
         )
         self._versions = Versions()
-        super().__init__(client, servers, link_to)
-
-    @classmethod
-    async def open(cls, options: ZookeeperOptions, client: str) -> Self:
-        """Return a client, even if no server answers yet. Raises Refused for invalid options."""
-        return await cls(options, client)._await_connection()
-
-    def _new_call(self, link: Link, deadline: float) -> Call:
-        return Call(link, deadline)
+        super().__init__(client, options.hosts, link_to)
 
     def _new_watcher(self, prefix: str) -> Watcher:
         return Watcher(_path(prefix))
@@ -67,7 +59,9 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
         with self._call() as call:
             return await self._read(call, prefix)
 
-    async def _cas(self, call: Call, key: str, expected_version: int, value: bytes) -> CasResult:
+    async def _cas(
+        self, call: Call[Link], key: str, expected_version: int, value: bytes
+    ) -> CasResult:
         if expected_version == 0:
             return await self._create(call, key, value)
         known = self._versions.known(call.link, key, expected_version)
@@ -76,12 +70,17 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
         if known.marker is None:
             await self._add_marker(call, key, known)
             return CasConflict()
-        return await self._replace(call, key, known, known.marker, value)
+        request = transaction(
+            methodcaller("check", join(key, known.marker), -1),
+            methodcaller("set_data", key, value, known.data_version),
+        )
+        result = await self._transact(call, key, known.marker, request)
+        return CasConflict() if isinstance(result, NoNodeError) else result
 
     async def put(self, key: str, value: bytes) -> None:
         with self._call() as call:
             for _ in range(2):
-                (answer,) = await call.send(lambda client: client.set_async(key, value))
+                (answer,) = await send(call, lambda client: client.set_async(key, value))
                 if not isinstance(answer, NoNodeError):
                     check_answer(answer, key)
                     return
@@ -91,30 +90,31 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
 
     async def remove(self, key: str) -> None:
         with self._call() as call:
-            (names,) = await call.send(_children_request(key))
+            (names,) = await send(call, _children_request(key))
             if isinstance(names, NoNodeError):
                 return
             # Delete the marker first: ZooKeeper cannot delete a znode that has children.
             paths = [*(join(key, name) for name in check_answer(names, key)), key]
-            (answer,) = await call.send(_delete_request(paths))
+            (answer,) = await send(call, transaction(*(methodcaller("delete", p) for p in paths)))
             for part in results_of(answer):
                 check_answer(part, key)
 
     def patroni_keys(self, ttl: int) -> ZookeeperKeys:
-        # Not `ttl`: ZooKeeper keeps a session, and its ephemeral keys, for session_timeout_s.
+        # Not `ttl`: ZooKeeper keeps a session, and its ephemeral keys, for SESSION_TIMEOUT_S.
         return ZookeeperKeys(self._call, self._versions)
 
     # --- reading -------------------------------------------------------------------------------
 
-    async def _read(self, call: Call, prefix: str) -> dict[str, Versioned]:
+    async def _read(self, call: Call[Link], prefix: str) -> dict[str, Versioned]:
         """Read all keys under `prefix`. Raises OutcomeUnknown or Unavailable.
 
         The first request is a transaction that changes nothing. ZooKeeper treats it as a write that
         needs a majority, even if it fails because the prefix does not exist. So this server's later
-        replies include every earlier write.
+        replies include every earlier write. It needs read permission on the prefix.
         """
         level = [_path(prefix)]
-        quorum_check, *answers = await call.send(_quorum_request(level[0]), *_read_requests(level))
+        no_change = transaction(methodcaller("check", level[0], -1))
+        quorum_check, *answers = await send(call, no_change, *_read_requests(level))
         if not isinstance(quorum_check[0], NoNodeError):
             check_answer(quorum_check[0], level[0])
         found: dict[str, tuple[bytes, Any]] = {}
@@ -130,31 +130,28 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
                     found[path] = value, stat
                     self._record_key(call, path, stat, _marker_among(names))
             level = below
-            answers = await call.send(*_read_requests(level))
+            answers = await send(call, *_read_requests(level))
         if call.link is not self._link:
             # Versions from different connections may not be comparable.
             raise OutcomeUnknown(call.link.why)
         number = self._versions.version_of
         return {key: Versioned(value, number(stat.mzxid)) for key, (value, stat) in found.items()}
 
-    def _record_key(self, call: Call, key: str, stat: Any, marker: str | None) -> None:
+    def _record_key(self, call: Call[Link], key: str, stat: Any, marker: str | None) -> None:
         if call.link is self._link:
             self._versions.record_key(call.link, key, stat, marker)
 
     # --- writing -------------------------------------------------------------------------------
 
-    async def _create(self, call: Call, key: str, value: bytes) -> CasResult:
+    async def _create(self, call: Call[Link], key: str, value: bytes) -> CasResult:
         """Create the key, its marker and missing parents. Raises OutcomeUnknown, Unavailable."""
         marker = f"{MARKER_PREFIX}{uuid.uuid4().hex}"
-
-        def request(client: Client) -> Any:
-            transaction = client.transaction()
-            transaction.create(key, b"")
-            transaction.create(join(key, marker), b"")
+        request = transaction(
+            methodcaller("create", key, b""),
+            methodcaller("create", join(key, marker), b""),
             # set_data, because kazoo does not return the transaction's id for a creation.
-            transaction.set_data(key, value, 0)
-            return transaction.commit_async()
-
+            methodcaller("set_data", key, value, 0),
+        )
         result = await self._transact(call, key, marker, request)
         if not isinstance(result, NoNodeError):
             return result
@@ -169,45 +166,30 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
                 check_answer(answer, path)
         raise Unavailable("dcs", f"another client keeps deleting the parents of {key}")
 
-    async def _add_marker(self, call: Call, key: str, known: KnownKey) -> None:
+    async def _add_marker(self, call: Call[Link], key: str, known: KnownKey) -> None:
         """Add a marker to a manually created key. Raises Unavailable."""
-
-        def request(client: Client) -> Any:
-            transaction = client.transaction()
-            transaction.check(key, known.data_version)
-            transaction.create(join(key, f"{MARKER_PREFIX}{uuid.uuid4().hex}"), b"")
-            return transaction.commit_async()
-
+        request = transaction(
+            methodcaller("check", key, known.data_version),
+            methodcaller("create", join(key, f"{MARKER_PREFIX}{uuid.uuid4().hex}"), b""),
+        )
         (answer,) = await self._prepare(call, request)
         for part in results_of(answer):
             if isinstance(part, REJECTED):
                 check_answer(part, key)
 
-    async def _prepare(self, call: Call, *requests: Request) -> list[Answer]:
+    async def _prepare(self, call: Call[Link], *requests: Request) -> list[Answer]:
         """Send requests that precede a write. Raises Unavailable: the write was not sent."""
         try:
-            return await call.send(*requests)
+            return await send(call, *requests)
         except OutcomeUnknown as error:
             raise Unavailable("dcs", f"could not prepare a write: {error}") from None
 
-    async def _replace(
-        self, call: Call, key: str, known: KnownKey, marker: str, value: bytes
-    ) -> CasResult:
-        def request(client: Client) -> Any:
-            transaction = client.transaction()
-            transaction.check(join(key, marker), -1)
-            transaction.set_data(key, value, known.data_version)
-            return transaction.commit_async()
-
-        result = await self._transact(call, key, marker, request)
-        return CasConflict() if isinstance(result, NoNodeError) else result
-
     async def _transact(
-        self, call: Call, key: str, marker: str, request: Request
+        self, call: Call[Link], key: str, marker: str, request: Request
     ) -> CasResult | NoNodeError:
         """Send a transaction that ends by setting the key. Raises OutcomeUnknown, Unavailable."""
         generation = self._versions.generation
-        (answer,) = await call.send(request)
+        (answer,) = await send(call, request)
         for part in results_of(answer):
             if isinstance(part, NoNodeError):
                 return part
@@ -217,17 +199,6 @@ class ZookeeperDcs(NetworkDcs[Link, Call]):
         stat = answer[-1]
         self._record_key(call, key, stat, marker)
         return CasDone(version_number(generation, stat.mzxid))
-
-
-def _quorum_request(path: str) -> Request:
-    """Return a transaction that changes nothing; it needs read permission on `path`."""
-
-    def request(client: Client) -> Any:
-        transaction = client.transaction()
-        transaction.check(path, -1)
-        return transaction.commit_async()
-
-    return request
 
 
 def _read_requests(paths: list[str]) -> list[Request]:
@@ -245,16 +216,6 @@ def _children_request(path: str) -> Request:
 
 def _path(prefix: str) -> str:
     return prefix.rstrip("/") or "/"
-
-
-def _delete_request(paths: list[str]) -> Request:
-    def request(client: Client) -> Any:
-        transaction = client.transaction()
-        for path in paths:
-            transaction.delete(path)
-        return transaction.commit_async()
-
-    return request
 
 
 def _marker_among(names: list[str]) -> str | None:

@@ -29,9 +29,8 @@ class Watcher(network.Watcher[Link]):
     """
 
     def __init__(self, prefix: str) -> None:
-        super().__init__()
+        super().__init__(prefix)
         self.link: Link | None = None
-        self._prefix = prefix
         self._seen: dict[str, int] = {}
         self._pending = 0
 
@@ -40,7 +39,7 @@ class Watcher(network.Watcher[Link]):
         self.complete.clear()
         self._seen, self._pending = {}, 0
         self._callback = link.wrap_callback(lambda event: self._on_event(link, event))
-        self._watch_znode(link, self._prefix)
+        self._watch_znode(link, self.prefix)
 
     def stop(self) -> None:
         self.link = None
@@ -112,7 +111,7 @@ class Watcher(network.Watcher[Link]):
                 self._watch_children(link, event.path)
             case "CREATED":
                 self._watch_znode(link, event.path)
-            case "DELETED" if event.path == self._prefix:
+            case "DELETED" if event.path == self.prefix:
                 self._watch_data(link, event.path)
             case "DELETED":
                 self._seen.pop(event.path, None)

@@ -1,0 +1,23 @@
+"""Asks a server of a DCS that speaks HTTP about its health, on a connection of its own."""
+
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+from pgregent.adapters.dcs.http_link import HttpLink
+from pgregent.core.doctor.facts import DcsFacts, DcsServer
+from pgregent.core.errors import Unavailable
+
+L = TypeVar("L", bound=HttpLink)
+
+
+async def examine(
+    kind: str, link: L, ask: Callable[[L], Awaitable[DcsFacts]] | None = None
+) -> DcsFacts:
+    """Return what `ask` learns on the link, or only whether it connects. Closes the link."""
+    try:
+        await link.connect()
+        return await ask(link) if ask else DcsFacts(kind, (DcsServer(link.name),))
+    except Unavailable:
+        return DcsFacts(kind, (DcsServer(link.name, link.reason),))
+    finally:
+        await link.close()
