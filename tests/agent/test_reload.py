@@ -1,11 +1,10 @@
 """A reload never brings back an older file or dynamic configuration."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
 
 import yaml
 
-from pgregent.agent.reload import Hooks, Reload
+from pgregent.agent.reload import Pending, Reconfigure, Reload
 from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded, check_config, parse_dynamic
 from pgregent.config.schema import AgentConfig
@@ -34,50 +33,41 @@ def dynamic(lag: int) -> Dcs:
     return parse_dynamic(f'{{"synchronous_mode": true, "maximum_lag_on_failover": {lag}}}', "").dcs
 
 
-class NoServer:
-    async def pending_restart(self) -> Mapping[str, tuple[str, str]]:
-        return {}
+class Member:
+    """Records the dynamic configurations that it gets. Each preparation waits for `go_on`."""
+
+    def __init__(self, **pending: tuple[str, str]) -> None:
+        self.prepared, self.go_on = asyncio.Event(), asyncio.Event()
+        self.taken: list[Dcs] = []
+        self._pending = pending
+
+    async def prepare(self, config: AgentConfig, dynamic: Dcs, *, files: bool) -> Reconfigure:
+        self.prepared.set()
+        await self.go_on.wait()
+        return lambda: asyncio.sleep(0)
+
+    def apply(self, config: AgentConfig, dynamic: Dcs) -> None:
+        self.taken.append(dynamic)
+
+    async def pending_restart(self) -> Pending:
+        return self._pending
 
 
 async def test_a_reload_during_a_change_does_not_put_the_old_one_back() -> None:
-    config, prepared, go_on = a_config(), asyncio.Event(), asyncio.Event()
-    taken: list[Dcs] = []
-
-    async def prepare(
-        config: AgentConfig, dynamic: Dcs, *, files: bool
-    ) -> Callable[[], Awaitable[None]]:
-        prepared.set()
-        await go_on.wait()
-        return _nothing
-
-    hooks = Hooks(lambda: Loaded(config, (), ()), prepare, lambda _, d: taken.append(d), _ignore)
-    reload = Reload(config, dynamic(1), NoServer(), hooks)
+    config, member = a_config(), Member()
+    reload = Reload(config, dynamic(1), lambda: Loaded(config, (), ()), member)
     change = asyncio.create_task(reload.apply_dynamic(dynamic(2)))
-    await prepared.wait()
+    await member.prepared.wait()
     file = asyncio.create_task(reload.reload_file())
     await asyncio.wait({file}, timeout=0.2)  # It gets as far as it can.
-    go_on.set()
+    member.go_on.set()
     await asyncio.gather(change, file)
-    assert taken == [dynamic(2), dynamic(2)]
-
-
-async def _nothing() -> None:
-    pass
-
-
-def _ignore(_: object) -> None:
-    pass
+    assert member.taken == [dynamic(2), dynamic(2)]
 
 
 async def test_a_reload_names_what_has_not_taken_effect() -> None:
-    class PendingServer:
-        async def pending_restart(self) -> Mapping[str, tuple[str, str]]:
-            return {"shared_buffers": ("1GB", "2GB")}
-
-    async def prepare(
-        config: AgentConfig, dynamic: Dcs, *, files: bool
-    ) -> Callable[[], Awaitable[None]]:
-        return _nothing
+    member = Member(shared_buffers=("1GB", "2GB"))
+    member.go_on.set()
 
     async def named() -> list[str]:
         return [line.partition(" has changed")[0] for line in await reload.reload_file()]
@@ -90,11 +80,8 @@ async def test_a_reload_names_what_has_not_taken_effect() -> None:
             "bootstrap": started.bootstrap.model_copy(update={"dcs": dynamic(1)}),
         }
     )
-    hooks = Hooks(lambda: Loaded(file, (), ()), prepare, lambda _, d: None, _ignore)
-    reload, parameter = (
-        Reload(started, dynamic(1), PendingServer(), hooks),
-        "the parameter shared_buffers",
-    )
+    reload = Reload(started, dynamic(1), lambda: Loaded(file, (), ()), member)
+    parameter = "the parameter shared_buffers"
     lag = "bootstrap.dcs.maximum_lag_on_failover"
     assert await named() == [lag, "namespace", "pgregent.hold_timeout", parameter]
     assert await named() == ["namespace", parameter]

@@ -14,7 +14,7 @@ import pytest
 
 from pgregent.adapters import faults
 from pgregent.adapters.processes import descendants, is_alive
-from pgregent.api.signed.drill import Drill
+from pgregent.api.signed import drill
 from pgregent.api.signing import DRILL, HEADER, sign
 from pgregent.api.status import run_id
 from tests.api.members import LOOPBACK, node, primary, served
@@ -42,7 +42,7 @@ async def agent(postmaster: int, *, allowed: bool) -> AsyncIterator[Ask]:
     """The agent of that postmaster; yields a function that requests a fault."""
     member = node(primary(), drill=allowed)
     processes = {"agent": None, "guard": None, "postmaster": postmaster}
-    async with served(member, Drill(member, KEY, lambda: processes).routes()) as port:
+    async with served(member, drill.routes(member, KEY, lambda: processes)) as port:
 
         async def ask(fault: str, started: str) -> tuple[int, str]:
             body = json.dumps({"fault": fault, "started_at": started}).encode()
@@ -51,7 +51,7 @@ async def agent(postmaster: int, *, allowed: bool) -> AsyncIterator[Ask]:
                 aiohttp.ClientSession() as session,
                 session.post(url, data=body, headers=headers) as answer,
             ):
-                return answer.status, str((await answer.json()).get("error", ""))
+                return answer.status, str((await answer.json()).get("code", ""))
 
         yield ask
 
@@ -73,11 +73,9 @@ async def with_child(postmaster: int) -> int:
 
 async def test_no_fault_is_injected_unless_drills_are_enabled(postmaster: int) -> None:
     async with agent(postmaster, allowed=False) as ask:
-        code, error = await ask("postgres", NOW)
-        assert code == 409
-        assert error.startswith("drills are disabled; set `pgregent.drill: true`")
+        assert await ask("postgres", NOW) == (409, "drills_disabled")
     async with agent(postmaster, allowed=True) as ask:
-        assert (await ask("postgres", "an earlier start"))[0] == 409
+        assert await ask("postgres", "an earlier start") == (409, "stale_request")
         assert (await ask("disk", NOW))[0] == 400
         assert is_alive(postmaster)
         assert await ask("postgres", NOW) == (202, "")
@@ -86,9 +84,7 @@ async def test_no_fault_is_injected_unless_drills_are_enabled(postmaster: int) -
 
 async def test_a_rejected_partition_reports_the_reason(postmaster: int) -> None:
     async with agent(postmaster, allowed=True) as ask:
-        code, error = await ask("partition", NOW)
-        assert code == 409
-        assert "another member is on this machine (127.0." in error
+        assert await ask("partition", NOW) == (409, "same_host")
 
 
 async def test_killed_processes_die_with_their_children(postmaster: int) -> None:

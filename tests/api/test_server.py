@@ -139,7 +139,7 @@ NO_BODY = b"GET / HTTP/1.1\r\nhost: x\r\ncontent-length: 9\r\n\r\nx"
 @pytest.mark.parametrize("sent", [b"", b"GET / HT", ONE_REQUEST, ONE_REQUEST + b"GE", NO_BODY])
 async def test_an_idle_connection_is_closed(sent: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "IDLE_S", IDLE_S)
-    monkeypatch.setattr(server, "BODY_S", IDLE_S)
+    monkeypatch.setattr(server, "LINGER_S", IDLE_S)
     async with served(node(primary())) as port, connected(port) as (reader, writer):
         writer.write(sent)
         assert IDLE_S / 2 < await closed(reader) < WITHIN_S

@@ -23,7 +23,7 @@ from pgregent.adapters.postgres.monitor.probe import probe
 from pgregent.api.access import _is_among
 from pgregent.api.client import TIMEOUT_S, fetch_statuses
 from pgregent.api.forward import SignedClient
-from pgregent.api.signed.wal import WalClient
+from pgregent.api.signed.wal import fetch_wal
 from pgregent.core.errors import Unavailable
 from tests.api.members import node, primary, served
 
@@ -112,7 +112,7 @@ async def connect(kind: str, host: str, to: Listener) -> None:
         case "forward":
             await SignedClient(KEY, None).start(url, "/", {})
         case "wal":
-            await WalClient(KEY, None).fetch(url, 1, 0, 1)
+            await fetch_wal(SignedClient(KEY, None), url, 1, 0, 1)
         case "commands":
             await fetch_statuses({"b": (host, to.port)})
         case "probe":

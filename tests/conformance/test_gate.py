@@ -340,7 +340,7 @@ async def test_routes_to_the_primary_and_to_the_least_loaded_standby(stage: Stag
     names = [await (client := await s.raw(ro=True)).welcome() for _ in range(4)]
     assert sorted(names) == ["one", "one", "two", "two"]
     client.writer.close()
-    await eventually(lambda: s.gate.counters().sessions_ro == 3)
+    await eventually(lambda: s.gate.sessions == 4)
     assert await (await s.raw(ro=True)).welcome() == names[3]
     assert s.gate.sessions == 5 and s.gate.held == 0
 
@@ -367,7 +367,7 @@ async def test_postgres_through_the_gate(stage: Staging, postgres: Postgres) -> 
     async with await connect(postgres, s.gate.rw_address) as connection:
         cursor = await connection.execute("SELECT inet_server_port()")
         assert await cursor.fetchone() == (postgres.address[1],)
-        assert s.gate.counters().sessions_rw == 1
+        assert s.gate.sessions == 1
     await eventually(lambda: s.gate.sessions == 0)
     with pytest.raises(psycopg.OperationalError, match='database "nowhere" does not exist'):
         await connect(postgres, s.gate.rw_address, dbname="nowhere")
@@ -459,7 +459,7 @@ async def test_hold_timeout_as_a_client_sees_it(
     with pytest.raises(psycopg.OperationalError, match=r"FATAL.*Node b is not reachable") as caught:
         await connect(postgres, s.gate.rw_address, sslmode=sslmode)
     assert "held for 0.3 s" in str(caught.value)
-    assert s.gate.counters().timed_out == 1 and s.gate.held == 0
+    assert s.gate.held == 0
 
 
 async def test_hold_timeout_carries_57p03(stage: Staging) -> None:
@@ -502,7 +502,6 @@ async def test_another_term_cuts_and_no_primary_does_not(stage: Staging) -> None
     s.gate.set_routes(Routes(new.address, 2))
     assert await client.closed()
     await eventually(lambda: not old.writers and s.gate.sessions == 0)
-    assert s.gate.counters().cut == 1
     again = await s.raw()
     assert await again.welcome() == "new"
     s.gate.set_routes(Routes(new.address, 3))
@@ -600,7 +599,6 @@ async def test_cancel_on_the_read_write_port(stage: Staging, postgres: Postgres)
         pass
     async with psql_sleeping(postgres, s.gate.rw_address):
         s.gate.set_routes(Routes(None, 1))
-    assert s.gate.counters().cancels == 3
 
 
 @pytest.mark.parametrize("sslmode", ["disable", "prefer"])
@@ -859,7 +857,7 @@ async def test_accept_survives_running_out_of_descriptors(stage: Staging) -> Non
         client.connect(s.gate.rw_address)
         client.sendall(startup())
         await asyncio.sleep(0.5)
-        assert time.process_time() - began < 0.1 and s.gate.counters().accepted == 0
+        assert time.process_time() - began < 0.1 and s.gate.held + s.gate.sessions == 0
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
         os.close(spare)
@@ -890,7 +888,7 @@ async def test_a_vanished_client_is_noticed_and_a_slow_one_left_alone(stage: Sta
     drop_incoming_packets(vanished.writer.get_extra_info("socket"))
     for writer in flood:
         writer.write(b"X")
-    await eventually(lambda: s.gate.counters().dead_peers == 1, seconds=20)
+    await eventually(lambda: s.gate.sessions == 1, seconds=20)
     await asyncio.sleep(2)  # the slow one reads nothing for several times `dead_after`
     assert s.gate.sessions == 1
     cast(asyncio.Transport, slow.writer.transport).resume_reading()

@@ -10,7 +10,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import LiteralString
+from types import SimpleNamespace
+from typing import Any, LiteralString
 
 import pytest
 
@@ -20,7 +21,7 @@ from pgregent.adapters.postgres.preflight import check_configuration, check_file
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.upgrade import directories
-from pgregent.agent.reload import Hooks, Reload
+from pgregent.agent.reload import Reload
 from pgregent.agent.settings import build_server_config, load_custom_conf
 from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded
@@ -540,8 +541,10 @@ async def test_a_reload_applies_only_a_valid_configuration(members: Members) -> 
     def ignore(*_: object) -> None:
         pass
 
-    hooks = Hooks(lambda: Loaded(changed, (), ()), prepare, ignore, ignore)
-    reload = Reload(changed, changed.bootstrap.dcs, server, hooks)
+    member: Any = SimpleNamespace(
+        prepare=prepare, apply=ignore, pending_restart=server.pending_restart
+    )
+    reload = Reload(changed, changed.bootstrap.dcs, lambda: Loaded(changed, (), ()), member)
     custom.write_text("work_memory = 8MB\n")
     with pytest.raises(Refused, match=r"postgresql\.custom_conf: PostgreSQL would not start"):
         await reloaded()

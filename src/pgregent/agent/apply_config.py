@@ -1,6 +1,5 @@
 """Applies a reloaded configuration to the parts of the running agent."""
 
-from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -10,6 +9,7 @@ from pgregent.adapters.tls_reload import RenewingContext
 from pgregent.agent.authentication import cluster_key
 from pgregent.agent.callbacks import Callbacks
 from pgregent.agent.log import configure_log
+from pgregent.agent.reload import Pending, Reconfigure
 from pgregent.agent.settings import build_server_config, build_settings, load_custom_conf
 from pgregent.agent.start_checks import drop_unknown_parameters
 from pgregent.api.access import Access
@@ -28,15 +28,15 @@ opened with."""
 
 
 @dataclass(slots=True)
-class ConfigApplier:
-    """The parts of the agent that a reload changes. The core uses new settings from its next event
-    on."""
+class RunningMember:
+    """Implements reload.Member. The core uses new settings from its next event on."""
 
     node: Node
     access: Access
     key: Keyring
-    server_tls: RenewingContext | None
-    client_tls: RenewingContext | None
+    tls: tuple[RenewingContext | None, ...]
+    server: LocalServer
+    callbacks: Callbacks
     _applied: AgentConfig | None = None
 
     def apply(self, config: AgentConfig, dynamic: Dcs) -> None:
@@ -44,7 +44,7 @@ class ConfigApplier:
         the log file cannot be used."""
         if config is not self._applied:
             # Only after a reload of the file: an invalid certificate must not block a pause.
-            for tls in filter(None, (self.server_tls, self.client_tls)):
+            for tls in filter(None, self.tls):
                 tls.renew()
         configure_log(config.log)
         self._applied = config
@@ -68,22 +68,19 @@ class ConfigApplier:
         changed = {key: getattr(config.restapi, key) for key in _RELOADABLE_REST_KEYS}
         self.access.rest = self.access.rest.model_copy(update=changed)
 
-    def set_pending_restart(self, parameters: Mapping[str, tuple[str, str]]) -> None:
-        """Record which parameters need a restart of PostgreSQL."""
-        self.node.pending_restart = parameters
+    async def prepare(self, config: AgentConfig, dynamic: Dcs, *, files: bool) -> Reconfigure:
+        server = self.server
+        custom = load_custom_conf(config) if files else server.config.custom_conf
+        changed = await drop_unknown_parameters(
+            build_server_config(config, dynamic, server.config.bin_dir, custom)
+        )
+        await check_configuration(changed, server.config)
+        # Some keys keep their old values until the agent restarts: check the mix that will be used.
+        await check_files(server.config.with_reloadable(changed))
+        reconfigure = partial(server.reconfigure, changed)
+        return partial(self.callbacks.reload, config.postgresql.callbacks, reconfigure)
+
+    async def pending_restart(self) -> Pending:
+        self.node.pending_restart = await self.server.pending_restart()
         self.node.pending_since = self.node.state.process.started_at
-
-
-async def prepare(
-    server: LocalServer, callbacks: Callbacks, config: AgentConfig, dynamic: Dcs, *, files: bool
-) -> Callable[[], Awaitable[None]]:
-    """Validate a new configuration, and return a function that applies it. See reload.Hooks."""
-    custom = load_custom_conf(config) if files else server.config.custom_conf
-    changed = await drop_unknown_parameters(
-        build_server_config(config, dynamic, server.config.bin_dir, custom)
-    )
-    await check_configuration(changed, server.config)
-    # Some keys keep their old values until the agent restarts: check the mix that will be used.
-    await check_files(server.config.with_reloadable(changed))
-    reconfigure = partial(server.reconfigure, changed)
-    return partial(callbacks.reload, config.postgresql.callbacks, reconfigure)
+        return self.node.pending_restart

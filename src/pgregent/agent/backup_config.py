@@ -4,13 +4,14 @@ import asyncio
 import json
 import logging
 from dataclasses import dataclass
-from typing import Any, Self, cast
+from typing import Self
 
 from pgregent.adapters.postgres import incidents
 from pgregent.adapters.postgres.atomic_files import remove_file, write_file
 from pgregent.adapters.postgres.datadir import dynamic_copy
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.agent.dynamic_config import Check, DynamicConfig
+from pgregent.agent.patroni_keys.documents import Document, parse_object
 from pgregent.config.restored import only_archiving, with_backup
 from pgregent.core.effects import Start
 from pgregent.core.errors import Refused, Unavailable
@@ -61,11 +62,7 @@ class BackupConfig:
         await self.save()
 
     async def _take_over(self, text: str) -> None:
-        try:
-            found = json.loads(text)
-        except ValueError:
-            found = None
-        backup = cast(dict[str, Any], found) if isinstance(found, dict) else {}
+        backup = parse_object(text)
         try:
             await self._merge(backup)
             log.info("took the dynamic configuration from the restored backup")
@@ -79,7 +76,7 @@ class BackupConfig:
             except Refused as again:
                 log.error("could not restore the backup's settings for archiving: %s", again)
 
-    async def _merge(self, backup: dict[str, Any]) -> None:
+    async def _merge(self, backup: Document) -> None:
         present, version = await self.dynamic.read()
         merged = with_backup(present, backup)
         parsed = await self.dynamic.validate(merged)

@@ -60,8 +60,7 @@ class DynamicConfig:
     @property
     def document(self) -> dict[str, Any]:
         """The last valid configuration, as JSON."""
-        found: dict[str, Any] = json.loads(self._text)
-        return found
+        return json.loads(self._text)
 
     async def read(self) -> tuple[dict[str, Any], int]:
         """Return the configuration in the DCS and its version. Raises Unavailable."""
@@ -140,9 +139,8 @@ class DynamicConfig:
         stored, _ = await self._read()
         text = _compact(document)
         parsed = await run_in_parse_thread(parse_dynamic, text, "the new configuration", stored)
-        dynamic = parsed.dcs
-        await self._check(dynamic)
-        return dynamic
+        await self._check(parsed.dcs)
+        return parsed.dcs
 
     async def load(self, on_warning: Callable[[str], None]) -> Dynamic:
         """Load the configuration from the DCS, or from the local copy if the DCS is unreachable or

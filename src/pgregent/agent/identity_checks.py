@@ -49,7 +49,8 @@ async def check_name_unused(
     if isinstance(other, dict) and {"scope": scope, "name": name}.items() <= other.items():
         raise Refused(
             f"there is already a node named {name!r} running, at {url}; give this member another "
-            "`name` and its own data_dir, or stop the other one first"
+            "`name` and its own data_dir, or stop the other one first",
+            "name_in_use",
         )
 
 
@@ -64,7 +65,8 @@ def check_slot_name_unused(
         if patroni_slot_name(other) == patroni_slot_name(name):
             raise Refused(
                 f"name: {name!r} would share the replication slot {patroni_slot_name(name)} with "
-                f"member {other!r}; choose another name, or run `pgregent remove {other}`"
+                f"member {other!r}; choose another name, or run `pgregent remove {other}`",
+                "slot_name_in_use",
             )
 
 
@@ -81,7 +83,8 @@ def check_scope(
     if stored is not None and stored.is_released_to_patroni:
         raise Refused(
             f"the DCS key {dcs_keys.register}: {stored.why}; "
-            "run `pgregent adopt` to take the cluster over"
+            "run `pgregent adopt` to take the cluster over",
+            "released_to_patroni",
         )
     if known is not None and (why := why_superseded(known, patroni, durable.promoted)):
         raise Refused(f"the DCS keys under {config.dcs_path}: {why}", "superseded")
@@ -93,5 +96,6 @@ def check_system_id(name: str, dcs_keys: Keys, own: Register | None, stored: Reg
         raise Refused(
             f"the DCS key {dcs_keys.register}: system ID mismatch, node {name} belongs to a "
             f"different cluster: {own.system_id} != {stored.system_id}; correct the scope or the "
-            "DCS's address"
+            "DCS's address",
+            "system_id_mismatch",
         )

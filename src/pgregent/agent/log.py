@@ -119,7 +119,8 @@ def _handler(config: Log) -> logging.Handler:
     except OSError as error:
         raise Refused(
             f"log.dir: could not open {config.dir / FILE}: {error.strerror}; expected a directory "
-            "that the agent can write to"
+            "that the agent can write to",
+            "unwritable_file",
         ) from error
 
 

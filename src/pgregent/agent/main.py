@@ -54,7 +54,9 @@ def run_agent(loaded: Loaded, load_config: Callable[[], Loaded]) -> int:
     _check_mount_point(config.postgresql.data_dir)
     if watchdog_problem := watchdog_error(config):
         log.error("%s", watchdog_problem)
-    _raise_file_limit()
+    # Idle REST connections must not use up all descriptors.
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     bin_dir = upgraded_bin_dir.find(config.postgresql.bin_dir, config.postgresql.data_dir)
     state_dir = config.postgresql.data_dir.with_name(f"{config.postgresql.data_dir.name}.pgregent")
     make_dir(state_dir)
@@ -81,15 +83,11 @@ def _check_mount_point(data_dir: Path) -> None:
         return
     in_pod = "KUBERNETES_SERVICE_HOST" in os.environ
     if in_pod and data_dir.parent.stat().st_dev == os.stat("/").st_dev:
-        raise Refused(f"{problem}; otherwise the member's state is lost with the pod")
+        raise Refused(
+            f"{problem}; otherwise the member's state is lost with the pod",
+            "data_dir_is_mount_point",
+        )
     log.warning("%s", problem)
-
-
-def _raise_file_limit() -> None:
-    """Raise the limit on open files, so that idle REST connections cannot use them all up."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft < hard:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
 async def _run(

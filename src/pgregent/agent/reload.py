@@ -5,7 +5,6 @@ import contextlib
 import json
 import logging
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 from pgregent.config.dynamic import Dcs
@@ -25,47 +24,35 @@ START_TIMEOUT_MIN = 5.0
 takes over a running server has to query it first."""
 
 Pending = Mapping[str, tuple[str, str]]
+Reconfigure = Callable[[], Awaitable[None]]
 
 
-class Server(Protocol):
-    """The member's PostgreSQL. See adapters.postgres.server.LocalServer."""
+class Member(Protocol):
+    """The parts of the agent that a reload changes."""
 
-    async def pending_restart(self) -> Pending:
-        """Return the parameters that need a restart of PostgreSQL. Raises Unavailable."""
+    async def prepare(self, config: AgentConfig, dynamic: Dcs, *, files: bool) -> Reconfigure:
+        """Return a function that applies the configuration to PostgreSQL; with `files`, also read
+        the files that it names. Raises Refused if PostgreSQL would not start with it."""
         ...
 
+    def apply(self, config: AgentConfig, dynamic: Dcs) -> None:
+        """Pass the configuration to the core and the API."""
 
-class Prepare(Protocol):
-    """See Hooks."""
-
-    def __call__(
-        self, config: AgentConfig, dynamic: Dcs, *, files: bool
-    ) -> Awaitable[Callable[[], Awaitable[None]]]: ...
-
-
-@dataclass(frozen=True, slots=True)
-class Hooks:
-    """The parts of the agent that a reload calls.
-
-    `load` reads the configuration file. `prepare` raises Refused if PostgreSQL would not start with
-    the new configuration, and returns a function that applies it to PostgreSQL; with `files`, it
-    also reads the files that the configuration names. `apply` passes the configuration to the core
-    and the API. `pending` receives the parameters that need a restart of PostgreSQL.
-    """
-
-    load: Callable[[], Loaded]
-    prepare: Prepare
-    apply: Callable[[AgentConfig, Dcs], None]
-    pending: Callable[[Pending], None]
+    async def pending_restart(self) -> Pending:
+        """Find the parameters that need a restart of PostgreSQL, and have the API show them.
+        Raises Unavailable."""
+        ...
 
 
 class Reload:
     """Holds the current configuration. `reload_file` and `apply_dynamic` may be called any time."""
 
-    def __init__(self, config: AgentConfig, dynamic: Dcs, server: Server, hooks: Hooks) -> None:
+    def __init__(
+        self, config: AgentConfig, dynamic: Dcs, load: Callable[[], Loaded], member: Member
+    ) -> None:
         self.config, self._dynamic = config, dynamic
         self._started = config
-        self._server, self._hooks = server, hooks
+        self._load, self._member = load, member
         self._one_at_a_time = asyncio.Condition()
         self._check_now = asyncio.Event()
         self._requested = asyncio.Event()
@@ -95,7 +82,7 @@ class Reload:
         before = self.config
         try:
             async with self._one_at_a_time:
-                loaded = await asyncio.to_thread(self._hooks.load)
+                loaded = await asyncio.to_thread(self._load)
                 changes = unapplied_changes(self._started, self.config, loaded.config)
                 await self._apply(loaded.config, self._dynamic, files=True)
         except (Refused, Unavailable) as error:
@@ -112,10 +99,9 @@ class Reload:
 
     async def _pending_parameters(self) -> list[str]:
         try:
-            pending = await self._server.pending_restart()
+            pending = await self._member.pending_restart()
         except (Refused, Unavailable) as error:
             return [f"could not check which parameters need a restart of PostgreSQL: {error}"]
-        self._hooks.pending(pending)
         remedy = "run `pgregent restart --pending` to apply it"
         return [f"the parameter {name} has changed; {remedy}" for name in sorted(pending)]
 
@@ -130,8 +116,8 @@ class Reload:
             log.error("could not apply the changed configuration to PostgreSQL: %s", error)
 
     async def _apply(self, config: AgentConfig, dynamic: Dcs, *, files: bool) -> None:
-        reconfigure = await self._hooks.prepare(config, dynamic, files=files)
-        self._hooks.apply(config, dynamic)
+        reconfigure = await self._member.prepare(config, dynamic, files=files)
+        self._member.apply(config, dynamic)
         self.config, self._dynamic = config, dynamic
         self._one_at_a_time.notify_all()
         await reconfigure()
@@ -147,16 +133,15 @@ class Reload:
                 await self._one_at_a_time.wait_for(lambda: self._dynamic == wanted)
         except TimeoutError:
             raise Refused(
-                "the agent has not applied the dynamic configuration; see its log"
+                "the agent has not applied the dynamic configuration; see its log", "not_applied"
             ) from None
-        self._hooks.pending(found := await self._server.pending_restart())
-        return found
+        return await self._member.pending_restart()
 
     async def _poll_pending_restart(self) -> None:
         while True:
             self._check_now.clear()
             with contextlib.suppress(Unavailable, Refused):
-                self._hooks.pending(await self._server.pending_restart())
+                await self._member.pending_restart()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(PENDING_S):
                     await self._check_now.wait()

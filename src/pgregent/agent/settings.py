@@ -132,7 +132,8 @@ def make_dir(directory: Path) -> None:
     except FileNotFoundError:
         raise Refused(
             f"postgresql.data_dir: {directory.parent} does not exist; mount its disk or, on a new "
-            "host, create the directory and make PostgreSQL's user its owner"
+            "host, create the directory and make PostgreSQL's user its owner",
+            "missing_directory",
         ) from None
     except OSError as error:
         raise Refused(f"could not create directory {directory}: {error.strerror}") from error

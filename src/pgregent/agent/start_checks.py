@@ -136,5 +136,5 @@ async def _check_start(config: ServerConfig, dynamic: Dcs, *, is_new: bool) -> N
     parameters = {name: value for name, value in given if name in config.parameters}
     shared = replace(config, parameters=parameters, custom_conf=b"")
     if is_new or not await dry_run.find_start_error(shared):
-        raise Refused(text)
+        raise Refused(text, "would_not_start")
     log.error("%s; correct the dynamic configuration", text)

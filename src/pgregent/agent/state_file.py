@@ -42,7 +42,8 @@ class StateFile:
                 raise Refused(
                     f"state files {self._dir / SLOTS[0]} and {SLOTS[1]} are corrupt; restore one "
                     f"of them, or move the data directory and {self._dir.name} away to reclone the "
-                    "member"
+                    "member",
+                    "corrupt_state",
                 )
             return Durable(Incarnation(name, secrets.token_hex(4)))
         slot, (self._number, data) = max(valid.items(), key=lambda item: item[1][0])
@@ -50,7 +51,8 @@ class StateFile:
         if durable.incarnation.name != name:
             raise Refused(
                 f"state file {self._dir / slot} belongs to member {durable.incarnation.name!r}, "
-                f"but the configured name is {name!r}; correct `name` or postgresql.data_dir"
+                f"but the configured name is {name!r}; correct `name` or postgresql.data_dir",
+                "name_mismatch",
             )
         return durable
 

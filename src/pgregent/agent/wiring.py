@@ -18,7 +18,7 @@ from pgregent.adapters.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Server
-from pgregent.agent.apply_config import ConfigApplier, prepare
+from pgregent.agent.apply_config import RunningMember
 from pgregent.agent.authentication import build_access
 from pgregent.agent.backup_config import BackupConfig
 from pgregent.agent.callbacks import Callbacks
@@ -30,7 +30,7 @@ from pgregent.agent.memory import release_free_memory
 from pgregent.agent.open_dcs import keep_etcd_compact, keys
 from pgregent.agent.patroni_keys.failover_key import FailoverKey
 from pgregent.agent.patroni_keys.writer import patroni_key_writer
-from pgregent.agent.reload import Hooks, Reload
+from pgregent.agent.reload import Reload
 from pgregent.agent.saved_key import keep_key_saved, open_keyring
 from pgregent.agent.state_file import StateFile
 from pgregent.api import app
@@ -44,8 +44,8 @@ from pgregent.api.signed import passwords
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.signed.operations import SignedOperations
 from pgregent.api.signed.restore import SignedRestore
-from pgregent.api.signed.upgrade import BundleClient, SignedUpgrade
-from pgregent.api.signed.wal import WalClient
+from pgregent.api.signed.upgrade import SignedUpgrade, fetch_bundle
+from pgregent.api.signed.wal import fetch_wal
 from pgregent.api.switchover import SwitchoverService
 from pgregent.api.tls import client_context, server_context
 from pgregent.api.ui.site import Site
@@ -79,8 +79,9 @@ async def serve(
     key = open_keyring(config, server_config.state_dir, load_config)
     tls = client_context(config.restapi, config.ctl)
     server = LocalServer(server_config, events.set_aside, config.pgregent.lease)
-    server.on_address, server.fetch_wal = on_address, WalClient(key, tls).fetch
-    server.upgrade.fetch = BundleClient(key, tls).fetch
+    forward = SignedClient(key, tls)
+    server.on_address, server.fetch_wal = on_address, partial(fetch_wal, forward)
+    server.upgrade.fetch = partial(fetch_bundle, forward)
     agent = Agent(
         state,
         store=store,
@@ -96,7 +97,6 @@ async def serve(
         n: (a.host, a.port) for n, a in config.pgregent.peers.items() if n != config.name
     }
     agent.set_configured_peers(configured_peers)
-    processes = partial(_processes, server)
     node = Node(
         state,
         config.scope,
@@ -107,13 +107,10 @@ async def serve(
     )
     access = build_access(config, agent, key, [host for host, _ in configured_peers.values()])
     port_tls = server_context(config.restapi)
-    applier = ConfigApplier(node, access, key, port_tls, tls)
-    applier.apply(config, dynamic_config.current)
     callbacks = Callbacks(state, config.scope, config.postgresql.callbacks)
-    hooks = Hooks(
-        load_config, partial(prepare, server, callbacks), applier.apply, applier.set_pending_restart
-    )
-    reload = Reload(config, dynamic_config.current, server, hooks)
+    member = RunningMember(node, access, key, (port_tls, tls), server, callbacks)
+    member.apply(config, dynamic_config.current)
+    reload = Reload(config, dynamic_config.current, load_config, member)
     backup_config = BackupConfig.attach(dynamic_config, server, state, reload.apply_dynamic)
     failover = FailoverKey(
         dcs,
@@ -122,7 +119,7 @@ async def serve(
         post=agent.post,
         announce=events.announce,
     )
-    forward, restarts = SignedClient(key, tls), _restart_service(node, agent, server)
+    restarts = RestartService(node, agent.post, lambda: find_obstacle(server.config))
     server.passwords.find_obstacle = partial(passwords.find_obstacle, node, forward)
     switchovers = SwitchoverService(state, agent.post, forward.switchover, failover)
     keeper = patroni_key_writer(dcs, keys(config), node)
@@ -134,7 +131,7 @@ async def serve(
         SignedUpgrade(node, key, server, agent.post),
         restore=SignedRestore(node, key, server, agent.post),
         tls=tls,
-        processes=processes,
+        processes=partial(_processes, server),
         reload=reload.request,
         read_wal=server.read_wal,
         gather_facts=partial(_gather_facts, config, server, state, access, load_config),
@@ -195,10 +192,6 @@ async def _finish_start(backup_config: BackupConfig) -> None:
     release_free_memory()
 
 
-def _restart_service(node: Node, agent: Agent, server: LocalServer) -> RestartService:
-    return RestartService(node, agent.post, lambda: find_obstacle(server.config))
-
-
 async def _gather_facts(
     config: AgentConfig,
     server: LocalServer,
@@ -246,7 +239,9 @@ async def _listen(runner: web.AppRunner, config: AgentConfig, tls: ssl.SSLContex
     try:
         await rest.listen(runner, listen.host, listen.port, tls)
     except OSError as error:
-        raise Refused(f"restapi.listen: could not listen on {listen}: {error.strerror}") from error
+        raise Refused(
+            f"restapi.listen: could not listen on {listen}: {error.strerror}", "cannot_listen"
+        ) from error
 
 
 def _restart_standby(agent: Agent, why: str) -> None:

@@ -1,15 +1,13 @@
 """All routes of an agent except the peer channel. docs/openapi.yaml lists them."""
 
 import ssl
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 
 from aiohttp import web
 
-from pgregent.api import cluster, configuration, server, status, unlogged
-from pgregent.api.doctor import Doctor
-from pgregent.api.signed import passwords, wal
+from pgregent.api import cluster, configuration, doctor, server, status, unlogged
+from pgregent.api.signed import drill, passwords, wal
 from pgregent.api.signed.config import SignedConfig
-from pgregent.api.signed.drill import Drill
 from pgregent.api.signed.operations import SignedOperations
 from pgregent.api.signed.restore import SignedRestore
 from pgregent.api.signed.upgrade import SignedUpgrade
@@ -27,9 +25,9 @@ def routes(
     processes: status.Processes,
     reload: Callable[[], None],
     read_wal: wal.ReadWal,
-    gather_facts: Callable[[], Coroutine[None, None, object]],
+    gather_facts: doctor.Work,
     find_unlogged: unlogged.FindUnlogged,
-    run_probes: Callable[[], Coroutine[None, None, object]],
+    run_probes: doctor.Work,
     configured_passwords: Callable[[], Mapping[str, str]] = dict,
 ) -> list[web.RouteDef]:
     """Return all routes."""
@@ -50,6 +48,6 @@ def routes(
         *upgrade.routes(),
         *restore.routes(),
         *site.routes(),
-        *Doctor(node, key, tls, gather_facts, run_probes).routes(),
-        *Drill(node, key, processes).routes(),
+        *doctor.routes(node, key, tls, gather_facts, run_probes),
+        *drill.routes(node, key, processes),
     ]

@@ -5,13 +5,12 @@ from typing import Any, cast
 
 from aiohttp import web
 
-from pgregent.api.signing import HEADER, is_signed
 from pgregent.config.bounded_json import TooLarge, parse_json
 from pgregent.config.parse_thread import run_in_parse_thread
-from pgregent.ports.keyring import Key, reload_key
 
 BODY_S = 2.0
-_KINDS = {int: "an integer", str: "a string", dict: "an object", list: "a list"}
+
+Body = dict[str, Any]
 
 
 async def read(request: web.Request) -> bytes:
@@ -27,7 +26,7 @@ async def read(request: web.Request) -> bytes:
         raise web.HTTPBadRequest(reason="the request body does not match its headers") from error
 
 
-async def _parse(data: bytes, expected: str) -> Any:
+async def parse(data: bytes, expected: str) -> Any:
     """Parse a JSON body; None if it is not JSON. Raises HTTPBadRequest (400) if it is too large."""
     try:
         return await run_in_parse_thread(parse_json, data)
@@ -37,7 +36,7 @@ async def _parse(data: bytes, expected: str) -> Any:
         return None
 
 
-async def read_object(request: web.Request, *, optional: bool = False) -> dict[str, Any]:
+async def read_object(request: web.Request, *, optional: bool = False) -> Body:
     """Return the JSON object in the body, which may be empty or missing only if `optional`. Raises
     HTTPLengthRequired (411) without Content-Length, and HTTPBadRequest (400) for any other body."""
     if request.content_length is None and not optional:
@@ -46,36 +45,17 @@ async def read_object(request: web.Request, *, optional: bool = False) -> dict[s
     if optional and not data:
         return {}
     what = "a JSON object" if optional else "a non-empty JSON object"
-    found = await _parse(data, what)
+    found = await parse(data, what)
     if not isinstance(found, dict) or not (found or optional):
         raise web.HTTPBadRequest(reason=f"expected {what} as the body")
-    return cast(dict[str, Any], found)
+    return cast(Body, found)
 
 
-def is_set(body: dict[str, Any], key: str) -> bool:
+def is_set(body: Body, key: str) -> bool:
     """True if the body turns this option on, in any spelling that Patroni accepts."""
     return str(body.get(key)).lower() in ("true", "on", "yes", "1")
 
 
-async def read_signed(request: web.Request, key: Key, **expected: type) -> dict[str, Any]:
-    """Return the `expected` keys, with values of these types, of the JSON object in a signed
-    request. Raises HTTPUnauthorized (401) if the request is not signed with `key`, HTTPBadRequest
-    (400) for another body, and the errors of `read`."""
-    body = await read(request)
-    signature = request.headers.get(HEADER, "")
-    if not is_signed(key, request.path, body, signature):
-        # The operator may have edited the file a moment ago, and unlike a peer asks only once.
-        await reload_key(key, wait=bool(signature))
-    if not is_signed(key, request.path, body, signature):
-        raise web.HTTPUnauthorized(reason="the request is not signed with the cluster's key")
-    descriptions = (f"{name} ({_KINDS[kind]})" for name, kind in expected.items())
-    what = f"JSON with {', '.join(descriptions)}"
-    document = await _parse(body, what)
-    try:
-        fields = {key: document[key] for key in expected}
-    except (KeyError, TypeError):
-        fields = dict[str, Any]()
-    # Not isinstance: true and false would count as integers.
-    if {key: type(value) for key, value in fields.items()} != expected:
-        raise web.HTTPBadRequest(reason=f"expected {what}")
-    return fields
+def invalid_value(key: str, found: object, expected: str) -> web.HTTPBadRequest:
+    """Return the error for a value in a request's body."""
+    return web.HTTPBadRequest(reason=f"{key}: found {found!r}, expected {expected}")

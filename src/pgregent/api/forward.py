@@ -11,7 +11,7 @@ import aiohttp
 from yarl import URL
 
 from pgregent.adapters import dns, http
-from pgregent.api.signing import HEADER, SWITCHOVER, sign
+from pgregent.api.signing import HEADER, SWITCHOVER, is_signed, sign
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Switchover
 from pgregent.ports.keyring import Key, accepted
@@ -26,6 +26,11 @@ class Reply(NamedTuple):
     headers: Mapping[str, str]
     body: bytes
     key: bytes
+
+    def has_signed_data(self, context: str) -> bool:
+        """True for a success whose signature covers `context` and the body."""
+        signature = self.headers.get(HEADER, "")
+        return self.status == 200 and is_signed(self.key, context, self.body, signature)
 
     def __str__(self) -> str:
         return f"{self.status}: {self.body[:500].decode(errors='replace')}"

@@ -4,8 +4,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from pgregent.api.schedule import ScheduledRestart, ScheduledSwitchover
+from pgregent.core import explain
 from pgregent.core.effects import Clone, Initdb, Start, Stop
-from pgregent.core.heartbeat import serving
+from pgregent.core.heartbeat import record_of, serving
 from pgregent.core.lease import lease_end
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
@@ -64,6 +65,16 @@ class Node:
         """`pending_restart`, or empty if PostgreSQL has restarted since it was recorded."""
         is_old = self.pending_since not in (None, self.state.process.started_at)
         return {} if is_old else self.pending_restart
+
+    @property
+    def records(self) -> Mapping[str, Record]:
+        """The latest records of all members, including this one, by name."""
+        return explain.all_records(self.state, record_of(self.state))
+
+    @property
+    def peer_records(self) -> list[Record]:
+        """The latest records of the other members."""
+        return [peer.record for peer in self.state.peers.values() if peer.record is not None]
 
     @property
     def alive(self) -> bool:

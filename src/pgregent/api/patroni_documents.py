@@ -6,8 +6,6 @@ from typing import Any
 
 from pgregent import __version__
 from pgregent.api.node import Node, format_lsn, is_silent, patroni_state
-from pgregent.core import explain
-from pgregent.core.heartbeat import record_of
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 
@@ -100,7 +98,7 @@ def _replication(node: Node) -> list[dict[str, Any]]:
     sync_set = node.sync_set
     synchronous = sync_set.members if sync_set is not None and sync_set.k else ()
     labels = {member.label.lower() for member in synchronous}
-    members = (p.record.incarnation for p in node.state.peers.values() if p.record is not None)
+    members = (record.incarnation for record in node.peer_records)
     names = {member.label.lower(): member.name for member in members}
     rows: list[dict[str, Any]] = []
     for walsender in node.state.postgres.walsenders:
@@ -152,7 +150,6 @@ def _sync_kind(node: Node) -> str:
 def cluster(node: Node, reported: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
     """Return the body of GET /cluster: all members by name, except those expired after `ttl`.
     `reported` has the fields that only each member's own agent knows, by member name."""
-    records = explain.all_records(node.state, record_of(node.state))
     fields: dict[str, Any] = {}
     if node.state.settings.paused:
         fields["pause"] = True
@@ -161,7 +158,7 @@ def cluster(node: Node, reported: Mapping[str, Mapping[str, Any]]) -> dict[str, 
     return {
         "members": [
             _member(node, record, reported.get(name, {}))
-            for name, record in sorted(records.items())
+            for name, record in sorted(node.records.items())
             if not node.is_expired(name)
         ],
         "scope": node.scope,
@@ -241,10 +238,9 @@ def _lags(node: Node, record: Record) -> dict[str, Any]:
 
 def failsafe(node: Node) -> dict[str, str]:
     """Return the body of GET /failsafe: the members' API URLs, by name."""
-    records = explain.all_records(node.state, record_of(node.state))
     return {
         name: record.api_url
-        for name, record in sorted(records.items())
+        for name, record in sorted(node.records.items())
         if record.api_url and not node.is_expired(name)
     }
 

@@ -21,9 +21,7 @@ async def query_peers(
     A failed request gives an empty object. Members that have stopped sending heartbeats are
     skipped. `tls` is the client context for agents that use TLS.
     """
-    state = node.state
-    peers = (peer.record for peer in state.peers.values())
-    reachable = [r for r in peers if r is not None and r.api_url and not is_silent(state, r)]
+    reachable = [r for r in node.peer_records if r.api_url and not is_silent(node.state, r)]
     if not reachable:
         return {}
     async with http.session(tls, TIMEOUT_S) as session:

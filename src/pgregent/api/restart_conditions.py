@@ -1,11 +1,13 @@
 """The conditions under which POST /restart restarts PostgreSQL."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
 from aiohttp import web
 
+from pgregent.api.body import invalid_value
 from pgregent.api.node import Node
 from pgregent.config.types import duration, version_number
 
@@ -44,7 +46,7 @@ def parse_conditions(body: Mapping[str, Any]) -> Conditions:
         )
     role, version, timeout = (body.get(key) for key in ("role", "postgres_version", "timeout"))
     if role is not None and role not in _ROLES:
-        raise web.HTTPBadRequest(reason=f"role: found {role!r}, expected {', '.join(_ROLES)}")
+        raise invalid_value("role", role, ", ".join(_ROLES))
     return Conditions(
         role,
         None if version is None else _version(version),
@@ -57,16 +59,11 @@ def _version(value: object) -> int:
     try:
         return version_number(value)
     except ValueError as error:
-        reason = f"postgres_version: found {value!r}, expected {error}"
-        raise web.HTTPBadRequest(reason=reason) from None
+        raise invalid_value("postgres_version", value, str(error)) from None
 
 
 def _seconds(value: object) -> float:
-    try:
-        seconds = duration(value)
-    except ValueError:
-        seconds = 0.0
-    if seconds <= 0:
-        reason = f"timeout: found {value!r}, expected a number of seconds above 0, as in 30 or 1min"
-        raise web.HTTPBadRequest(reason=reason)
-    return seconds
+    with suppress(ValueError):
+        if (seconds := duration(value)) > 0:
+            return seconds
+    raise invalid_value("timeout", value, "a number of seconds above 0, as in 30 or 1min")

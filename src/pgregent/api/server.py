@@ -10,16 +10,15 @@ from aiohttp import web
 from pgregent.api import health, metrics, patroni_documents
 from pgregent.api.access import Access
 from pgregent.api.node import Node
-from pgregent.api.responses import Handler, error_response
+from pgregent.api.responses import Handler, json_errors
 from pgregent.config.bounded_json import BYTES_MAX
-from pgregent.core.errors import Refused
 
 IDLE_S = 10.0
 """Seconds after which a connection without complete request headers is closed. Not for
 WebSockets."""
 WRITE_S = 5.0
 """Seconds after which a client that does not read its response is disconnected."""
-BODY_S = 1.0
+LINGER_S = 1.0
 """Seconds to wait for the rest of a request's body that no endpoint reads."""
 BACKLOG = 1024
 
@@ -49,7 +48,11 @@ def application(routes: Iterable[web.RouteDef], access: Access | None = None) ->
 def runner(app: web.Application) -> web.AppRunner:
     """Return a runner for `app`. It disconnects slow and idle clients, so they delay no others."""
     return web.AppRunner(
-        app, access_log=None, shutdown_timeout=0.2, keepalive_timeout=IDLE_S, lingering_time=BODY_S
+        app,
+        access_log=None,
+        shutdown_timeout=0.2,
+        keepalive_timeout=IDLE_S,
+        lingering_time=LINGER_S,
     )
 
 
@@ -87,7 +90,7 @@ class _Site(web.BaseSite):
             backlog=self._backlog,
             reuse_address=True,
             ssl_handshake_timeout=limit,
-            ssl_shutdown_timeout=None if limit is None else BODY_S,
+            ssl_shutdown_timeout=None if limit is None else LINGER_S,
         )
 
 
@@ -131,15 +134,14 @@ def read_routes(path: str, answer: ReadHandler) -> list[web.RouteDef]:
     """Return GET, HEAD and OPTIONS routes for `path`. The last two respond like GET, but without a
     body. Refused becomes a JSON error with status 400."""
 
-    async def handle(request: web.Request) -> web.Response:
-        try:
-            found = answer(request)
-            response = found if isinstance(found, web.Response) else await found
-        except Refused as refused:
-            response = error_response(400, str(refused), refused.code)
-        return web.Response(status=response.status) if request.method == "OPTIONS" else response
+    async def get(request: web.Request) -> web.Response:
+        found = answer(request)
+        return found if isinstance(found, web.Response) else await found
 
-    return with_slash(web.get(path, handle), web.options(path, handle))
+    async def options(request: web.Request) -> web.Response:
+        return web.Response(status=(await json_errors(get, 400)(request)).status)
+
+    return with_slash(web.get(path, json_errors(get, 400)), web.options(path, options))
 
 
 def with_slash(*routes: web.RouteDef) -> list[web.RouteDef]:

@@ -7,7 +7,7 @@ from typing import Any
 
 from aiohttp import web
 
-from pgregent.api.body import read_object
+from pgregent.api.body import Body, invalid_value, read_object
 from pgregent.api.node import primary_record
 from pgregent.api.polling import polls
 from pgregent.api.responses import Rejected, text_errors, text_response
@@ -197,10 +197,8 @@ def _success_response(wanted: SwitchoverRequest, name: str) -> web.Response:
     return text_response(200, text)
 
 
-def _name(body: dict[str, Any], key: str) -> str:
-    value = body.get(key)
-    if value is None:
-        return ""
-    if not isinstance(value, str):
-        raise web.HTTPBadRequest(reason=f"{key}: expected a member's name")
-    return value
+def _name(body: Body, key: str) -> str:
+    """Return the name under `key`; empty if there is none. Raises HTTPBadRequest (400)."""
+    if not isinstance(value := body.get(key), str | None):
+        raise invalid_value(key, value, "a member's name")
+    return value or ""

@@ -5,7 +5,7 @@ from dataclasses import asdict
 
 from aiohttp import web
 
-from pgregent.api.body import read_signed
+from pgregent.api.signed.route import signed_route
 from pgregent.api.signing import UNLOGGED_TABLES
 from pgregent.ports.keyring import Key
 from pgregent.ports.postgres import UnloggedTables
@@ -16,11 +16,7 @@ FindUnlogged = Callable[[], Coroutine[None, None, UnloggedTables]]
 def routes(key: Key, find: FindUnlogged) -> list[web.RouteDef]:
     """The names are not public. The second route is for those who may use `POST /switchover`."""
 
-    async def authorized(_: web.Request) -> web.Response:
+    async def answer(_: object) -> web.Response:
         return web.json_response(asdict(await find()))
 
-    async def signed(request: web.Request) -> web.Response:
-        await read_signed(request, key)
-        return await authorized(request)
-
-    return [web.post(UNLOGGED_TABLES, signed), web.post("/unlogged-tables", authorized)]
+    return [signed_route(key, UNLOGGED_TABLES, answer), web.post("/unlogged-tables", answer)]

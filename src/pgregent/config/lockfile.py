@@ -80,7 +80,8 @@ def hold_lock(path: Path) -> Lock:
             who = f"process {pid}" if pid else "another process"
             raise Refused(
                 f"{who} holds {path}: another pgregent already uses this directory; stop it, or "
-                "choose a different directory"
+                "choose a different directory",
+                "directory_in_use",
             )
         time.sleep(_POLL_S)
     os.ftruncate(lock.fd, 0)

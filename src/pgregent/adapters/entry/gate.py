@@ -7,9 +7,7 @@ asyncio, in one event loop; other threads must not call it.
 import asyncio
 import contextlib
 import socket
-from collections import Counter
 from collections.abc import Coroutine
-from dataclasses import dataclass
 
 from pgregent.adapters import dns
 from pgregent.adapters.entry.hold import Client, Holder, HoldTimeout, read_packet
@@ -23,20 +21,6 @@ _ACCEPT_AGAIN_SECONDS = 0.1
 _OTHER_DESCRIPTORS = 64
 _DESCRIPTORS_PER_SESSION = 2
 _SWEEP_SESSIONS = 500
-
-
-@dataclass(frozen=True, slots=True)
-class Counters:
-    """Current numbers of sessions and held clients; the other fields are totals since the start."""
-
-    sessions_rw: int
-    sessions_ro: int
-    held: int
-    accepted: int
-    cut: int
-    timed_out: int
-    cancels: int
-    dead_peers: int
 
 
 class Gate:
@@ -63,7 +47,6 @@ class Gate:
         self._keys: dict[bytes, Client] = {}
         self._listeners: dict[Port, socket.socket] = {}
         self._tasks: set[asyncio.Task[None]] = set()
-        self._counts: Counter[str] = Counter()
         self._empty = asyncio.Event()
 
     async def start(self, rw: Address, ro: Address) -> None:
@@ -114,21 +97,6 @@ class Gate:
         """The number of clients that are waiting for a server."""
         return len(self._holder.held)
 
-    def counters(self) -> Counters:
-        """Return the session and event counts for the status."""
-        live = Counter(client.port for client in self._clients if client.splice is not None)
-        counts = self._counts
-        return Counters(
-            sessions_rw=live[Port.RW],
-            sessions_ro=live[Port.RO],
-            held=self.held,
-            accepted=counts["accepted"],
-            cut=counts["cut"],
-            timed_out=counts["timed_out"],
-            cancels=counts["cancels"],
-            dead_peers=counts["dead_peers"],
-        )
-
     def set_routes(self, routes: Routes) -> None:
         """Use `routes` from now on. Sessions that they do not allow are closed before this method
         returns, and held clients proceed at once. Equal routes change nothing."""
@@ -139,7 +107,6 @@ class Gate:
             if client.splice is None or client.target is None:
                 continue
             if not self._table.may_stay(client.port, client.target, client.term):
-                self._counts["cut"] += 1
                 client.splice.abort()
         self._holder.routes_changed()
         primary = () if routes.primary is None else (routes.primary,)
@@ -164,7 +131,6 @@ class Gate:
             except BaseException:
                 sock.close()
                 raise
-            self._counts["accepted"] += 1
             client = Client(port, sock)
             self._clients.add(client)
             self._spawn(self._serve(client))
@@ -191,7 +157,6 @@ class Gate:
             try:
                 answer = await self._holder.reach(client, packet)
             except HoldTimeout:
-                self._counts["timed_out"] += 1
                 await self._holder.send_error(client, packet)
                 return
             if packet.kind is not Kind.NEGOTIATION or answer != b"N":
@@ -239,7 +204,6 @@ class Gate:
 
         A CancelRequest under TLS looks like a session here: `RouteTable.pick` finds its server.
         """
-        self._counts["cancels"] += 1
         holder = self._keys.get(packet.cancel_key)
         if holder is not None and holder.target is not None:
             servers = {holder.target}
@@ -262,5 +226,5 @@ class Gate:
             for number, client in enumerate(tuple(self._clients)):
                 if number % _SWEEP_SESSIONS == 0:
                     await asyncio.sleep(0)
-                if client.splice is not None and client.splice.abort_if_dead(self._dead_after):
-                    self._counts["dead_peers"] += 1
+                if client.splice is not None:
+                    client.splice.abort_if_dead(self._dead_after)

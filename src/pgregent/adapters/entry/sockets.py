@@ -61,7 +61,8 @@ async def listen(address: Address) -> socket.socket:
     except (OSError, UnicodeError, OverflowError) as error:
         raise Refused(
             f"the entry point could not listen on {host}:{port}: {error}; choose a free port and "
-            "an address of this machine, or stop the process that uses the port"
+            "an address of this machine, or stop the process that uses the port",
+            "cannot_listen",
         ) from error
     listener.setblocking(False)
     return listener

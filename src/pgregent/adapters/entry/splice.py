@@ -67,12 +67,10 @@ class Splice:
         self._client.abort()
         self._server.abort()
 
-    def abort_if_dead(self, after_seconds: float) -> bool:
-        """Abort, and return True, if a peer has left data unacknowledged for `after_seconds`."""
+    def abort_if_dead(self, after_seconds: float) -> None:
+        """Abort if a peer has left data unacknowledged for `after_seconds`."""
         if any(end.is_dead(after_seconds) for end in (self._client, self._server)):
             self.abort()
-            return True
-        return False
 
     def on_closed(self, end: "_End") -> None:
         """Note that `end` is closed, and close the other end, too."""

@@ -103,20 +103,20 @@ def check_welcome(key: bytes, challenge: bytes, hello: bytes, frame: bytes) -> N
         raise Refused("the peer does not hold the cluster's key")
 
 
-def dialer_session(key: bytes, challenge: bytes, hello: bytes) -> tuple["Signer", "Verifier"]:
-    """Return the dialer's signer and verifier, the counterparts of the acceptor's."""
-    up, down = (_mac(key, direction, challenge, hello) for direction in _DIRECTIONS)
-    return Signer(up), Verifier(down)
+def dialer_session(key: bytes, challenge: bytes, hello: bytes) -> tuple["Direction", "Direction"]:
+    """Return the dialer's direction for sending, and that for receiving."""
+    up, down = (Direction(_mac(key, label, challenge, hello)) for label in _DIRECTIONS)
+    return up, down
 
 
-def acceptor_session(key: bytes, challenge: bytes, hello: bytes) -> tuple["Signer", "Verifier"]:
-    """Return the acceptor's signer and verifier."""
-    up, down = (_mac(key, direction, challenge, hello) for direction in _DIRECTIONS)
-    return Signer(down), Verifier(up)
+def acceptor_session(key: bytes, challenge: bytes, hello: bytes) -> tuple["Direction", "Direction"]:
+    """Return the acceptor's direction for sending, and that for receiving."""
+    up, down = dialer_session(key, challenge, hello)
+    return down, up
 
 
-class Signer:
-    """Authenticates the frames of one direction. As in TLS, the counter itself is not sent."""
+class Direction:
+    """Signs or verifies the frames of one direction. As in TLS, the counter itself is not sent."""
 
     def __init__(self, key: bytes) -> None:
         self._keyed = hmac.new(key, digestmod="sha256")
@@ -124,37 +124,26 @@ class Signer:
 
     def sign(self, payload: bytes) -> bytes:
         """Return the frame of the next payload."""
-        self._counter += 1
-        return _frame_mac(self._keyed, self._counter, payload) + payload
-
-
-class Verifier:
-    """Verifies the frames of one direction: each must be the next one that was signed."""
-
-    def __init__(self, key: bytes) -> None:
-        self._keyed = hmac.new(key, digestmod="sha256")
-        self._counter = 0
+        return self._next_mac(payload) + payload
 
     def verify(self, frame: bytes) -> bytes:
         """Return the payload. Raises Refused for a forged, replayed, reordered or lost frame."""
-        self._counter += 1
         mac, payload = frame[:MAC_BYTES], frame[MAC_BYTES:]
-        expected = _frame_mac(self._keyed, self._counter, payload)
-        if not hmac.compare_digest(mac, expected):
+        if not hmac.compare_digest(mac, self._next_mac(payload)):
             raise Refused(f"frame {self._counter} is forged, replayed or out of order")
         return payload
+
+    def _next_mac(self, payload: bytes) -> bytes:
+        """Return `_mac` of the counter's 8 bytes and the payload, with the key already set up."""
+        self._counter += 1
+        mac = self._keyed.copy()
+        mac.update(struct.pack(">IQI", 8, self._counter, len(payload)) + payload)
+        return mac.digest()
 
 
 def _mac(key: bytes, label: bytes, *parts: bytes) -> bytes:
     message = b"".join(len(part).to_bytes(4, "big") + part for part in (label, *parts))
     return hmac.digest(key, message, "sha256")
-
-
-def _frame_mac(keyed: hmac.HMAC, counter: int, payload: bytes) -> bytes:
-    """Return `_mac` of the counter's 8 bytes and the payload, without setting up the key again."""
-    mac = keyed.copy()
-    mac.update(struct.pack(">IQI", 8, counter, len(payload)) + payload)
-    return mac.digest()
 
 
 def _encode(**fields: object) -> bytes:

@@ -59,7 +59,7 @@ class _Link:
     """One authenticated connection."""
 
     def __init__(
-        self, role: Role, name: str, wire: Wire, session: tuple[auth.Signer, auth.Verifier]
+        self, role: Role, name: str, wire: Wire, session: tuple[auth.Direction, auth.Direction]
     ) -> None:
         self.role = role
         self.name = name

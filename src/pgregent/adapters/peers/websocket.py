@@ -97,7 +97,7 @@ class Wire:
     async def close(self, reason: str) -> None:
         """Send a close frame, so that the peer does not suspect a crash, and free the socket.
 
-        Takes at most GOODBYE_S seconds.
+        Takes at most CLOSE_TIMEOUT_S seconds.
         """
         try:
             with contextlib.suppress(TimeoutError, ConnectionError):

@@ -78,18 +78,23 @@ def without_positions(document: Any) -> Any:
 
 def is_from_pgregent(value: bytes) -> bool:
     """True if the value of a members/<name> key comes from an agent of pgregent."""
-    return _PGREGENT_KEY in _object(value)
+    return _PGREGENT_KEY in parse_object(value)
 
 
 def is_from_patroni(value: bytes) -> bool:
     """True if the value of a members/<name> key certainly comes from Patroni."""
-    found = _object(value)
+    found = parse_object(value)
     return "api_url" in found and _PGREGENT_KEY not in found
 
 
-def _object(value: bytes) -> Mapping[str, Any]:
+def parse(value: str | bytes) -> Any:
+    """Return a key's JSON; None if it is not JSON."""
     try:
-        found: Any = json.loads(value)
+        return json.loads(value)
     except (ValueError, RecursionError):
-        return {}
-    return cast(Document, found) if isinstance(found, dict) else {}
+        return None
+
+
+def parse_object(value: str | bytes) -> Document:
+    """Return a key's JSON object; empty if it has none."""
+    return cast(Document, found) if isinstance(found := parse(value), dict) else {}

@@ -82,7 +82,8 @@ class FailoverKey:
             return False
         if not await self._clear(self._entry):
             raise Refused(
-                "the scheduled switchover was changed concurrently; check it and try again"
+                "the scheduled switchover was changed concurrently; check it and try again",
+                "stale_request",
             )
         return True
 

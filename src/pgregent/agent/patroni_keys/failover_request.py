@@ -4,6 +4,7 @@ import json
 from collections.abc import Mapping
 from typing import Any, cast
 
+from pgregent.agent.patroni_keys import documents
 from pgregent.api.schedule import MAX_OVERDUE_S, ScheduledSwitchover, parse_time, seconds_since
 from pgregent.core.errors import Refused
 from pgregent.core.events import Switchover
@@ -20,12 +21,12 @@ def due_switchover(state: State, value: bytes) -> Switchover | None:
         return None
     register = state.register
     if register is None:
-        raise Refused("there is no primary")
+        raise Refused("there is no primary", "no_primary")
     primary = register.primary.name
     if leader and leader != primary:
-        raise Refused(f"leader name does not match: {primary} is the leader")
+        raise Refused(f"leader name does not match: {primary} is the leader", "leader_mismatch")
     if candidate == primary:
-        raise Refused(f"{candidate} is already the leader")
+        raise Refused(f"{candidate} is already the leader", "already_primary")
     if request.get("scheduled_at") and not _is_due(state, request):
         return None
     return Switchover(register.term, candidate)
@@ -56,24 +57,23 @@ def _is_due(state: State, request: Mapping[str, Any]) -> bool:
     at = parse_time(value)
     if at is None or at.tzinfo is None:
         raise Refused(
-            f"scheduled_at: found {value!r}, expected a time as in 2030-01-01T03:00+01:00"
+            f"scheduled_at: found {value!r}, expected a time as in 2030-01-01T03:00+01:00",
+            "invalid_time",
         )
     late = seconds_since(at)
     if late < 0 or state.settings.paused:
         return False
     if late > MAX_OVERDUE_S:
-        raise Refused(f"the switchover was due at {value} and is {late:.0f} s overdue; dropping it")
+        raise Refused(
+            f"the switchover was due at {value} and is {late:.0f} s overdue; dropping it",
+            "time_in_past",
+        )
     return True
 
 
 def _parse(value: bytes) -> dict[str, Any]:
     text = value.decode(errors="replace").strip()
-    if not text:
-        return {}
-    try:
-        found: Any = json.loads(text)
-    except (ValueError, RecursionError):
-        found = None
+    found: Any = documents.parse(text or "{}")
     if not isinstance(found, dict):
         raise Refused(f'found {text[:80]!r}, expected {{"leader": "n1", "member": "n2"}}')
     return cast(dict[str, Any], found)

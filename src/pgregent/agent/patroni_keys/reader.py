@@ -1,7 +1,6 @@
 """Reads Patroni's keys in the DCS: the cluster's state, and which Patronis and agents are
 running."""
 
-import json
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, cast
@@ -19,8 +18,7 @@ def running_patronis(entries: Entries, base: str, *, leader_counts: bool = True)
 
     Pass `leader_counts=False` where a pgregent agent may have left the key `leader`.
     """
-    prefix = f"{base}/members/"
-    names = {k.removeprefix(prefix): e.value for k, e in entries.items() if k.startswith(prefix)}
+    names = _members(entries, base)
     theirs = {name for name, value in names.items() if not documents.is_from_pgregent(value)}
     if leader_counts and (leader := entries.get(f"{base}/leader")) is not None:
         name = leader.value.decode(errors="replace")
@@ -31,23 +29,26 @@ def running_patronis(entries: Entries, base: str, *, leader_counts: bool = True)
 
 def running_agents(entries: Entries, base: str) -> tuple[str, ...]:
     """Return the members where a pgregent agent is running: its key vanishes when it exits."""
+    members = _members(entries, base).items()
+    return tuple(sorted(name for name, value in members if documents.is_from_pgregent(value)))
+
+
+def _members(entries: Entries, base: str) -> dict[str, bytes]:
     prefix = f"{base}/members/"
-    members = (key for key in entries if key.startswith(prefix))
-    ours = (key for key in members if documents.is_from_pgregent(entries[key].value))
-    return tuple(sorted(key.removeprefix(prefix) for key in ours))
+    return {k.removeprefix(prefix): e.value for k, e in entries.items() if k.startswith(prefix)}
 
 
 def read_patroni_state(entries: Entries, base: str, *, leader_counts: bool = True) -> PatroniState:
     """Return the cluster's state according to Patroni's keys. Malformed keys count as missing."""
-    sync, status = _json(entries, f"{base}/sync"), _json(entries, f"{base}/status")
-    sync_fields = cast(dict[str, Any], sync) if isinstance(sync, dict) else {}
+    sync = documents.parse_object(_text(entries, f"{base}/sync"))
+    status = documents.parse(_text(entries, f"{base}/status"))
     end = cast(dict[str, Any], status).get("optime") if isinstance(status, dict) else status
     return PatroniState(
         running=running_patronis(entries, base, leader_counts=leader_counts),
         system_id=_text(entries, f"{base}/initialize"),
-        primary=str(sync_fields.get("leader") or ""),
+        primary=str(sync.get("leader") or ""),
         wal_end=end if isinstance(end, int) else 0,
-        history=tuple(_parse_history(_json(entries, f"{base}/history"))),
+        history=tuple(_parse_history(documents.parse(_text(entries, f"{base}/history")))),
         leader=_text(entries, f"{base}/leader") if leader_counts else "",
     )
 
@@ -55,14 +56,6 @@ def read_patroni_state(entries: Entries, base: str, *, leader_counts: bool = Tru
 def _text(entries: Entries, key: str) -> str:
     entry = entries.get(key)
     return entry.value.decode(errors="replace") if entry is not None else ""
-
-
-def _json(entries: Entries, key: str) -> Any:
-    entry = entries.get(key)
-    try:
-        return json.loads(entry.value) if entry is not None else None
-    except (ValueError, RecursionError):
-        return None
 
 
 def _parse_history(lines: Any) -> list[EndedTimeline]:

@@ -8,7 +8,7 @@ import asyncio
 import logging
 import math
 import time
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -77,6 +77,7 @@ class PatroniKeyWriter:
             f"{base}/status": lambda: documents.status(node),
             f"{base}/history": lambda: patroni_documents.history(node),
         }
+        self._ephemeral = (self._member, self._leader)
         self._all = (self._member, *self._documents)
         self._written: dict[str, _Written] = {}
         self._is_failing = False
@@ -182,39 +183,39 @@ class PatroniKeyWriter:
 
     async def _update_member_key(self, found: Mapping[str, StoredKey]) -> bool:
         document, old = documents.member(self._node), found.get(self._member)
-        if not self._is_due(self._member, document, old, True):
-            return True
-        value = documents.serialize(document).encode()
-        done = await self._write(self._keys.put(self._member, value, old, ephemeral=True))
-        return self._record_write(self._member, document, done)
+        is_due = self._is_due(self._member, document, old)
+        return not is_due or await self._write(self._member, document, old)
 
     async def _update_primary_keys(self, found: Mapping[str, StoredKey]) -> bool:
         due = {
             key: document
             for key, make in self._documents.items()
-            if self._is_due(key, document := make(), found.get(key), key == self._leader)
+            if self._is_due(key, document := make(), found.get(key))
         }
         guard = await self._primary_condition() if due else None
         for key, document in due.items():
             if guard is None or not (self._node.serving or self._node.is_standby_leader):
                 return False
-            value, ephemeral = documents.serialize(document).encode(), key == self._leader
-            done = await self._write(
-                self._keys.put(key, value, found.get(key), ephemeral=ephemeral, guard=guard)
-            )
-            if not self._record_write(key, document, done):
+            if not await self._write(key, document, found.get(key), guard):
                 return False
         return True
 
-    async def _write(self, put: Coroutine[Any, Any, bool]) -> bool:
+    async def _write(
+        self, key: str, document: Any, found: StoredKey | None, guard: Precondition | None = None
+    ) -> bool:
         """Write a key. Cancelling does not undo a sent request, so `remove_keys` waits for it."""
+        value = documents.serialize(document).encode()
+        put = self._keys.put(key, value, found, ephemeral=key in self._ephemeral, guard=guard)
         self._last_write = asyncio.create_task(put)
-        return await asyncio.shield(self._last_write)
+        if done := await asyncio.shield(self._last_write):
+            rest = documents.without_positions(document)
+            self._written[key] = _Written(value, rest, time.monotonic())
+        return done
 
-    def _is_due(self, key: str, document: Any, found: StoredKey | None, ephemeral: bool) -> bool:
+    def _is_due(self, key: str, document: Any, found: StoredKey | None) -> bool:
         """True if the document has to be stored under the key now."""
         value = documents.serialize(document).encode()
-        if found is None or (ephemeral and not found.held):
+        if found is None or (key in self._ephemeral and not found.held):
             return bool(value)
         if found.value == value:
             return False
@@ -226,14 +227,6 @@ class PatroniKeyWriter:
         ):
             return bool(value)
         return time.monotonic() - last.at >= POSITIONS_S
-
-    def _record_write(self, key: str, document: Any, done: bool) -> bool:
-        if done:
-            value = documents.serialize(document).encode()
-            self._written[key] = _Written(
-                value, documents.without_positions(document), time.monotonic()
-            )
-        return done
 
     async def _primary_condition(self) -> Precondition | None:
         """Return a write condition on the register, if that names this member as the primary.
@@ -281,7 +274,8 @@ async def check_no_patroni(
     if patronis:
         raise Refused(
             f"Patroni is running under the DCS key {base} ({', '.join(patronis)}); stop Patroni on "
-            "all its members first, or choose another scope"
+            "all its members first, or choose another scope",
+            "patroni_running",
         )
     return found
 

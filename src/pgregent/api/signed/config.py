@@ -2,13 +2,14 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from aiohttp import web
 
-from pgregent.api.body import read_object, read_signed
+from pgregent.api.body import Body
 from pgregent.api.configuration import ConfigStore, write_error
-from pgregent.api.responses import json_errors
+from pgregent.api.signed.route import signed_route
 from pgregent.api.signing import EDIT_CONFIG, RELOAD, SHOW_CONFIG
 from pgregent.ports.keyring import Key
 
@@ -21,7 +22,7 @@ class SignedConfig:
     a dynamic configuration is applied, and returns the parameters that need a restart.
 
     The routes return 422 for an invalid configuration, 409 after a concurrent change, 503 if the
-    DCS (for a reload: PostgreSQL) is unreachable, and the errors of `read_signed`.
+    DCS (for a reload: PostgreSQL) is unreachable, and the errors of `signed_route`.
     """
 
     key: Key
@@ -30,23 +31,23 @@ class SignedConfig:
     pending: PendingRestart | None = None
 
     def routes(self) -> list[web.RouteDef]:
-        handlers = {SHOW_CONFIG: self._show, EDIT_CONFIG: self._edit, RELOAD: self._reload}
-        return [web.post(path, json_errors(handler, 422)) for path, handler in handlers.items()]
+        route = partial(signed_route, self.key)
+        return [
+            route(SHOW_CONFIG, self._show, 422),
+            route(EDIT_CONFIG, self._edit, 422, config=dict, version=int),
+            route(RELOAD, self._reload, 422),
+        ]
 
-    async def _show(self, request: web.Request) -> web.Response:
-        await read_signed(request, self.key)
-        body = await read_object(request, optional=True)
+    async def _show(self, body: Body) -> web.Response:
         document, version = await self.stored.read()
         answer: dict[str, Any] = {"config": document, "version": version}
         if body.get("pending_restart") and self.pending is not None:
             answer["pending_restart"] = await self.pending(document)
         return web.json_response(answer)
 
-    async def _edit(self, request: web.Request) -> web.Response:
-        body = await read_signed(request, self.key, config=dict, version=int)
+    async def _edit(self, body: Body) -> web.Response:
         failed = write_error(await self.stored.exchange(body["version"], body["config"]))
         return web.json_response({"stored": True}) if failed is None else failed
 
-    async def _reload(self, request: web.Request) -> web.Response:
-        await read_signed(request, self.key)
+    async def _reload(self, body: Body) -> web.Response:
         return web.json_response({"remarks": list(await self.reload())})

@@ -8,9 +8,9 @@ from aiohttp import web
 
 from pgregent.adapters.faults import freeze, kill_at_once, victims
 from pgregent.adapters.network_partition import addresses, cut_off
-from pgregent.api.body import read_signed
+from pgregent.api.body import Body, invalid_value
 from pgregent.api.node import Node
-from pgregent.api.responses import json_errors, started_response
+from pgregent.api.signed.route import signed_route
 from pgregent.api.signing import DRILL
 from pgregent.api.status import Processes, require_same_run
 from pgregent.core.errors import Refused
@@ -21,46 +21,39 @@ _DELAY_S = 0.1
 """Seconds before the fault is injected, so that the response is sent before this process dies."""
 
 
-class Drill:
-    """The route. It rejects all requests unless the configuration has `pgregent.drill: true`."""
+def routes(node: Node, key: Key, processes: Processes) -> list[web.RouteDef]:
+    """The route rejects all requests unless the configuration has `pgregent.drill: true`."""
 
-    def __init__(self, node: Node, key: Key, processes: Processes) -> None:
-        self._node, self._key, self._processes = node, key, processes
-
-    def routes(self) -> list[web.RouteDef]:
-        return [web.post(DRILL, json_errors(self._post))]
-
-    async def _post(self, request: web.Request) -> web.Response:
-        body = await read_signed(request, self._key, fault=str, started_at=str)
-        fault = body["fault"]
-        if fault not in FAULTS:
-            raise web.HTTPBadRequest(reason=f"expected one of {', '.join(FAULTS)} as the fault")
-        if not self._node.drill:
-            raise Refused(
-                "drills are disabled; set `pgregent.drill: true` to allow killing this member",
-                "drills_disabled",
-            )
-        require_same_run(self._node.state, body["started_at"])
+    async def post(body: Body) -> None:
+        if (fault := body["fault"]) not in FAULTS:
+            raise invalid_value("fault", fault, f"one of {', '.join(FAULTS)}")
+        if not node.drill:
+            why = "drills are disabled; set `pgregent.drill: true` to allow killing this member"
+            raise Refused(why, "drills_disabled")
+        require_same_run(node.state, body["started_at"])
         if fault == "partition":
-            await asyncio.to_thread(lambda: cut_off(self._peer_addresses(), dry_run=True))
-        asyncio.get_running_loop().call_later(_DELAY_S, self._inject, fault)
-        return started_response()
+            await asyncio.to_thread(_isolate, node, dry_run=True)
+        asyncio.get_running_loop().call_later(_DELAY_S, _inject, fault, node, processes)
 
-    def _peer_addresses(self) -> list[str]:
-        """Return the addresses of the other members' hosts. Raises Refused."""
-        records = (peer.record for peer in self._node.state.peers.values())
-        return addresses(record.host for record in records if record is not None and record.host)
+    return [signed_route(key, DRILL, post, fault=str, started_at=str)]
 
-    def _inject(self, fault: str) -> None:
-        if fault == "partition":
-            cut_off(self._peer_addresses())
-            return
-        pids = victims(fault, self._processes())
-        if fault == "freeze":
-            freeze(pids)
-            return
-        own = os.getpid()
-        kill_at_once(pid for pid in pids if pid != own)
-        if own in pids:
-            kill_at_once([own])
-            os._exit(137)  # Process 1 of a container ignores its own SIGKILL.
+
+def _isolate(node: Node, *, dry_run: bool = False) -> None:
+    """Cut this host off from those of the other members. Raises Refused."""
+    hosts = (record.host for record in node.peer_records if record.host)
+    cut_off(addresses(hosts), dry_run=dry_run)
+
+
+def _inject(fault: str, node: Node, processes: Processes) -> None:
+    if fault == "partition":
+        _isolate(node)
+        return
+    pids = victims(fault, processes())
+    if fault == "freeze":
+        freeze(pids)
+        return
+    own = os.getpid()
+    kill_at_once(pid for pid in pids if pid != own)
+    if own in pids:
+        kill_at_once([own])
+        os._exit(137)  # Process 1 of a container ignores its own SIGKILL.

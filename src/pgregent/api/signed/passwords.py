@@ -8,9 +8,10 @@ from collections.abc import Callable, Mapping
 
 from aiohttp import web
 
-from pgregent.api.body import read_signed
+from pgregent.api.body import Body
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
+from pgregent.api.signed.route import signed_route
 from pgregent.api.signing import HAS_PASSWORD
 from pgregent.core.errors import Unavailable
 from pgregent.ports.keyring import Key
@@ -23,13 +24,12 @@ def routes(key: Key, configured: Callable[[], Mapping[str, str]]) -> list[web.Ro
     """`configured` returns each role's password in this member's configuration. The status is 204
     if the request proves the same one, and 409 if not."""
 
-    async def compare(request: web.Request) -> web.Response:
-        body = await read_signed(request, key, user=str, salt=str, proof=str)
+    async def compare(body: Body) -> web.Response:
         expected = _proof(configured().get(body["user"], ""), body["salt"])
         is_same = hmac.compare_digest(expected.encode(), body["proof"].encode(errors="replace"))
         return web.Response(status=204 if is_same else 409)
 
-    return [web.post(HAS_PASSWORD, compare)]
+    return [signed_route(key, HAS_PASSWORD, compare, user=str, salt=str, proof=str)]
 
 
 async def find_obstacle(node: Node, client: SignedClient, user: str, password: str) -> str:

@@ -26,9 +26,9 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.upgrade.pgbackrest import upgrade_stanza
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.api import signing
-from pgregent.api.body import is_set, read_object, read_signed
+from pgregent.api.body import Body, invalid_value, is_set
 from pgregent.api.node import Node
-from pgregent.api.responses import json_errors, started_response
+from pgregent.api.signed.route import require_fields, signed_route
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import CutOver, Event
 from pgregent.core.operations.restore import cut_over_refusal, restore_refusal
@@ -64,13 +64,12 @@ class SignedRestore:
         self._step = ""
 
     def routes(self) -> list[web.RouteDef]:
-        return [web.post(signing.RESTORE, json_errors(self._handle))]
+        fields = {"action": str, "run": str, "after": int, "stopped": list}
+        return [signed_route(self._key, signing.RESTORE, self._handle, **fields)]
 
-    async def _handle(self, request: web.Request) -> web.Response:
-        body = await read_signed(request, self._key, action=str, run=str, after=int, stopped=list)
-        options, run = await read_object(request), body["run"]
-        stopped = tuple(str(name) for name in body["stopped"])
-        undo, register = is_set(options, "undo"), self._node.state.register
+    async def _handle(self, body: Body) -> web.Response | None:
+        run, stopped = body["run"], tuple(str(name) for name in body["stopped"])
+        undo, register = is_set(body, "undo"), self._node.state.register
         if body["after"] != (register.restore.id if register and register.restore else 0):
             raise Refused(
                 "another restore has replaced the cluster in the meantime", "stale_request"
@@ -80,23 +79,23 @@ class SignedRestore:
                 return web.json_response(self._status(run))
             case "cancel":
                 await self._cancel(run)
-                return started_response()
             case "archive":
-                checkpoint = is_set(options, "checkpoint")
+                checkpoint = is_set(body, "checkpoint")
                 return await self._poll(
                     "archive", run, checkpoint, lambda: self._archive(checkpoint)
                 )
             case "plan" | "prepare" as action:
-                given = (await read_signed(request, self._key, wanted=dict))["wanted"]
-                asked = None if undo else RestoreRequest.from_json(given)
+                require_fields(body, wanted=dict)
+                asked = None if undo else RestoreRequest.from_json(body["wanted"])
                 work = self._plan if action == "plan" else self._prepare
                 return await self._poll(action, run, asked, lambda: work(asked, stopped))
             case "cut-over":
-                timeline = (await read_signed(request, self._key, timeline=int))["timeline"]
-                return self._cut_over(body["after"], timeline, stopped, undo)
+                require_fields(body, timeline=int)
+                self._cut_over(body["after"], body["timeline"], stopped, undo)
             case other:
                 expected = "status, cancel, archive, plan, prepare or cut-over"
-                raise web.HTTPBadRequest(reason=f"action: found {other!r}, expected {expected}")
+                raise invalid_value("action", other, expected)
+        return None
 
     def _status(self, run: str) -> Answer:
         register, job = self._node.state.register, self._jobs.get("prepare")
@@ -193,9 +192,7 @@ class SignedRestore:
             )
         return old
 
-    def _cut_over(
-        self, after: int, timeline: int, stopped: tuple[str, ...], undo: bool
-    ) -> web.Response:
+    def _cut_over(self, after: int, timeline: int, stopped: tuple[str, ...], undo: bool) -> None:
         new = prepared(self._server.config)
         if new is None or new.timeline != timeline:
             raise Refused("the prepared data directory is gone: restore again", "not_prepared")
@@ -203,7 +200,6 @@ class SignedRestore:
         if why := cut_over_refusal(self._node.state, event):
             raise Refused(why)
         self._post(event)
-        return started_response()
 
 
 def _describe(new: Prepared) -> Answer:

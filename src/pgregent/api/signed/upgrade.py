@@ -1,9 +1,9 @@
 """Signed requests of `pgregent upgrade`, and the transfer of the new catalogs to the standbys."""
 
 import asyncio
-import ssl
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
+from functools import partial
 from pathlib import Path
 
 from aiohttp import web
@@ -13,10 +13,10 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.upgrade.check import check
 from pgregent.adapters.postgres.upgrade.report import Report
 from pgregent.api import signing
-from pgregent.api.body import is_set, read_object, read_signed
+from pgregent.api.body import Body, invalid_value, is_set
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
-from pgregent.api.responses import json_errors, started_response
+from pgregent.api.signed.route import require_fields, signed_route
 from pgregent.api.status import require_same_run
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import AbortUpgrade, Event, FinishUpgrade, RollBackUpgrade, StartUpgrade
@@ -48,17 +48,16 @@ class SignedUpgrade:
         self._check_step = ""
 
     def routes(self) -> list[web.RouteDef]:
-        handlers = {
-            signing.UPGRADE_CHECK: self._poll_check,
-            signing.UPGRADE: self._change_phase,
-            signing.UPGRADE_FILES: self._send_bundle,
-            signing.BIN_DIR: self._use_bin_dir,
-        }
-        return [web.post(path, json_errors(handler)) for path, handler in handlers.items()]
+        route = partial(signed_route, self._key)
+        return [
+            route(signing.UPGRADE_CHECK, self._poll_check, run=str, bin_dir=str, started_at=str),
+            route(signing.UPGRADE, self._change_phase, action=str, id=int),
+            route(signing.UPGRADE_FILES, self._send_bundle, id=int, offset=int),
+            route(signing.BIN_DIR, self._use_bin_dir, bin_dir=str, started_at=str),
+        ]
 
-    async def _poll_check(self, request: web.Request) -> web.Response:
+    async def _poll_check(self, body: Body) -> web.Response:
         """Start a check, or continue to wait for it. Respond with its step, or with its report."""
-        body = await read_signed(request, self._key, run=str, bin_dir=str, started_at=str)
         state, running = self._node.state, self._check
         if running is None or running.run != body["run"]:
             require_same_run(state, body["started_at"])
@@ -93,17 +92,15 @@ class SignedUpgrade:
                 )
         return report
 
-    async def _change_phase(self, request: web.Request) -> web.Response:
-        body = await read_signed(request, self._key, action=str, id=int)
+    async def _change_phase(self, body: Body) -> None:
         state, upgrade_id = self._node.state, body["id"]
-        optional = await read_object(request)
-        terminate, kept = is_set(optional, "terminate"), str(optional.get("keep") or "")
+        terminate, kept = is_set(body, "terminate"), str(body.get("keep") or "")
         match body["action"]:
             case "check":
                 if why := upgrade_refusal(state, kept):
                     raise Refused(why)
             case "start":
-                to = await read_signed(request, self._key, bin_dir=str, major=int)
+                require_fields(body, bin_dir=str, major=int)
                 if state.register is None or state.register.seq + 1 != upgrade_id:
                     raise Refused(
                         "the cluster has changed in the meantime; try again", "stale_request"
@@ -111,7 +108,7 @@ class SignedUpgrade:
                 if why := upgrade_refusal(state, kept):
                     raise Refused(why)
                 self._post(
-                    StartUpgrade(upgrade_id - 1, to["bin_dir"], to["major"], terminate, kept)
+                    StartUpgrade(upgrade_id - 1, body["bin_dir"], body["major"], terminate, kept)
                 )
             case "abort":
                 self._post(AbortUpgrade(upgrade_id))
@@ -120,9 +117,7 @@ class SignedUpgrade:
             case "rollback":
                 await self._roll_back(upgrade_id)
             case other:
-                expected = "check, start, abort, finish or rollback"
-                raise web.HTTPBadRequest(reason=f"action: found {other!r}, expected {expected}")
-        return started_response()
+                raise invalid_value("action", other, "check, start, abort, finish or rollback")
 
     async def _roll_back(self, upgrade_id: int) -> None:
         if why := rollback_refusal(self._node.state):
@@ -137,9 +132,8 @@ class SignedUpgrade:
             )
         self._post(RollBackUpgrade(upgrade_id, str(config.bin_dir), version.major))
 
-    async def _use_bin_dir(self, request: web.Request) -> web.Response:
+    async def _use_bin_dir(self, body: Body) -> None:
         """Use another minor version from the next start of PostgreSQL on."""
-        body = await read_signed(request, self._key, bin_dir=str, started_at=str)
         config, bin_dir, state = self._server.config, Path(body["bin_dir"]), self._node.state
         require_same_run(state, body["started_at"])
         if not state.running or (state.register and state.register.pending_upgrade):
@@ -151,38 +145,27 @@ class SignedUpgrade:
             )
         if bin_dir.resolve() != config.bin_dir:
             await self._server.use_bin_dir(bin_dir)
-        return started_response()
 
-    async def _send_bundle(self, request: web.Request) -> web.Response:
+    async def _send_bundle(self, body: Body) -> web.Response | None:
         """Respond with a signed chunk, or with 202 if pg_upgrade has not ended yet."""
-        body = await read_signed(request, self._key, id=int, offset=int)
         chunk = await self._server.upgrade.read_bundle(body["id"], body["offset"])
         if chunk is None:
-            return started_response()
+            return None
         signature = signing.sign(self._key, _signed_context(body["id"], body["offset"]), chunk)
         return web.Response(body=chunk, headers={signing.HEADER: signature})
 
 
-@dataclass(frozen=True, slots=True)
-class BundleClient:
-    """Fetches an upgrade's bundle from the primary's agent."""
-
-    key: Key
-    tls: ssl.SSLContext | None
-
-    async def fetch(self, api_url: str, upgrade_id: int, offset: int) -> bytes | None:
-        """See adapters.postgres.upgrade.upgrader.FetchBundle. Raises Unavailable."""
-        fields = {"id": upgrade_id, "offset": offset}
-        reply = await SignedClient(self.key, self.tls).post(api_url, signing.UPGRADE_FILES, fields)
-        covered, signature = _signed_context(upgrade_id, offset), reply.headers.get(signing.HEADER)
-        if reply.status == 202:
-            return None
-        if reply.status == 200 and signing.is_signed(
-            reply.key, covered, reply.body, signature or ""
-        ):
-            return reply.body
-        why = "the response has a wrong signature" if reply.status == 200 else reply
-        raise Unavailable("peer", f"could not fetch the new catalogs from the primary: {why}")
+async def fetch_bundle(
+    client: SignedClient, api_url: str, upgrade_id: int, offset: int
+) -> bytes | None:
+    """See adapters.postgres.upgrade.upgrader.FetchBundle. Raises Unavailable."""
+    reply = await client.post(api_url, signing.UPGRADE_FILES, {"id": upgrade_id, "offset": offset})
+    if reply.status == 202:
+        return None
+    if reply.has_signed_data(_signed_context(upgrade_id, offset)):
+        return reply.body
+    why = "the response has a wrong signature" if reply.status == 200 else reply
+    raise Unavailable("peer", f"could not fetch the new catalogs from the primary: {why}")
 
 
 def _signed_context(upgrade_id: int, offset: int) -> str:

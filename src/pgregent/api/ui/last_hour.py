@@ -4,8 +4,6 @@ from collections import deque
 from typing import NamedTuple
 
 from pgregent.api.node import Node, is_silent
-from pgregent.core import explain
-from pgregent.core.heartbeat import record_of
 
 INTERVAL_S = 5
 """Seconds between two stored readings."""
@@ -62,10 +60,9 @@ def _lags(node: Node) -> dict[str, int]:
     state, end = node.state, node.primary_lsn
     if end is None or state.register is None:
         return {}
-    records = explain.all_records(state, record_of(state))
     return {
         name: max(0, end - record.replay_lsn)
-        for name, record in sorted(records.items())
+        for name, record in sorted(node.records.items())
         if record.incarnation != state.register.primary
         and record.replay_lsn
         and not is_silent(state, record)

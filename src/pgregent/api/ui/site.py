@@ -13,9 +13,9 @@ from pgregent.api.node import Node
 from pgregent.api.patroni_documents import version_of
 from pgregent.api.query_peers import query_peers
 from pgregent.api.server import read_routes
+from pgregent.api.ui import member_actions
 from pgregent.api.ui.files import StaticFiles
 from pgregent.api.ui.last_hour import LastHour
-from pgregent.api.ui.member_actions import MemberActions
 from pgregent.api.ui.streams import Streams
 from pgregent.api.ui.view import ui_address, view
 
@@ -30,7 +30,7 @@ class Site:
     def __init__(self, node: Node, events: Events, forward: SignedClient) -> None:
         self._node, self._events, self._tls = node, events, forward.tls
         self._versions = {node.state.me.name: __version__}
-        self._member_actions = MemberActions(node, forward)
+        self._actions = member_actions.routes(node, forward)
         self._files, self._hour = StaticFiles(), LastHour(node)
         self._streams = Streams(self._initial_events)
         self._changed, self._opened = asyncio.Event(), asyncio.Event()
@@ -39,7 +39,7 @@ class Site:
         stream = web.get("/ui/stream", self._streams.serve, allow_head=False)
         page = read_routes("/ui", self._page)
         files, events = self._files.routes(), self._events.routes()
-        return [*page, stream, *self._member_actions.routes(), *files, *events]
+        return [*page, stream, *self._actions, *files, *events]
 
     async def run(self) -> None:
         """Update the pages until cancelled, then close their connections."""
@@ -94,6 +94,5 @@ class Site:
         return view(self._node, self._events.all(), self._versions)
 
     def _page(self, _: web.Request) -> web.Response:
-        known = (peer.record for peer in self._node.state.peers.values())
-        found = (ui_address(record.api_url) for record in known if record is not None)
+        found = (ui_address(record.api_url) for record in self._node.peer_records)
         return self._files.page(address for address in found if address is not None)

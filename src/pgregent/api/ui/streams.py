@@ -7,9 +7,9 @@ from typing import Any
 
 from aiohttp import web
 
+from pgregent.api.server import WRITE_S
+
 MAX_STREAMS = 32
-WRITE_S = 5.0
-"""Seconds after which a browser that does not read is disconnected."""
 _HEADERS = {
     "Content-Type": "text/event-stream",
     "Cache-Control": "no-store",
