@@ -6,7 +6,7 @@ import pytest
 
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
-from pgregent.config.sections.base import NO_EFFECT
+from pgregent.config.yaml_document import NO_EFFECT
 from pgregent.core.errors import Refused
 from pgregent.migration.scope import load_patroni_config
 from tests.config.test_etcd import LOCAL

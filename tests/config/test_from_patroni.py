@@ -10,18 +10,15 @@ from typing import Any
 import pytest
 import yaml
 
-from pgregent.config.ignored_keys import IGNORED_KEYS
 from pgregent.config.load import check_config
-from pgregent.config.sections.base import NO_EFFECT
-from pgregent.config.unsupported_keys import UNSUPPORTED_KEYS
+from pgregent.config.patroni_keys import IGNORED_KEYS, UNSUPPORTED_KEYS
+from pgregent.config.yaml_document import NO_EFFECT, dotted
 from tests.config.test_load import MINIMAL
 from tests.docs.config_tables import rows
 
 PAGE = Path(__file__).parents[2] / "docs" / "from-patroni.md"
 ROLES = ("superuser", "replication", "rewind")
-REFUSED = sorted(
-    f"{section}.{key}".strip(".") for section, keys in UNSUPPORTED_KEYS.items() for key in keys
-)
+REFUSED = sorted(map(dotted, UNSUPPORTED_KEYS))
 
 
 def named(heading: str, column: int = 0) -> list[str]:

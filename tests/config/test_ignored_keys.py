@@ -4,10 +4,9 @@ from typing import Any
 
 import pytest
 
-from pgregent.config.ignored_keys import IGNORED_KEYS
 from pgregent.config.load import check_config, parse_patroni_dynamic
-from pgregent.config.sections.base import NO_EFFECT
-from pgregent.config.yaml_document import Finding
+from pgregent.config.patroni_keys import IGNORED_KEYS
+from pgregent.config.yaml_document import NO_EFFECT, Finding
 from pgregent.core.errors import Refused
 from tests.config.test_load import MINIMAL
 from tests.config.test_warnings import with_key

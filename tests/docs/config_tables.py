@@ -10,8 +10,9 @@ from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
 from pgregent.config.schema import AgentConfig
-from pgregent.config.sections.base import NO_EFFECT, needs_restart, section_in, spellings
+from pgregent.config.sections.base import needs_restart, section_in, spellings
 from pgregent.config.types import FLAG, DescribedValidator
+from pgregent.config.yaml_document import NO_EFFECT
 
 _ROLE = re.compile(r"\.(superuser|replication|rewind)\.")
 _CHOICES = re.compile(r"[a-z-]+(, [a-z-]+)+")

@@ -18,6 +18,7 @@ from pgregent.adapters.postgres.sql import Server
 from pgregent.agent.facts import attempt, in_own_thread
 from pgregent.agent.open_dcs import tls_context
 from pgregent.agent.settings import build_server_config, load_custom_conf
+from pgregent.api.polling import wait_until
 from pgregent.api.tls import client_context, server_context
 from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded
@@ -32,7 +33,6 @@ from pgregent.core.types.observation import PgState
 
 FILES_S, STEP_S, POOLERS_S = 5.0, 20.0, 5.0
 """Time limits: for reading files, for each of the other steps, and for the poolers' watchers."""
-_POLL_S = 0.05
 _RUNNING = (PgState.PRIMARY, PgState.STANDBY)
 _THREAD = "probes"
 
@@ -179,12 +179,7 @@ async def _ask_poolers(
             name for name, (report, _) in state.poolers.reports.items() if report.checked != number
         ]
 
-    loop = asyncio.get_running_loop()
-    until = loop.time() + POOLERS_S
-    while loop.time() < until:
-        await asyncio.sleep(_POLL_S)
-        if not silent():
-            break
+    await wait_until(lambda: not silent(), POOLERS_S)
     why = "its watcher does not answer, or is of an older release"
     unchecked += [Unchecked(f"pooler {name}", why) for name in silent()]
     reports = (report for report, _ in state.poolers.reports.values() if report.checked == number)

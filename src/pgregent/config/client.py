@@ -16,7 +16,7 @@ import yaml
 from pgregent.config.environment import apply_environment
 from pgregent.config.files import read_document
 from pgregent.config.legacy_keys import rename_etcd, rewrite_legacy_keys
-from pgregent.config.load import check_config, format_errors, read
+from pgregent.config.load import check_config, read, refusal
 from pgregent.config.schema import AgentConfig
 from pgregent.config.yaml_document import Document, Keys
 from pgregent.core.errors import Refused
@@ -66,15 +66,15 @@ def load_client(
     rename_etcd(given)
     apply_environment(given, environ)
     if given.errors:
-        raise Refused(format_errors(where, given.errors))
+        raise refusal(where, given.errors)
     rewrite_legacy_keys(given)
     if not (cluster or given.at(("scope",))):
         raise Refused(f"{where}: scope: missing; set it, or give the cluster's name as an argument")
     text = yaml.safe_dump(_completed(given, cluster, dcs_url))
     config, errors = check_config(text)
     if config is None:
-        located = [given.finding(tuple(error.key.split(".")), error.text) for error in errors]
-        raise Refused(format_errors(where, located))
+        located = [given.finding(tuple(e.key.split(".")), e.text, e.code) for e in errors]
+        raise refusal(where, located)
     return ClientConfig(config, is_member=False)
 
 

@@ -15,11 +15,8 @@ from pgregent.core.timing import (
     stop_server_after,
     suspect_server_after,
 )
+from pgregent.ports.postgres import DISK_PROBE_EVERY, PROBE_TIMEOUT
 
-PROBE_S = 0.2
-"""Seconds to probe a server that has closed its connections."""
-DISK_PROBE_S = 1.0
-"""Seconds until the agent's next test write, which reveals a hung disk."""
 TAKEOVER_S = 0.5
 """A typical value, not a limit: see TAKEOVER."""
 SYNC_SET_CHANGE_S = 0.5
@@ -75,8 +72,8 @@ def estimate_downtime(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
     return (
         Downtime(
             "primary's PostgreSQL or host crashes, and its connections are closed",
-            f"probe {PROBE_S:g} s + takeover",
-            PROBE_S + TAKEOVER_S,
+            f"probe {PROBE_TIMEOUT:g} s + takeover",
+            PROBE_TIMEOUT + TAKEOVER_S,
         ),
         Downtime(
             "primary's host freezes, loses power or is cut off",
@@ -139,10 +136,10 @@ def _asynchronous(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
 
 
 def _disk_hang(own: Pgregent, lease: str = "", lease_seconds: float = 0.0) -> Downtime:
-    limit = DISK_PROBE_S + give_up_fault_after(own.suspect_after)
+    limit = DISK_PROBE_EVERY + give_up_fault_after(own.suspect_after)
     return Downtime(
         "primary's disk hangs",
-        f"probe {DISK_PROBE_S:g} s + 4 × max(suspect_after, 1 s){lease} + takeover",
+        f"probe {DISK_PROBE_EVERY:g} s + 4 × max(suspect_after, 1 s){lease} + takeover",
         limit + lease_seconds + TAKEOVER_S,
     )
 
@@ -161,8 +158,8 @@ def _standby_lost(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
         *((waits,) if dcs.synchronous_mode_strict else ()),
         Downtime(
             f"{one} crashes",
-            f"probe {PROBE_S:g} s + change of synchronous_standby_names",
-            PROBE_S + SYNC_SET_CHANGE_S,
+            f"probe {PROBE_TIMEOUT:g} s + change of synchronous_standby_names",
+            PROBE_TIMEOUT + SYNC_SET_CHANGE_S,
         ),
         Downtime(
             f"{one} freezes or is cut off",

@@ -13,11 +13,12 @@ from typing import Annotated, Any, Literal
 from pydantic import AliasChoices, Field
 
 from pgregent.config.parameters import Parameters, RecoveryConf
-from pgregent.config.sections.base import NO_EFFECT, Flag, Lines, Section
+from pgregent.config.sections.base import Flag, Lines, Section
 from pgregent.config.sections.basebackup import Options
 from pgregent.config.sections.slots import SLOTS_KEYS, Ignored, Slots
 from pgregent.config.sections.standby_cluster import StandbyCluster
 from pgregent.config.types import DURATION, choice, integer, seconds
+from pgregent.config.yaml_document import NO_EFFECT
 
 _INTEGER = re.compile(r"0|[1-9][0-9]{0,17}")
 

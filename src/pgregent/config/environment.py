@@ -14,11 +14,10 @@ import yaml
 from pydantic import SecretStr
 
 from pgregent.config.closest_name import nearest
-from pgregent.config.ignored_keys import IGNORED_KEYS
+from pgregent.config.patroni_keys import IGNORED_KEYS, UNSUPPORTED_DCS, UNSUPPORTED_KEYS
 from pgregent.config.schema import ANY_OTHER, AgentConfig
-from pgregent.config.sections.base import NO_EFFECT, all_keys, plain_type, section_in, spellings
-from pgregent.config.unsupported_keys import UNSUPPORTED_DCS, UNSUPPORTED_KEYS
-from pgregent.config.yaml_document import Document, Finding, Keys
+from pgregent.config.sections.base import all_keys, plain_type, section_in, spellings
+from pgregent.config.yaml_document import NO_EFFECT, Document, Finding, Keys
 
 PREFIXES = ("PGREGENT_", "PATRONI_")
 ETCD = "PATRONI_ETCD_"
@@ -142,8 +141,8 @@ def _reject_unsupported(document: Document, given: Mapping[str, str]) -> None:
             if dcs in reported:
                 continue
             reported.add(dcs)
-            text = f"not supported yet: {UNSUPPORTED_KEYS[''][dcs]}"
-        document.errors.append(Finding(0, "", text, name))
+            text = f"not supported yet: {UNSUPPORTED_KEYS[(dcs,)]}"
+        document.errors.append(Finding(0, "", text, name, code="unsupported_key"))
 
 
 def _apply_variable(
@@ -152,7 +151,7 @@ def _apply_variable(
     file = name + _FILE if setting.is_secret else ""
     if file in given and name in given:
         text = f"{file} is also set: unset one of the two"
-        document.errors.append(Finding(0, "", text, name))
+        document.errors.append(Finding(0, "", text, name, code="conflicting_keys"))
     elif file in given:
         content = _read_secret_file(document, file, given[file])
         if content is not None:
@@ -173,7 +172,7 @@ def _read_secret_file(document: Document, variable: str, path: str) -> str | Non
     except UnicodeDecodeError:
         reason = "not UTF-8 text"
     text = f"could not read the secret from file {path}: {reason}"
-    document.errors.append(Finding(0, "", text, variable))
+    document.errors.append(Finding(0, "", text, variable, code="unreadable_file"))
     return None
 
 
@@ -208,11 +207,7 @@ def _parsed(text: str) -> Any:
 
 @cache
 def _unsupported_variables() -> tuple[str, ...]:
-    keys = [
-        (*section.split("."), key) for section, names in UNSUPPORTED_KEYS.items() for key in names
-    ]
-    found = {name for path in keys for name in _names(tuple(word for word in path if word))}
-    return tuple(found)
+    return tuple(name for keys in UNSUPPORTED_KEYS for name in _names(keys))
 
 
 def _is_unsupported(name: str) -> bool:

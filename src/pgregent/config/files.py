@@ -18,13 +18,17 @@ def read_document(path: Path) -> Document:
         return _read_directory(path) if path.is_dir() else parse_yaml(_read_text(path))
     except OSError as error:
         where = error.filename or path
-        raise Refused(f"could not read configuration file {where}: {error.strerror}") from None
+        raise Refused(
+            f"could not read configuration file {where}: {error.strerror}", "unreadable_file"
+        ) from None
 
 
 def _read_directory(path: Path) -> Document:
     files = sorted(f for f in path.iterdir() if f.suffix in _SUFFIXES and f.is_file())
     if not files:
-        raise Refused(f"configuration directory {path} contains no *.yml or *.yaml file")
+        raise Refused(
+            f"configuration directory {path} contains no *.yml or *.yaml file", "no_configuration"
+        )
     merged, values = Document(), dict[Any, Any]()
     for file in files:
         part = parse_yaml(_read_text(file))
@@ -58,4 +62,6 @@ def _read_text(path: Path) -> str:
         return content.decode()
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
-        raise Refused(f"{path}:{line}: not UTF-8 text: save the file as UTF-8") from None
+        raise Refused(
+            f"{path}:{line}: not UTF-8 text: save the file as UTF-8", "invalid_yaml"
+        ) from None

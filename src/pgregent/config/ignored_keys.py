@@ -1,42 +1,19 @@
 """Removes the keys that Patroni ignores or that have no effect in pgregent, and adds a warning for
 each that says what applies instead."""
 
-from collections.abc import Mapping
-
 from pydantic import BaseModel
 
 from pgregent.config.misspelt_keys import suggest_key
+from pgregent.config.patroni_keys import IGNORED_KEYS, UNSUPPORTED_KEYS
 from pgregent.config.schema import DCS_SECTIONS, AgentConfig
-from pgregent.config.sections.base import NO_EFFECT, all_keys, unknown_keys
-from pgregent.config.unsupported_keys import UNSUPPORTED_KEYS
+from pgregent.config.sections.base import all_keys, unknown_keys
 from pgregent.config.yaml_document import Document, Keys, dotted
 
-_CLONED = "such a member is recloned, and its old data directory is set aside"
-_REWIND = "pgregent passes no custom options to pg_rewind"
-_CLUSTER_WIDE = "set bootstrap.dcs.postgresql.{} instead, which applies to all members"
 _ASYNCHRONOUS = (
     "as with Patroni, a new cluster replicates asynchronously, and a failover can lose commits; "
     'move this key to "bootstrap.dcs.synchronous_mode"'
 )
 
-IGNORED_KEYS: Mapping[str, str] = {
-    "bootstrap.users": "no roles are created, as in Patroni since 4.0: create them with SQL, for "
-    "instance in bootstrap.post_bootstrap",
-    "postgresql.use_pg_rewind": _CLUSTER_WIDE.format("use_pg_rewind"),
-    "postgresql.use_slots": _CLUSTER_WIDE.format("use_slots"),
-    "postgresql.pg_rewind": "pg_rewind connects as postgresql.authentication.rewind, or as the "
-    "superuser",
-    **{
-        f"{section}.{key}": text
-        for section in ("postgresql", "bootstrap.dcs.postgresql")
-        for key, text in {
-            "remove_data_directory_on_rewind_failure": _CLONED,
-            "remove_data_directory_on_diverged_timelines": _CLONED,
-            "rewind": _REWIND,
-        }.items()
-    },
-}
-"""Patroni's keys that have no effect in pgregent, each with what applies instead."""
 
 _STRICT_SECTIONS = ("pgregent", "local", "tags")
 """Sections in which an unknown key is never ignored: it is an error, or a custom tag."""
@@ -70,21 +47,18 @@ def remove_ignored_keys(
         path = (*section, *keys)
         if path[0] in _STRICT_SECTIONS:
             continue
-        if dotted(path[-1:]) in UNSUPPORTED_KEYS.get(dotted(path[:-1]), {}):
+        if path in UNSUPPORTED_KEYS:
             if not document.at(keys):
                 document.pop(keys)  # Switched off, or empty.
             continue
         known = suggest_key(path)
         if dotted(path) in IGNORED_KEYS:
-            document.warn(keys, f"{NO_EFFECT}: {IGNORED_KEYS[dotted(path)]}")
-        elif known is not None and _is_missing(document, known, section):
-            if path[-1] != "synchronous_mode":
-                continue
-            document.warn(keys, f"{NO_EFFECT}: {_ASYNCHRONOUS}")
-        else:
+            document.ignore(keys, IGNORED_KEYS[dotted(path)])
+        elif known is None or not _is_missing(document, known, section):
             hint = _hint(path, known, document.at(keys))
-            document.warn(keys, f"{NO_EFFECT}: unknown key, which Patroni ignores too{hint}")
-        document.pop(keys)
+            document.ignore(keys, f"unknown key, which Patroni ignores too{hint}")
+        elif path[-1] == "synchronous_mode":
+            document.ignore(keys, _ASYNCHRONOUS)
 
 
 def _is_missing(document: Document, known: Keys, section: Keys) -> bool:

@@ -9,7 +9,7 @@ from pgregent.config.environment import ETCD
 from pgregent.config.parameters import is_weak_commit
 from pgregent.config.schema import Postgresql
 from pgregent.config.sections import bootstrap_method, replica_methods
-from pgregent.config.sections.base import NO_EFFECT, key_names
+from pgregent.config.sections.base import key_names
 from pgregent.config.yaml_document import Document, Finding, Keys, dotted
 
 _POSTGRESQL: Keys = ("postgresql",)
@@ -35,7 +35,7 @@ _ETCD = (
 )
 
 _COMMIT = (
-    f"{NO_EFFECT}: synchronous_commit stays on, because acknowledged commits could be lost "
+    "synchronous_commit stays on, because acknowledged commits could be lost "
     "otherwise; set it per session, or per role with ALTER ROLE"
 )
 
@@ -51,7 +51,7 @@ def rename_etcd(document: Document) -> None:
         document.move(old, new)
     else:
         text = "etcd3 is also configured, expected one DCS: remove one of the two"
-        document.errors.append(document.finding(old, text))
+        document.error(old, text, "conflicting_keys")
         document.pop(old)
 
 
@@ -101,9 +101,8 @@ def _resolve_paths(document: Document) -> None:
 def _drop_redundant_hosts(document: Document, section: str, keys: tuple[str, ...]) -> None:
     given = [key for key in keys if document.at((section, key))]
     for key in given[1:]:
-        text = f"{NO_EFFECT}: {section}.{given[0]} is also set and takes precedence, as in Patroni"
-        document.warn((section, key), text)
-        document.pop((section, key))
+        text = f"{section}.{given[0]} is also set and takes precedence, as in Patroni"
+        document.ignore((section, key), text)
 
 
 def _move_credentials(document: Document) -> None:
@@ -190,8 +189,7 @@ def normalise_parameters(document: Document) -> None:
     for section in (_POSTGRESQL, _SHARED):
         commit = (*section, "parameters", "synchronous_commit")
         if is_weak_commit(document.at(commit)):
-            document.warn(commit, _COMMIT)
-            document.pop(commit)
+            document.ignore(commit, _COMMIT)
         restore = (*section, "parameters", "restore_command")
         if document.at(restore):
             document.move(restore, (*section, "recovery_conf", "restore_command"))

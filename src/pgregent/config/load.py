@@ -12,14 +12,14 @@ from pydantic import ValidationError
 from pgregent.config.bounded_json import TooLarge, parse_json
 from pgregent.config.dynamic import Dcs
 from pgregent.config.environment import FULL_CONFIG, apply_environment, full_config_text
-from pgregent.config.error_messages import describe_error, unknown_key_message
+from pgregent.config.error_messages import describe_error, describe_unknown_key
 from pgregent.config.files import read_document
 from pgregent.config.ignored_keys import remove_ignored_keys
 from pgregent.config.legacy_keys import normalise_parameters, rename_etcd, rewrite_legacy_keys
+from pgregent.config.patroni_keys import UNSUPPORTED_DCS
 from pgregent.config.schema import DCS_SECTIONS, AgentConfig
 from pgregent.config.sections.base import unknown_keys
 from pgregent.config.sections.replica_methods import remove_replica_methods
-from pgregent.config.unsupported_keys import UNSUPPORTED_DCS
 from pgregent.config.warnings import dynamic_warnings, file_warnings
 from pgregent.config.yaml_document import Document, Finding, dotted, parse_yaml
 from pgregent.core.errors import Refused
@@ -70,7 +70,10 @@ def read(path: Path | None, environ: Mapping[str, str]) -> ParsedConfig:
     if where:
         return _validate_document(where, parse_yaml(text), {})
     if not (environ.get("PGREGENT_SCOPE") or environ.get("PATRONI_SCOPE")):
-        raise Refused(f"no configuration: name a file, or put its text into PGREGENT_{FULL_CONFIG}")
+        raise Refused(
+            f"no configuration: name a file, or put its text into PGREGENT_{FULL_CONFIG}",
+            "no_configuration",
+        )
     return _validate_document("the environment", Document({}), environ)
 
 
@@ -98,7 +101,7 @@ def load(path: Path | None, environ: Mapping[str, str]) -> Loaded:
     `environment.forget_secrets` afterwards."""
     found = read(path, environ)
     if found.config is None:
-        raise Refused(format_errors(found.where, found.document.errors))
+        raise refusal(found.where, found.document.errors)
     variables = tuple(sorted(set(found.document.variables.values())))
     return Loaded(found.config, tuple(w.format(found.where) for w in found.warnings), variables)
 
@@ -131,7 +134,7 @@ def _validate_dynamic(document: Document, where: str, ignored: list[Finding]) ->
         dcs = Dcs.model_validate(document.value)
     except ValidationError as error:
         first = [describe_error(document, e, Dcs, _DYNAMIC) for e in error.errors()[:FINDINGS_MAX]]
-        raise Refused(format_errors(where, first, error.error_count() - len(first))) from None
+        raise refusal(where, first, error.error_count() - len(first)) from None
     found = (*ignored, *dynamic_warnings(document))
     warnings = [w.format(where) for w in found[:FINDINGS_MAX]]
     if more := len(found) - len(warnings):
@@ -177,10 +180,15 @@ def _ignore_stored(document: Document, stored: Document) -> list[Finding]:
     for keys in list(unknown_keys(Dcs, document.value)):
         if stored.has(keys) and stored.at(keys) == document.at(keys):
             is_shown = len(found) < FINDINGS_MAX
-            what = unknown_key_message(Dcs, _DYNAMIC, keys) if is_shown else "unknown key"
+            what = describe_unknown_key(Dcs, _DYNAMIC, keys)[0] if is_shown else "unknown key"
             found.append(document.finding(keys, f"{what}; ignored, a newer pgregent may use it"))
             document.pop(keys)
     return found
+
+
+def refusal(where: str, errors: Sequence[Finding], more: int = 0) -> Refused:
+    """Return `format_errors` as an exception, with the code of the first error."""
+    return Refused(format_errors(where, errors, more), errors[0].code)
 
 
 def format_errors(where: str, errors: Sequence[Finding], more: int = 0) -> str:
@@ -228,7 +236,7 @@ def _expect_one_dcs(document: Document) -> None:
     ours = [name for name in DCS_SECTIONS if document.at((name,)) is not None]
     for name in ours[1:]:
         text = f"{ours[0]} is also configured, expected one DCS: remove one of the two"
-        document.errors.append(document.finding((name,), text))
+        document.error((name,), text, "conflicting_keys")
     variables = (mistake.variable.lower().split("_") for mistake in document.errors)
     others = {*document.value, *(words[1] for words in variables if len(words) > 1)}
     if not ours and not others & UNSUPPORTED_DCS:
@@ -237,4 +245,4 @@ def _expect_one_dcs(document: Document) -> None:
             "`etcd3: {hosts: [HOST:2379]}`, `consul: {host: HOST:8500}`, "
             "`kubernetes: {namespace: NAME}`, or `local: {path: /…/dcs.sqlite}` on one machine"
         )
-        document.errors.append(Finding(0, "zookeeper", text))
+        document.errors.append(Finding(0, "zookeeper", text, code="missing_key"))

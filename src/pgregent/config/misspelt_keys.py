@@ -3,9 +3,9 @@
 from functools import cache
 
 from pgregent.config.closest_name import nearest
+from pgregent.config.patroni_keys import UNSUPPORTED_KEYS
 from pgregent.config.schema import ANY_OTHER, AgentConfig
 from pgregent.config.sections.base import all_keys
-from pgregent.config.unsupported_keys import UNSUPPORTED_KEYS
 from pgregent.config.yaml_document import Keys
 
 _SIMILARITY = 0.7
@@ -33,7 +33,4 @@ def _common_depth(one: Keys, other: Keys) -> int:
 
 @cache
 def _known() -> tuple[Keys, ...]:
-    unsupported = (
-        (*filter(None, s.split(".")), key) for s, keys in UNSUPPORTED_KEYS.items() for key in keys
-    )
-    return (*(keys for keys in all_keys(AgentConfig) if keys[-1] != ANY_OTHER), *unsupported)
+    return (*(keys for keys in all_keys(AgentConfig) if keys[-1] != ANY_OTHER), *UNSUPPORTED_KEYS)

@@ -22,7 +22,6 @@ from pgregent.config.closest_name import nearest
 from pgregent.config.dynamic import Dcs
 from pgregent.config.parameters import Parameters, RecoveryConf, merge
 from pgregent.config.sections.base import (
-    NO_EFFECT,
     RELOADED,
     AbsolutePath,
     Address,
@@ -55,6 +54,7 @@ from pgregent.config.types import (
     seconds,
     size,
 )
+from pgregent.config.yaml_document import NO_EFFECT
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 
 ANY_OTHER = "(any other)"

@@ -8,9 +8,9 @@ from pydantic import BaseModel
 from pgregent.config.dynamic import Dcs
 from pgregent.config.parameters import RECOVERY, parameter_warnings
 from pgregent.config.schema import AgentConfig
-from pgregent.config.sections.base import NO_EFFECT, all_keys
+from pgregent.config.sections.base import all_keys
 from pgregent.config.timers import default_silence_timeout, member_timing
-from pgregent.config.yaml_document import Document, Finding, Keys
+from pgregent.config.yaml_document import NO_EFFECT, Document, Finding, Keys
 from pgregent.core.timing import RECONNECT_TIME, replaced_after
 
 _LOCAL: Keys = ("postgresql",)

@@ -8,6 +8,9 @@ from typing import Any, TypeVar, cast
 
 import yaml
 
+NO_EFFECT = "no effect"
+"""The description of a key that is accepted but ignored begins with these words."""
+
 _DEPTH_MAX = 30
 _NO_BREAK_SPACE = "\xa0"
 
@@ -21,6 +24,7 @@ class Finding:
 
     `line` counts from 1; 0 means no particular line. `variable` is the environment variable that
     the value came from, "" for the file. `file` is set if the configuration has several files.
+    `code` is an error's kind, as in core.errors.Refused.
     """
 
     line: int
@@ -28,6 +32,7 @@ class Finding:
     text: str
     variable: str = ""
     file: str = ""
+    code: str = ""
 
     def format(self, where: str) -> str:
         """Format the finding as one line. `where` names the configuration, such as its file."""
@@ -53,12 +58,12 @@ class Document:
     warnings: list[Finding] = field(default_factory=list[Finding])
     variables: dict[Keys, str] = field(default_factory=dict[Keys, str])
 
-    def finding(self, keys: Keys, text: str) -> Finding:
+    def finding(self, keys: Keys, text: str, code: str = "") -> Finding:
         """Return a finding located at the key's line or variable, or else at its section's."""
         if variable := _nearest_around(self.variables, keys):
-            return Finding(0, dotted(keys), text, variable)
+            return Finding(0, dotted(keys), text, variable, code=code)
         line, file = _nearest_around(self.lines, keys), _nearest_around(self.files, keys)
-        return Finding(line or 0, dotted(keys), text, file=file or "")
+        return Finding(line or 0, dotted(keys), text, file=file or "", code=code)
 
     def at(self, keys: Keys) -> Any:
         """Return the value at the path `keys`, or None."""
@@ -74,6 +79,14 @@ class Document:
 
     def warn(self, keys: Keys, text: str) -> None:
         self.warnings.append(self.finding(keys, text))
+
+    def error(self, keys: Keys, text: str, code: str) -> None:
+        self.errors.append(self.finding(keys, text, code))
+
+    def ignore(self, keys: Keys, why: str) -> None:
+        """Remove a key that has no effect, with a warning."""
+        self.warn(keys, f"{NO_EFFECT}: {why}")
+        self.pop(keys)
 
     def pop(self, keys: Keys) -> Any:
         """Remove the key `keys` and return its value, or None."""
@@ -124,29 +137,27 @@ def dotted(keys: Keys) -> str:
 
 def parse_yaml(text: str) -> Document:
     """Parse the text. Syntax errors are added to the document's `errors`."""
-    document = Document()
-    loader = yaml.SafeLoader(text)
+    document, loader = Document(), yaml.SafeLoader(text)
     try:
         node = loader.get_single_node()  # pyright: ignore[reportUnknownMemberType, reportUnknownVariableType]
-        if node is None:
-            document.errors.append(Finding(0, "", "the file is empty"))
-            return document
-        _record_lines(document, node, ())  # pyright: ignore[reportUnknownArgumentType]
-        document.value = loader.construct_document(node)  # pyright: ignore
+        line, why = 0, "the file is empty"
+        if node is not None:
+            _record_lines(document, node, ())  # pyright: ignore[reportUnknownArgumentType]
+            document.value = loader.construct_document(node)  # pyright: ignore
+            if isinstance(document.at(()), dict):
+                return document
+            kind = "a list" if isinstance(document.at(()), list) else "a single value"
+            line, why = 1, f"found {kind}, expected a mapping of sections"
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         line = mark.line + 1 if mark else 0
         why = f"not valid YAML: {error.problem}{_no_break_space_hint(text, line)}"
-        document.errors.append(Finding(line, "", why))
     except (yaml.YAMLError, ValueError, RecursionError) as error:
         reason = "nested too deeply" if isinstance(error, RecursionError) else str(error)
-        document.errors.append(Finding(0, "", f"not valid YAML: {reason}"))
+        line, why = 0, f"not valid YAML: {reason}"
     finally:
         loader.dispose()  # pyright: ignore[reportUnknownMemberType]
-    if not document.errors and not isinstance(document.value, dict):
-        kind = "a list" if isinstance(document.value, list) else "a single value"
-        text = f"found {kind}, expected a mapping of sections"
-        document.errors.append(Finding(1, "", text))
+    document.errors.append(Finding(line, "", why, code="invalid_yaml"))
     return document
 
 
@@ -173,7 +184,9 @@ def _record_lines(document: Document, node: yaml.Node, path: Keys) -> None:
         name, line = str(key.value), key.start_mark.line + 1
         if name in seen and name != "<<":
             text = f"given twice, first in line {seen[name]}"
-            document.duplicates.append(Finding(line, dotted((*path, name)), text))
+            document.duplicates.append(
+                Finding(line, dotted((*path, name)), text, code="duplicate_key")
+            )
         seen[name] = line
         document.lines[(*path, name)] = line
         _record_lines(document, value, (*path, name))

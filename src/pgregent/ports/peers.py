@@ -75,15 +75,3 @@ class Peers(Protocol):
         A newer payload replaces one not sent yet. Raises Bug above the maximum frame size.
         """
         ...
-
-    def reasons(self) -> Mapping[str, str]:
-        """Tell for each peer that is not connected why, in one sentence."""
-        ...
-
-    async def start(self) -> None:
-        """Begin to dial; before this, nothing is sent or accepted."""
-        ...
-
-    async def close(self) -> None:
-        """Say goodbye to every peer and free everything, within about a second."""
-        ...

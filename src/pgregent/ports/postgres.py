@@ -16,6 +16,11 @@ from pgregent.core.types.register import Position, Restore, Upgrade
 FOLLOWED = "the other cluster"
 """The name of the Upstream that a standby cluster follows."""
 
+PROBE_TIMEOUT = 0.2
+"""Seconds that a probe of a server may take, on top of the two round trips that it needs."""
+DISK_PROBE_EVERY = 1.0
+"""Seconds between the test writes that reveal a hung disk."""
+
 AUTH_FILE_MARK = b"; kept up to date by pgregent"
 """Ends the agent's line in PgBouncer's auth_file; PgBouncer ignores what follows the password."""
 

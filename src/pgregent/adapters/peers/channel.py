@@ -157,10 +157,12 @@ class PeerChannel:
         self._start_dialers()
 
     def reasons(self) -> Mapping[str, str]:
+        """Tell for each peer that is not connected why, in one sentence."""
         absent = [n for n in self._peers if (Role.PEER, n) not in self._links]
         return {name: self._why_absent(name) for name in absent}
 
     async def start(self) -> None:
+        """Begin to dial; before this, nothing is sent or accepted."""
         connector = http.connector(self._tls, force_close=True)
         trace = aiohttp.TraceConfig()
         trace.on_request_redirect.append(_refuse_redirect)
@@ -170,6 +172,7 @@ class PeerChannel:
         self._start_dialers()
 
     async def close(self) -> None:
+        """Say goodbye to every peer and free everything, within about a second."""
         session, self._session = self._session, None
         if session is None:
             return

@@ -21,8 +21,7 @@ from pgregent.agent.settings import (
 from pgregent.config.initdb_hba import initdb_hba
 from pgregent.config.load import ParsedConfig, read
 from pgregent.config.schema import AgentConfig
-from pgregent.config.sections.base import NO_EFFECT
-from pgregent.config.yaml_document import Document, Finding, Keys
+from pgregent.config.yaml_document import NO_EFFECT, Document, Finding, Keys
 from pgregent.core.errors import Refused
 
 WOULD_START = "would start with these settings"

@@ -16,8 +16,8 @@ from pgregent.config.load import ParsedConfig
 from pgregent.config.parameters import CLUSTER_WIDE
 from pgregent.config.redact import HIDDEN, is_secret_name, mask_secrets
 from pgregent.config.schema import ANY_OTHER, AgentConfig
-from pgregent.config.sections.base import NO_EFFECT, spellings
-from pgregent.config.yaml_document import Document, Keys, dotted
+from pgregent.config.sections.base import spellings
+from pgregent.config.yaml_document import NO_EFFECT, Document, Keys, dotted
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 
 _PGREGENT_DEFAULT = "pgregent's default"

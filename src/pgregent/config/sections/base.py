@@ -12,10 +12,7 @@ from pydantic.fields import FieldInfo
 from pydantic_core import PydanticCustomError
 
 from pgregent.config.types import ABSOLUTE, FLAG, HOST_PORT, LINES, NAME, SECRET, TEXT, HostPort
-from pgregent.config.yaml_document import Keys
-
-NO_EFFECT = "no effect"
-"""The description of a key that is accepted but ignored begins with these words."""
+from pgregent.config.yaml_document import NO_EFFECT, Keys
 
 RELOADED = object()
 """Marks a key or a section whose changes take effect on a reload. All other keys need a restart of

@@ -4,10 +4,9 @@ from collections.abc import Mapping
 from datetime import date, datetime
 from typing import Any, cast
 
-from pgregent.config.sections.base import NO_EFFECT
 from pgregent.config.sections.replica_methods import command_arguments
 from pgregent.config.types import parameter_text
-from pgregent.config.yaml_document import Document, Keys, display_value
+from pgregent.config.yaml_document import NO_EFFECT, Document, Keys, display_value
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 
 _KEY: Keys = ("bootstrap", "method")
@@ -33,8 +32,7 @@ def inline_section(document: Document) -> None:
         return
     section: Keys = ("bootstrap", str(name))
     if name == "initdb" or document.at((*section, "command")) is None:
-        document.warn(_KEY, f"{NO_EFFECT}: without a `command`, initdb creates the cluster")
-        document.pop(_KEY)
+        document.ignore(_KEY, "without a `command`, initdb creates the cluster")
     else:
         document.put(_KEY, _restoration(document, section), like=_KEY)
         document.pop(section)
@@ -84,4 +82,4 @@ def _text(value: object) -> str:
 
 def _add_error(document: Document, key: Keys, expected: str) -> None:
     text = f"found {display_value(key, document.at(key))}, expected {expected}"
-    document.errors.append(document.finding(key, text))
+    document.error(key, text, "invalid_value")

@@ -6,7 +6,6 @@ from typing import Annotated, Self
 from pydantic import BeforeValidator, Field, model_validator
 
 from pgregent.config.sections.base import (
-    NO_EFFECT,
     AbsolutePath,
     Flag,
     Name,
@@ -25,6 +24,7 @@ from pgregent.config.types import (
     matching,
     split_url,
 )
+from pgregent.config.yaml_document import NO_EFFECT
 
 
 def _split(value: object) -> object:

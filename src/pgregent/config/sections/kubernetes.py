@@ -6,8 +6,9 @@ from typing import Annotated, Any
 
 from pydantic import BeforeValidator, Field
 
-from pgregent.config.sections.base import NO_EFFECT, AbsolutePath, Flag, Section, Text
+from pgregent.config.sections.base import AbsolutePath, Flag, Section, Text
 from pgregent.config.types import matching, split_url
+from pgregent.config.yaml_document import NO_EFFECT
 
 _SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _DNS_LABEL = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"

@@ -7,8 +7,9 @@ from typing import Annotated, Literal, Self, cast
 
 from pydantic import Field, PlainValidator, model_validator
 
-from pgregent.config.sections.base import NO_EFFECT, AbsolutePath, Flag, Section, config_error
+from pgregent.config.sections.base import AbsolutePath, Flag, Section, config_error
 from pgregent.config.types import SCALAR, DescribedValidator, Scalar, choice, integer
+from pgregent.config.yaml_document import NO_EFFECT
 
 _LEVELS = ("debug", "info", "warning", "error", "critical")
 _MODE_MAX = 0o777

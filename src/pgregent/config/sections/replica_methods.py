@@ -6,7 +6,6 @@ from typing import Annotated, Any, cast
 
 from pydantic import PlainValidator
 
-from pgregent.config.sections.base import NO_EFFECT
 from pgregent.config.yaml_document import Document, Keys
 from pgregent.ports.postgres import ReplicaMethod
 
@@ -43,8 +42,7 @@ def _take_section(document: Document, name: object) -> object:
 def remove_replica_methods(document: Document) -> None:
     """Remove the methods from a dynamic configuration that Patroni wrote."""
     if document.has((*_OWN, KEY)):
-        document.warn((*_OWN, KEY), f"{NO_EFFECT}: each member sets this in its own file")
-        document.pop((*_OWN, KEY))
+        document.ignore((*_OWN, KEY), "each member sets this in its own file")
 
 
 def _methods(value: object) -> tuple[ReplicaMethod, ...]:

@@ -9,7 +9,6 @@ from pydantic import BeforeValidator, Field, model_validator
 
 from pgregent import __version__
 from pgregent.config.sections.base import (
-    NO_EFFECT,
     RELOADED,
     AbsolutePath,
     Flag,
@@ -19,6 +18,7 @@ from pgregent.config.sections.base import (
     config_error,
 )
 from pgregent.config.types import choice, integer
+from pgregent.config.yaml_document import NO_EFFECT
 
 _HOST_NAME = re.compile(r"(?!-)[A-Za-z0-9-]{1,63}(\.[A-Za-z0-9-]{1,63})*\.?")
 _SERVER: Mapping[str, Mapping[str, str]] = {
@@ -35,8 +35,7 @@ def _allowlist(value: object) -> tuple[str, ...]:
     items = cast(object, value.split(",") if isinstance(value, str) else value)
     if not isinstance(items, list | tuple):
         raise ValueError(expected)
-    found = [_network(item, expected) for item in cast(list[object], items)]
-    return tuple(found)
+    return tuple(_network(item, expected) for item in cast(list[object], items))
 
 
 def _network(item: object, expected: str) -> str:
@@ -53,17 +52,12 @@ def _headers(value: object) -> Mapping[str, str]:
     expected = "a mapping of header to value, as in `X-Frame-Options: DENY`"
     if not isinstance(value, dict):
         raise ValueError(expected)
-    found: dict[str, str] = {}
-    for name, text in cast(dict[object, object], value).items():
-        if not isinstance(name, str) or not _HEADER_NAME.fullmatch(name):
+    headers = cast(dict[object, object], value).items()
+    for name, text in headers:
+        is_name = isinstance(name, str) and _HEADER_NAME.fullmatch(name)
+        if not is_name or type(text) not in (str, int) or not str(text).isprintable():
             raise ValueError(expected)
-        if isinstance(text, bool) or not isinstance(text, str | int):
-            raise ValueError(expected)
-        line = str(text)
-        if not line.isprintable():
-            raise ValueError(expected)
-        found[name] = line
-    return found
+    return {str(name): str(text) for name, text in headers}
 
 
 Headers = Annotated[Mapping[str, str], BeforeValidator(_headers)]

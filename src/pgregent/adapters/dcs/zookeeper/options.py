@@ -5,7 +5,6 @@ import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import reduce
-from operator import or_
 from typing import Any
 
 from kazoo.security import ACL, Id, Permissions  # pyright: ignore[reportMissingTypeStubs]
@@ -36,7 +35,7 @@ def acl(options: ZookeeperOptions) -> list[Any] | None:
     """Return the ACL for new znodes; None: open to everybody."""
     entries: list[Any] = []
     for principal, permissions in options.set_acls.items():
-        bits = reduce(or_, (getattr(Permissions, name) for name in permissions))
+        bits = reduce(int.__or__, (int(getattr(Permissions, name)) for name in permissions))
         scheme, colon, rest = principal.partition(":")
         if not colon or scheme not in SCHEMES:
             scheme, rest = "x509", principal

@@ -13,12 +13,13 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.core.errors import Refused
 from pgregent.core.types.observation import Fault, Postgres, Problem
+from pgregent.ports.postgres import DISK_PROBE_EVERY
 
 MIN_FREE_BYTES = 32 << 20
 """The minimum free space for a start or a promotion, each of which writes a new WAL segment."""
 _NO_ANSWER = "no response"
 WAL_IDLE_AFTER = 0.4
-WRITE_EVERY = 1.0
+WRITE_EVERY = DISK_PROBE_EVERY
 """A test write is made once WAL has not advanced for WAL_IDLE_AFTER seconds, and then every
 WRITE_EVERY seconds. Advancing WAL already shows that the disk works, however slowly."""
 

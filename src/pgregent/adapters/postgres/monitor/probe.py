@@ -6,10 +6,8 @@ from contextlib import asynccontextmanager
 
 from pgregent.adapters import dns, round_trips
 from pgregent.adapters.postgres import sql
-from pgregent.ports.postgres import Answer
+from pgregent.ports.postgres import PROBE_TIMEOUT, Answer
 
-PROBE_TIMEOUT = 0.2
-"""Seconds on top of the two round trips that a probe needs."""
 DNS_TIMEOUT_S = 3.0
 _PROTOCOL = 3 << 16
 _CANNOT_CONNECT_NOW = b"C57P03\0"
