@@ -31,7 +31,7 @@ def test_a_duplicate_address_is_logged_once_until_it_changes(
     for _ in range(3):
         agent.on_peer(message_from("n3", "192.0.2.11", 5432))
     (message,) = caplog.messages
-    assert "n3 reports the same PostgreSQL address as this member (192.0.2.11:5432)" in message
+    assert message.startswith("n3 ") and "192.0.2.11:5432" in message
     agent.on_peer(message_from("n3", "192.0.2.13", 5432))
     agent.on_peer(message_from("n3", "192.0.2.11", 5432))
     assert len(caplog.messages) == 2

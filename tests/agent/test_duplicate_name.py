@@ -46,8 +46,9 @@ def entries(name: str, url: str) -> dict[str, Versioned]:
 
 
 async def test_a_name_that_is_in_use_is_refused(url: str) -> None:
-    with pytest.raises(Refused, match=f"there is already a node named 'n2' running, at {url}"):
+    with pytest.raises(Refused, match=f"'n2'.*{url}") as refused:
         await check_name_unused("n2", "demo", KEYS, entries("n2", url), None)
+    assert refused.value.code == "name_in_use"
 
 
 async def test_another_member_at_the_stored_address_is_not_a_duplicate(url: str) -> None:

@@ -79,8 +79,9 @@ def test_a_file_that_cannot_be_written_changes_nothing(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     configure_log(Log(format="%(message)s"))
-    with pytest.raises(Refused, match=r"log\.dir: could not open /.*absent/pgregent\.log: No such"):
+    with pytest.raises(Refused, match=r"^log\.dir: .*absent/pgregent\.log") as refused:
         configure_log(Log.model_validate({"dir": str(tmp_path / "absent"), "level": "error"}))
+    assert refused.value.code == "unwritable_file"
     log.info("still here")
     assert logged_lines(capsys) == ["still here"]
 

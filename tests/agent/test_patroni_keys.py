@@ -370,7 +370,7 @@ async def test_refused_where_patroni_runs(local: LocalDcs, keys: dict[str, Any],
         await local.put(f"{BASE}/{key}", value.encode())
     with pytest.raises(Refused) as refused:
         await check_no_patroni(local, KEYS, "p3")
-    assert f"Patroni is running under the DCS key {BASE} ({who}); stop" in str(refused.value)
+    assert refused.value.code == "patroni_running" and f"{BASE} ({who})" in str(refused.value)
 
 
 async def test_refused_until_agents_have_a_primary(
@@ -380,14 +380,14 @@ async def test_refused_until_agents_have_a_primary(
     await local.put(f"{BASE}/members/p1", THEIRS.encode())
     adopted = replace(REGISTER, seq=7, round=7)
     assert isinstance(await local.cas(KEYS.register, 0, encode(adopted)), CasDone)
-    with pytest.raises(Refused, match=r"Patroni is running under .* \(p1\)"):
+    with pytest.raises(Refused, match=rf"{BASE} \(p1\)"):
         await check_no_patroni(local, KEYS, "p3")
     await check_no_patroni(local, KEYS, "p3", guarded=True)
     await local.put(KEYS.register, encode(NEXT_TERM))
     caplog.clear()
     await check_no_patroni(local, KEYS, "p3")
-    assert "Patroni is running in this scope as p1; stop it" in caplog.text
-    with pytest.raises(Refused, match=r"Patroni is running under .* \(p1\)"):
+    assert [(r.levelname, r.args) for r in caplog.records] == [("ERROR", ("p1",))]
+    with pytest.raises(Refused, match=rf"{BASE} \(p1\)"):
         await check_no_patroni(local, KEYS, "p1")
 
 

@@ -146,9 +146,8 @@ async def test_an_invalid_configuration_is_rejected(
 @pytest.mark.parametrize("verb", ["PATCH", "PUT"])
 @pytest.mark.parametrize("body", [b"{", b"[]", b"{}", b"5", b"\xff", b"[" * 100_000])
 async def test_a_body_that_is_no_object(there: Agent, verb: str, body: bytes) -> None:
-    status, answer = await there.ask(verb, body)
-    assert status == 400
-    assert "expected a non-empty JSON object" in answer["error"]
+    assert (await there.ask(verb, body))[0] == 400
+    assert await there.stored() == INITIAL
 
 
 @pytest.mark.parametrize("verb", ["PATCH", "PUT"])
@@ -182,20 +181,20 @@ class Raced(MemoryDcs):
 
 
 @pytest.mark.parametrize(
-    ("result", "status", "words"),
+    ("result", "status", "cause"),
     [
-        (CasConflict(), 409, "the configuration was changed concurrently"),
-        (CasUnknown("no reply"), 503, "may or may not have been stored (no reply)"),
+        (CasConflict(), 409, "config_changed"),
+        (CasUnknown("no reply"), 503, "outcome_unknown"),
     ],
 )
 async def test_a_conflict_or_an_unknown_outcome_is_reported(
-    tmp_path: Path, result: CasResult, status: int, words: str
+    tmp_path: Path, result: CasResult, status: int, cause: str
 ) -> None:
     dcs = Raced()
     async with agent(dcs, tmp_path) as asked:
         dcs.result = result
         code, answer = await asked.ask("PATCH", {"ttl": 40})
-        assert (code, words in answer["error"]) == (status, True)
+        assert (code, answer["code"]) == (status, cause)
         assert await asked.ask("GET") == (200, INITIAL)
 
 
@@ -232,14 +231,15 @@ async def test_a_body_beyond_the_limits(there: Agent, body: Any, words: str) -> 
 
 async def test_only_the_first_errors_are_listed(there: Agent) -> None:
     status, answer = await there.ask("PATCH", MANY)
-    assert status == 422
-    assert answer["error"].startswith("15000 errors in the new configuration, showing the first 30")
-    assert answer["error"].count("unknown key") == FINDINGS_MAX
+    assert (status, answer["code"]) == (422, "unknown_key")
+    assert answer["error"].startswith(f"{len(MANY)} ")
+    assert answer["error"].count("unknown_key_") == FINDINGS_MAX
 
 
 def test_only_the_first_unknown_keys_in_the_dcs_are_named() -> None:
     warnings = parse_stored(json.dumps(MANY), "the DCS").warnings
-    assert warnings[FINDINGS_MAX:] == ("the DCS: 14970 more warnings",)
+    (rest,) = warnings[FINDINGS_MAX:]
+    assert f" {len(MANY) - FINDINGS_MAX} " in rest
 
 
 async def test_the_event_loop_validates_nothing(

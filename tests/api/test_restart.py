@@ -110,14 +110,14 @@ async def test_a_restart_is_over_when_a_primary_serves_again() -> None:
 
 async def test_an_aborted_restart_reports_the_reason() -> None:
     async with agent(serving(), in_steps(begins, aborts)) as asked:
-        assert await asked.ask("/restart", {}) == (503, "restart failed: an election has begun")
+        assert await asked.ask("/restart", {}) == (503, f"restart failed: {asked.state.why}")
+        assert asked.code == "operation_failed"
 
 
 async def test_a_restart_that_takes_long() -> None:
     async with agent(serving(), begins) as asked:
-        code, text = await asked.ask("/restart", {"timeout": 1})
-        assert code == 503
-        assert text.startswith("postgres is still starting: ")
+        code, _ = await asked.ask("/restart", {"timeout": 1})
+        assert (code, asked.code) == (503, "still_running")
 
 
 async def test_a_rejected_restart_reports_the_reason() -> None:
@@ -147,10 +147,10 @@ async def test_conditions(conditions: dict[str, Any], holds: bool) -> None:
         "pending_restart": {"max_connections": ("100", "200")},
     }
     async with agent(serving(), in_steps(begins, starts, opens), **known) as asked:
-        code, text = await asked.ask("/restart", conditions)
+        code, _ = await asked.ask("/restart", conditions)
         assert (code == 200) == holds
         assert (asked.events == [Restart()]) == holds
-        assert holds or text == "restart conditions are not satisfied"
+        assert holds or asked.code == "conditions_not_met"
 
 
 async def test_no_restart_without_pending_parameters_or_a_known_version() -> None:
@@ -205,8 +205,8 @@ async def test_a_restart_is_scheduled_once_and_cancelled() -> None:
 
 async def test_no_restart_is_scheduled_in_a_pause() -> None:
     async with agent(primary(paused=True)) as asked:
-        refused = await asked.ask("/restart", {"schedule": LATER})
-        assert refused == (500, "Can't schedule restart in the paused state")
+        code, _ = await asked.ask("/restart", {"schedule": LATER})
+        assert (code, asked.code) == (500, "paused")
 
 
 # --- reinitialize --------------------------------------------------------------------------------
@@ -243,8 +243,8 @@ async def test_an_aborted_reinitialize_reports_the_reason() -> None:
         state.operations.reinit, state.why = None, "an election has begun"
 
     async with agent(healthy_standby(), in_steps(waits, no_more)) as asked:
-        message = "reinitialize failed: an election has begun"
-        assert await asked.ask("/reinitialize") == (503, message)
+        assert await asked.ask("/reinitialize") == (503, f"reinitialize failed: {asked.state.why}")
+        assert asked.code == "operation_failed"
 
 
 async def test_a_slow_reinitialize_counts_as_started(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -96,7 +96,7 @@ async def test_a_change_of_an_older_version_is_refused_also_when_it_is_sent_agai
     _, now = await there.ask(SHOW_CONFIG, {})
     await there.ask(EDIT_CONFIG, {"config": INITIAL, "version": now["version"]})
     code, answer = await there.ask(EDIT_CONFIG, first)
-    assert (code, "was changed concurrently" in answer["error"]) == (409, True)
+    assert (code, answer["code"]) == (409, "config_changed")
     assert await there.stored() == INITIAL
 
 
@@ -104,7 +104,8 @@ async def test_an_invalid_configuration_is_rejected(there: Agent) -> None:
     _, shown = await there.ask(SHOW_CONFIG, {})
     asked = {"config": {**CHANGED, "ttl": "long"}, "version": shown["version"]}
     code, answer = await there.ask(EDIT_CONFIG, asked)
-    assert (code, 'ttl: found "long", expected' in answer["error"]) == (422, True)
+    assert (code, answer["code"]) == (422, "invalid_value")
+    assert "ttl: " in answer["error"] and '"long"' in answer["error"]
     assert await there.stored() == INITIAL
 
 
@@ -135,7 +136,7 @@ async def test_a_request_with_another_key_is_rejected(there: Agent, path: str) -
 )
 async def test_a_body_that_is_not_understood(there: Agent, asked: Any) -> None:
     code, answer = await there.ask(EDIT_CONFIG, asked)
-    assert (code, "config (an object), version (an integer)" in answer["error"]) == (400, True)
+    assert code == 400 and "config" in answer["error"] and "version" in answer["error"]
     assert await there.stored() == INITIAL
 
 

@@ -22,7 +22,7 @@ async def test_each_request_counts_once() -> None:
         async def ask(body: bytes, key: bytes = KEY) -> tuple[int, str]:
             url, mac = f"http://{LOOPBACK}:{port}{SCHEDULE}", sign(key, SCHEDULE, body)
             async with session.post(url, data=body, headers={HEADER: mac}) as answer:
-                return answer.status, (await answer.json()).get("error", "")
+                return answer.status, (await answer.json()).get("code", "")
 
         def body(action: str, **asked: Any) -> bytes:
             reported = status(subject, dict)
@@ -34,7 +34,7 @@ async def test_each_request_counts_once() -> None:
         assert await ask(restart) == (202, "")
         assert status(subject, dict)["scheduled_restart"] == {"schedule": LATER}
         subject.scheduled_restart = None
-        assert (await ask(restart))[0] == 409
+        assert await ask(restart) == (409, "stale_request")
         assert subject.scheduled_restart is None, "it was withdrawn, and stays so"
 
         assert await ask(body("switchover", leader="n1", scheduled_at=LATER)) == (202, "")
@@ -42,7 +42,7 @@ async def test_each_request_counts_once() -> None:
         assert at is not None
         assert later.switchover == ScheduledSwitchover(at, "n1", "")
         past = await ask(body("switchover", leader="n1", scheduled_at=PAST))
-        assert past == (409, "Cannot schedule switchover in the past")
-        assert (await ask(body("restart")))[0] == 409
+        assert past == (409, "time_in_past")
+        assert await ask(body("restart")) == (409, "invalid_time")
         assert (await ask(body("restart", schedule=LATER, role="x")))[0] == 400
         assert (await ask(body("reinitialize", schedule=LATER)))[0] == 400

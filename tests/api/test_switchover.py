@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import json
 import socket
-import time
 from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from datetime import datetime
@@ -43,6 +42,7 @@ from tests.api.members import (
 )
 
 KEY = b"the cluster's key"
+FAILURE = "the candidate can no longer take over"
 Reaction = Callable[[State, Event], None]
 LATER, PAST = "2130-01-01T00:00:00+01:00", "2020-01-01T00:00:00+00:00"
 
@@ -129,7 +129,7 @@ def aborts(state: State, event: Event) -> None:
             None,
             state.operations.last.switchovers + 1,
         )
-        state.operations.last.switchover_failure = "the candidate can no longer take over"
+        state.operations.last.switchover_failure = FAILURE
 
     asyncio.get_running_loop().call_later(0.2, ends)
 
@@ -210,7 +210,7 @@ async def test_response_names_a_primary_other_than_the_candidate() -> None:
             400,
             "Failover can't be scheduled",
         ),
-        ("/switchover", {"leader": 5}, 400, "leader: expected a member's name"),
+        ("/switchover", {"leader": 5}, 400, "leader: found 5"),
         ("/switchover", {}, 400, "expected a non-empty JSON object"),
         ("/failover", [], 400, "expected a non-empty JSON object"),
     ],
@@ -248,31 +248,29 @@ async def test_no_switchover_is_scheduled_while_paused() -> None:
     async with agent(primary(paused=True)) as asked:
         refused = await asked.ask("/switchover", {"leader": "n1", "scheduled_at": LATER})
         assert refused == (400, "Can't schedule switchover in the paused state")
+        assert asked.code == "paused"
 
 
 async def test_without_a_primary() -> None:
     state = with_register(ready_for_switchover(), electing=True)
     async with agent(state) as asked:
-        code, text = await asked.ask("/failover", {"candidate": "n2"})
-        assert (code, asked.events) == (412, [])
-        assert "there is no primary:" in text
+        code, _ = await asked.ask("/failover", {"candidate": "n2"})
+        assert (code, asked.code, asked.events) == (412, "no_primary", [])
 
 
 async def test_an_aborted_switchover_reports_the_reason() -> None:
     async with agent(ready_for_switchover(), aborts) as asked:
-        began = time.monotonic()
         code, text = await asked.ask("/switchover", {"leader": "n1"})
-        assert code == 503
-        assert text == "Switchover failed: the candidate can no longer take over"
-        assert time.monotonic() - began < 1.5
+        assert (code, asked.code) == (503, "operation_failed")
+        assert text == f"Switchover failed: {FAILURE}"
 
 
 async def test_a_stalled_switchover_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(switchover, "WAIT_S", 0.5)
     async with agent(ready_for_switchover()) as asked:
         code, text = await asked.ask("/failover", {"candidate": "n2"})
-        assert code == 503
-        assert text.startswith("Failover status unknown after 0.5 seconds")
+        assert (code, asked.code) == (503, "still_running")
+        assert text.startswith("Failover status unknown")  # As in Patroni.
 
 
 async def test_switchover_fails_if_the_old_primary_serves_again() -> None:

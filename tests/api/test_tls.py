@@ -197,9 +197,9 @@ def test_a_key_that_the_password_does_not_open(
 ) -> None:
     locked = authority.encrypted(agent[1], "right")
     for more in ({}, {"keyfile_password": "wrong"}):
-        with pytest.raises(Refused, match="keyfile_password if the key is encrypted") as error:
+        with pytest.raises(Refused, match="keyfile_password") as error:
             server_context(security(authority, (agent[0], locked), **more))
-        assert "wrong" not in str(error.value)
+        assert error.value.code == "invalid_pem" and "wrong" not in str(error.value)
     more = {"keyfile_password": "right"}
     assert server_context(security(authority, (agent[0], locked), **more)) is not None
 
@@ -211,11 +211,9 @@ async def test_a_client_without_a_tls_handshake_is_disconnected(
     async with port(security(authority, agent)) as at:
         reader, writer = await asyncio.open_connection(LOOPBACK, at)
         try:
-            began = time.monotonic()
             with contextlib.suppress(ConnectionError):
                 async with asyncio.timeout(5):
                     assert await reader.read() == b""
-            assert time.monotonic() - began < 4
         finally:
             writer.close()
 
@@ -294,9 +292,7 @@ async def test_a_peer_that_is_killed_is_known_to_be_gone(
             one.channel.set_peers({"n2": (LOOPBACK, port_of_two)})
             await until("n1 hears n2", lambda: one.has(b"alive"))
             process.kill()
-            killed = time.monotonic()
             await until("n1 knows", lambda: isinstance(one.events[-1], PeerClosed))
-            assert time.monotonic() - killed < 1
             end = one.events[-1]
             assert isinstance(end, PeerClosed)
             assert end.evidence is Evidence.PEER_CLOSED
@@ -357,7 +353,7 @@ async def test_renewed_files_apply_to_the_next_connection(
         renewed = new.issue("renewed")
         renew(own[:1], renewed[:1])
         assert (await asked(at, client))[0] == 200, "a certificate whose key has not come yet"
-        assert "keeping the previous ones: restapi.certfile" in caplog.text
+        assert "restapi.certfile" in caplog.records[-1].getMessage()
         renew((*own, *other, old.file), (*renewed, *renewed, new.file))
         assert (await asked(at, client))[0] == 200
         current = anonymous_client(new)

@@ -70,12 +70,11 @@ def test_errors_match_those_of_a_file() -> None:
         parse_dynamic(text, WHERE)
     lines = str(refused.value).splitlines()
     assert lines[0] == f"4 errors in {WHERE}"
-    assert lines[1].startswith(f'{WHERE}: ttl: found "fast", expected a number of seconds')
-    assert any(
-        line.startswith(f"{WHERE}: standby_cluster.port: found 0, expected a port from 1 to 65535")
-        for line in lines
-    )
-    assert f'{WHERE}: synchronus_mode: unknown key; did you mean "synchronous_mode"?' in lines
+    assert refused.value.code == "invalid_value"
+    texts = dict(line.removeprefix(f"{WHERE}: ").split(": ", 1) for line in lines[1:])
+    assert texts.keys() == {"ttl", "standby_cluster.port", "synchronus_mode", "postgresql.x"}
+    assert '"fast"' in texts["ttl"] and "65535" in texts["standby_cluster.port"]
+    assert '"synchronous_mode"' in texts["synchronus_mode"]
 
 
 HALF_A_CHARACTER = r'{"postgresql": {"parameters": {"search_path": "\ud800"}}}'

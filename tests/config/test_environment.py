@@ -1,5 +1,6 @@
 """Settings from the environment."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -176,9 +177,11 @@ def test_errors_name_the_variable(file: Path, name: str, value: str, words: str)
 
 
 def test_a_secret_given_in_both_ways_is_refused(file: Path) -> None:
-    text = refused(file, PATRONI_SUPERUSER_PASSWORD="s3cret", PATRONI_SUPERUSER_PASSWORD_FILE="/x")
-    assert "PATRONI_SUPERUSER_PASSWORD_FILE is also set" in text
-    assert "s3cret" not in text
+    name = "PATRONI_SUPERUSER_PASSWORD"
+    with pytest.raises(Refused, match=f"^{name}: .*{name}_FILE") as error:
+        load(file, {name: "s3cret", f"{name}_FILE": "/x"})
+    assert error.value.code == "conflicting_keys"
+    assert "s3cret" not in str(error.value)
 
 
 def test_errors_show_no_secret_of_the_environment(file: Path) -> None:
@@ -199,22 +202,23 @@ def test_misspelt_variables_get_a_warning_and_others_none(file: Path) -> None:
         "PATH": "/bin",
     }
     loaded = load(file, environ)
-    assert loaded.warnings == (
-        "PATRONI_POSTGRESQL_DATADIR: unknown variable; did you mean PATRONI_POSTGRESQL_DATA_DIR?",
-        "PGREGENT_SUPERUSER_PASSWRD: unknown variable; did you mean PGREGENT_SUPERUSER_PASSWORD?",
-    )
+    assert [re.findall("[A-Z_]{2,}", warning) for warning in loaded.warnings] == [
+        ["PATRONI_POSTGRESQL_DATADIR", "PATRONI_POSTGRESQL_DATA_DIR"],
+        ["PGREGENT_SUPERUSER_PASSWRD", "PGREGENT_SUPERUSER_PASSWORD"],
+    ]
     assert loaded.variables == ()
 
 
 def test_a_complete_configuration_without_a_file(file: Path) -> None:
     environ = {"PATRONI_CONFIGURATION": MINIMAL, "PATRONI_NAME": "other"}
     assert load(None, environ).config.name == "n1"
-    warnings = load(file, environ).warnings
-    assert warnings == ("PATRONI_CONFIGURATION: ignored, because a configuration file is given",)
+    (warning,) = load(file, environ).warnings
+    assert warning.startswith("PATRONI_CONFIGURATION: ")
     with pytest.raises(Refused, match=r"^PGREGENT_CONFIGURATION:2: name: found 5"):
         load(None, {"PGREGENT_CONFIGURATION": MINIMAL.replace("name: n1", "name: 5")})
-    with pytest.raises(Refused, match="no configuration: name a file"):
+    with pytest.raises(Refused, match="PGREGENT_CONFIGURATION") as error:
         load(None, {})
+    assert error.value.code == "no_configuration"
 
 
 def test_secrets_are_forgotten_and_nothing_else() -> None:

@@ -57,7 +57,7 @@ def test_an_error_names_its_file(directory: Path) -> None:
 def test_a_warning_names_its_file(directory: Path) -> None:
     (directory / "20-more.yml").write_text("postgresql: {pg_hba: [host all all all md5]}\n")
     (warning,) = load(directory, {}).warnings
-    assert warning.startswith(f"{directory}/20-more.yml:1: postgresql.pg_hba.0: md5 also accepts")
+    assert warning.startswith(f"{directory}/20-more.yml:1: postgresql.pg_hba.0: ")
 
 
 def test_config_check_reads_a_directory(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:

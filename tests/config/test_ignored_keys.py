@@ -1,5 +1,6 @@
 """Keys that Patroni ignores, or that have no effect here: each gets a warning or an error."""
 
+import re
 from typing import Any
 
 import pytest
@@ -10,6 +11,11 @@ from pgregent.config.yaml_document import NO_EFFECT, Finding
 from pgregent.core.errors import Refused
 from tests.config.test_load import MINIMAL
 from tests.config.test_warnings import with_key
+
+
+def keys_in(finding: Finding) -> list[str]:
+    """Return the keys that the finding's text quotes."""
+    return re.findall(r'["`]([\w.]+)["`]', finding.text)
 
 
 def found(key: str, value: Any = "x") -> tuple[bool, Finding]:
@@ -26,27 +32,20 @@ def test_an_ignored_key_gets_one_warning(key: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("key", "hint"),
+    ("key", "suggested"),
     [
-        ("ttl", '; did you mean "bootstrap.dcs.ttl"?'),
-        ("restapi.metrics", ""),
-        ("postgresql.bin_dri", '; did you mean "postgresql.bin_dir"?'),
-        ("postgresql.work_mem", "; PostgreSQL parameters belong under `parameters`"),
-        (
-            "bootstrap.dcs.pg_hba",
-            '; did you mean "bootstrap.dcs.postgresql.pg_hba"? Without any, all roles may log in '
-            "by password",
-        ),
-        ("postgresql.listen_addresses", "; PostgreSQL parameters belong under `parameters`"),
+        ("ttl", ["bootstrap.dcs.ttl"]),
+        ("restapi.metrics", []),
+        ("postgresql.bin_dri", ["postgresql.bin_dir"]),
+        ("postgresql.work_mem", ["parameters"]),
+        ("bootstrap.dcs.pg_hba", ["bootstrap.dcs.postgresql.pg_hba"]),
+        ("postgresql.listen_addresses", ["parameters"]),
     ],
 )
-def test_an_unknown_key_gets_one_warning(key: str, hint: str) -> None:
+def test_an_unknown_key_gets_one_warning(key: str, suggested: list[str]) -> None:
     accepted, warning = found(key)
-    assert accepted
-    assert (warning.key, warning.text) == (
-        key,
-        f"{NO_EFFECT}: unknown key, which Patroni ignores too{hint}",
-    )
+    assert accepted and warning.text.startswith(NO_EFFECT)
+    assert (warning.key, keys_in(warning)) == (key, suggested)
 
 
 @pytest.mark.parametrize(
@@ -64,13 +63,13 @@ def test_an_unknown_key_gets_one_warning(key: str, hint: str) -> None:
 def test_a_key_whose_loss_would_be_dangerous_is_refused(key: str, suggested: str) -> None:
     accepted, error = found(key)
     assert not accepted
-    assert (error.key, error.text) == (key, f'unknown key; did you mean "{suggested}"?')
+    assert (error.key, error.code, keys_in(error)) == (key, "unknown_key", [suggested])
 
 
 def test_a_misplaced_synchronous_mode_says_what_it_costs() -> None:
     accepted, warning = found("postgresql.synchronous_mode", "on")
     assert accepted
-    assert 'can lose commits; move this key to "bootstrap.dcs.synchronous_mode"' in warning.text
+    assert keys_in(warning) == ["bootstrap.dcs.synchronous_mode"] and "commits" in warning.text
 
 
 def test_nothing_is_lost_if_the_right_key_is_given_too() -> None:
@@ -91,7 +90,7 @@ def test_roles_of_the_environment_are_not_created() -> None:
     config, (warning,) = check_config(MINIMAL, environ)
     assert config is not None
     assert warning.variable == "PATRONI_approle_PASSWORD"
-    assert "no roles are created" in warning.text
+    assert IGNORED_KEYS["bootstrap.users"] in warning.text
 
 
 def test_patronis_dynamic_configuration_may_have_ignored_keys() -> None:

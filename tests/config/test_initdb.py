@@ -24,11 +24,11 @@ def test_options_are_passed_on() -> None:
 def test_what_pgregent_sets_itself_is_refused_also_abbreviated(given: str) -> None:
     config, why = options(f"[{given}]")
     assert config is None
-    assert "which pgregent sets itself" in why
+    assert repr(given.partition(":")[0]) in why
 
 
 @pytest.mark.parametrize("given", ["wal-segsize: 48", "wal-segsize", "wal-seg: 2048"])
 def test_a_segment_size_that_initdb_would_refuse(given: str) -> None:
     config, why = options(f"[{given}]")
     assert config is None
-    assert "a power of two from 1 to 1024" in why
+    assert repr(given.partition(":")[0]) in why and "1024" in why

@@ -1,5 +1,6 @@
 """Patroni's older key locations, short forms and implicit defaults."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -7,10 +8,12 @@ import pytest
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
 from pgregent.config.types import HostPort
+from pgregent.config.yaml_document import NO_EFFECT
 from pgregent.ports.postgres import ReplicaMethod
 from tests.config.test_load import MINIMAL
 
 LISTEN = "listen: 127.0.0.1:5432"
+ROLES = "postgresql.authentication"
 REST = 'restapi: {listen: "127.0.0.1:8008"}'
 
 
@@ -44,12 +47,11 @@ def test_connect_address_is_derived_from_the_other_section() -> None:
     text = MINIMAL.replace(LISTEN, "listen: '*:5433'").replace("127.0.0.1:8008", "db1:8008")
     config, warnings = read(text)
     assert config.postgresql.address == HostPort("db1", 5433)
-    assert warnings == [
-        "postgresql.connect_address: not set: using db1:5433, derived from restapi.listen"
-    ]
+    (warning,) = warnings
+    assert re.match("postgresql.connect_address: .*db1:5433.*restapi.listen", warning)
     config, warnings = read(text.replace("'*:5433'", "db1:5433\n  connect_address: 0.0.0.0:5433"))
     assert config.postgresql.address == HostPort("db1", 5433)
-    assert "found the wildcard address" in warnings[0]
+    assert re.match("postgresql.connect_address: .*0.0.0.0:5433", warnings[0])
 
 
 def test_a_host_without_an_address_is_refused() -> None:
@@ -83,13 +85,13 @@ def test_only_the_replication_password_is_needed() -> None:
     superuser = "    superuser: {username: postgres, password: s3cret-one}\n"
     config, warnings = read(MINIMAL.replace(superuser, ""))
     assert config.postgresql.authentication.superuser.username == "postgres"
-    assert warnings == ["postgresql.authentication.superuser.username: not set: using postgres"]
+    assert [w.partition(":")[0] for w in warnings] == [f"{ROLES}.superuser.username"]
     _, (warning,) = read(MINIMAL.replace(two, ""))
-    assert "the agents have no key" in warning
+    assert warning.startswith(f"{ROLES}.replication: ") and "pgregent.key" in warning
     login = {"PATRONI_RESTAPI_USERNAME": "admin", "PATRONI_RESTAPI_PASSWORD": "s3cret"}
     config, found = check_config(MINIMAL.replace(two, ""), login)
     assert config is None
-    assert "derive their key from it" in found[0].text
+    assert found[0].key == f"{ROLES}.replication.password" and "pgregent.key" in found[0].text
 
 
 def test_a_password_of_digits_is_text() -> None:
@@ -142,15 +144,13 @@ def test_recovery_conf_and_its_place_among_the_parameters() -> None:
     config, warnings = read(MINIMAL + shared)
     assert (config.restore_command(config.bootstrap.dcs), warnings) == ("b", [])
     _, warnings = read(MINIMAL + "  recovery_conf: {recovery_target_time: now}\n")
-    assert "no effect: the agent sets this parameter" in warnings[0]
+    assert warnings[0].startswith(f"postgresql.recovery_conf.recovery_target_time: {NO_EFFECT}")
 
 
 def test_initdb_makes_a_cluster_where_the_method_has_no_command() -> None:
     for method in ("initdb", "barman"):
         _, warnings = read(MINIMAL + f"bootstrap: {{method: {method}}}\n")
-        assert warnings == [
-            "bootstrap.method: no effect: without a `command`, initdb creates the cluster"
-        ]
+        assert [w.split(": ")[:2] for w in warnings] == [["bootstrap.method", NO_EFFECT]]
 
 
 RESTORE = "bootstrap: {{method: mine, mine: {{command: {}, colour: 1, recovery_conf: {}}}}}\n"
@@ -164,7 +164,7 @@ def test_a_command_that_restores_a_backup() -> None:
     assert found.method.command == ("a", "b", "--colour=1")
     assert found.recovery == {"recovery_target_time": "2026-12-18 16:52:00+01:00"}
     key = "bootstrap.mine.recovery_conf.recovery_target_action"
-    assert warnings == [f"{key}: no effect: recovery always ends with a promotion"]
+    assert [w.split(": ")[:2] for w in warnings] == [[key, NO_EFFECT]]
 
 
 @pytest.mark.parametrize(
@@ -198,9 +198,8 @@ def test_keys_may_be_directly_below_the_root() -> None:
 def test_the_last_duplicate_key_wins() -> None:
     config, warnings = read("scope: a\n" + MINIMAL)
     assert config.scope == "demo"
-    assert warnings == [
-        "scope: given twice, first in line 1: the last value is used, as in Patroni"
-    ]
+    (warning,) = warnings
+    assert re.match("scope: .*line 1", warning)
 
 
 def test_mappings_in_the_environment_may_lack_their_braces() -> None:

@@ -121,13 +121,17 @@ def test_all_errors_are_reported_at_once_with_their_lines(tmp_path: Path) -> Non
     with pytest.raises(Refused) as refused:
         load_config(file)
     lines = str(refused.value).splitlines()
+    assert refused.value.code == "invalid_value"
     assert lines[0] == f"4 errors in {file}"
-    assert lines[1] == f"{file}:2: name: found 5, expected a name (put it in quotes)"
-    assert lines[2].startswith(f"{file}:5: postgresql.data_dir: missing")
-    assert lines[3] == f'{file}:7: postgresql.data_dri: unknown key; did you mean "data_dir"?'
-    assert lines[4].startswith(
-        f'{file}:12: pgregent.suspect_after: found "fast", expected a number'
-    )
+    assert [line.split(": ")[:2] for line in lines[1:]] == [
+        [f"{file}:2", "name"],
+        [f"{file}:5", "postgresql.data_dir"],
+        [f"{file}:7", "postgresql.data_dri"],
+        [f"{file}:12", "pgregent.suspect_after"],
+    ]
+    assert '"data_dir"' in lines[3] and '"fast"' in lines[4]
+    codes = [error.code for error in check_config(text)[1]]
+    assert codes == ["invalid_value", "missing_key", "unknown_key", "invalid_value"]
 
 
 @pytest.mark.parametrize(
@@ -265,7 +269,7 @@ def test_each_error_says_where_and_what(
 def test_an_unsupported_dcs_is_one_error(name: str) -> None:
     text = MINIMAL.replace("local: {path: /srv/demo/dcs.sqlite}", f"{name}: {{hosts: [a:2379]}}")
     assert one_error(text)[1] == name
-    assert "not supported yet" in one_error(text)[2]
+    assert check_config(text)[1][0].code == "unsupported_key"
 
 
 def test_tags_of_ones_own_are_kept_beside_the_known_ones() -> None:
@@ -308,14 +312,17 @@ def test_a_no_break_space_is_reported() -> None:
 
 
 def test_unreadable_files_are_refused(tmp_path: Path) -> None:
-    with pytest.raises(Refused, match="No such file"):
-        load_config(tmp_path / "absent.yml")
-    with pytest.raises(Refused, match=r"contains no \*\.yml or \*\.yaml file"):
-        load_config(tmp_path)
     binary = tmp_path / "binary.yml"
     binary.write_bytes(b"a: 1\n# caf\xe9\n")
-    with pytest.raises(Refused, match=r"binary\.yml:2: not UTF-8"):
-        load_config(binary)
+    (tmp_path / "empty").mkdir()
+    for name, named, code in (
+        ("absent.yml", "absent.yml", "unreadable_file"),
+        ("empty", "empty", "no_configuration"),
+        ("binary.yml", "binary.yml:2", "invalid_yaml"),
+    ):
+        with pytest.raises(Refused, match=f"{tmp_path}/{named}") as refused:
+            load_config(tmp_path / name)
+        assert refused.value.code == code
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,7 @@
 """PostgreSQL's parameters: what is translated, dropped, warned about, and who wins."""
 
+import re
+
 import pytest
 
 from pgregent.adapters.postgres import conf_format
@@ -7,6 +9,7 @@ from pgregent.adapters.postgres.conf_format import OWNED_PARAMETERS
 from pgregent.adapters.postgres.server_config import FIXED_PARAMETERS
 from pgregent.config.load import check_config
 from pgregent.config.parameters import CLUSTER_WIDE, MANAGED, merge, parameter_warnings
+from pgregent.config.yaml_document import NO_EFFECT
 from tests.config.test_load import MINIMAL
 
 
@@ -27,7 +30,9 @@ def test_wal_keep_size_wins_over_segments() -> None:
     parameters, warnings = local("wal_keep_segments: 8, wal_keep_size: 1GB")
     assert parameters == {"wal_keep_size": "1GB"}
     assert len(warnings) == 1
-    assert "wal_keep_size is also set and takes precedence" in warnings[0]
+    assert re.match(
+        "postgresql.parameters.wal_keep_segments: ignored: .*wal_keep_size", warnings[0]
+    )
 
 
 def test_names_have_no_case() -> None:
@@ -48,7 +53,7 @@ def test_managed_parameters_are_dropped_with_a_warning_if_they_differ() -> None:
     parameters, warnings = local("hot_standby: on, wal_log_hints: off, port: 5433")
     assert parameters == {}
     assert ["wal_log_hints" in w or "port" in w for w in warnings] == [True, True]
-    assert "sets it itself to on" in warnings[0]
+    assert re.match(r"postgresql.parameters.wal_log_hints: ignored: .*\bon\b", warnings[0])
 
 
 def test_what_adapters_rely_on_is_dropped_here() -> None:
@@ -112,7 +117,7 @@ def test_weak_synchronous_commit_is_ignored(value: str) -> None:
     parameters, warnings = local(f"synchronous_commit: {value}")
     assert parameters == {}
     assert len(warnings) == 1
-    assert "no effect: synchronous_commit stays on" in warnings[0]
+    assert warnings[0].startswith(f"postgresql.parameters.synchronous_commit: {NO_EFFECT}")
     assert local("synchronous_commit: remote_apply") == ({"synchronous_commit": "remote_apply"}, [])
 
 

@@ -89,6 +89,6 @@ def test_their_warnings(name: str) -> None:
     assert "history file" in warnings[1]
     assert "interrupted cp" in warnings[1]
     assert "pgregent wal-archive push" in warnings[1]
-    assert "initdb's lines come first" in warnings[2]
+    assert "bootstrap.pg_hba: " in warnings[2] and "bootstrap.initdb" in warnings[2]
     assert "scram-sha-256" in warnings[3]
     assert "<data_dir>.pgregent/socket" in warnings[5]

@@ -84,19 +84,20 @@ async def test_the_server_of_a_pod(
     server: ApiServer, connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
-    with pytest.raises(Refused, match="run this in a pod, or set url"):
+    with pytest.raises(Refused, match=r"^kubernetes\.url: ") as refused:
         await connect(url=None)
+    assert refused.value.code == "not_in_a_pod"
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT", str(server.port))
     await cas_must_succeed(await connect(url=None), KEY, 0, b"x")
 
 
 async def test_unusable_credentials(connect: Connect, tmp_path: Path) -> None:
-    with pytest.raises(Refused, match=r"kubernetes\.token_file: could not read"):
-        await connect(token_file=str(tmp_path / "absent"))
     (tmp_path / "two").write_text("s3cret\nlines")
-    with pytest.raises(Refused, match="has no token"):
-        await connect(token_file=str(tmp_path / "two"))
+    for name, code in (("absent", "unreadable_file"), ("two", "invalid_token")):
+        with pytest.raises(Refused, match=f"^kubernetes.token_file: .*{name}") as refused:
+            await connect(token_file=str(tmp_path / name))
+        assert refused.value.code == code
     await until_refused(await connect(cacert=str(Authority(tmp_path).file)), "could not verify")
 
 
@@ -246,8 +247,9 @@ async def test_no_cluster_is_created_in_patronis_scope(
     earlier = await connect()
     metadata = {"name": "demo-config", "annotations": {"initialize": "7301234567890123456"}}
     server.ask("POST", f"{namespace.path}/{kind}", {"metadata": metadata})
-    with pytest.raises(Refused, match=f"belongs to a Patroni cluster.* {kind}/demo-config"):
+    with pytest.raises(Refused, match=f" {kind}/demo-config") as refused:
         await connect()
+    assert refused.value.code == "scope_of_patroni"
     await earlier.put(KEY, b"an existing cluster keeps its DCS")
     assert KEY in await (await connect()).read(KEY)
     assert "second primary" in next(r for r in caplog.records if r.levelno == logging.ERROR).message

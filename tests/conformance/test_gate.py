@@ -397,10 +397,8 @@ async def test_holds_until_a_primary_comes(stage: Staging, postgres: Postgres) -
     s.gate.set_routes(Routes(None, 1, reason="An election runs."))
     work = asyncio.ensure_future(connect(postgres, s.gate.rw_address))
     await eventually(lambda: s.gate.held == 1)
-    began = time.monotonic()
     s.gate.set_routes(Routes(postgres.address, 2))
-    async with await work:
-        assert time.monotonic() - began < 1
+    async with await within(work):
         assert s.gate.held == 0
 
 
