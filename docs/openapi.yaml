@@ -1062,7 +1062,7 @@ components:
       description: >-
         The cause of a refusal. Unlike the message, it is the same in all releases. It is absent if the status or the
         input that the message names is the cause.
-      example: stale_request
+      example: state_changed
     Configuration:
       type: object
       description: "Patroni's dynamic configuration; docs/configuration.md has its keys under bootstrap.dcs"

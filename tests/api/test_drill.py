@@ -75,7 +75,7 @@ async def test_no_fault_is_injected_unless_drills_are_enabled(postmaster: int) -
     async with agent(postmaster, allowed=False) as ask:
         assert await ask("postgres", NOW) == (409, "drills_disabled")
     async with agent(postmaster, allowed=True) as ask:
-        assert await ask("postgres", "an earlier start") == (409, "stale_request")
+        assert await ask("postgres", "an earlier start") == (409, "state_changed")
         assert (await ask("disk", NOW))[0] == 400
         assert is_alive(postmaster)
         assert await ask("postgres", NOW) == (202, "")

@@ -117,7 +117,7 @@ async def test_an_aborted_restart_reports_the_reason() -> None:
 async def test_a_restart_that_takes_long() -> None:
     async with agent(serving(), begins) as asked:
         code, _ = await asked.ask("/restart", {"timeout": 1})
-        assert (code, asked.code) == (503, "still_running")
+        assert (code, asked.code) == (503, "timed_out")
 
 
 async def test_a_rejected_restart_reports_the_reason() -> None:

@@ -102,7 +102,7 @@ async def test_a_restart_request_cannot_be_replayed() -> None:
     )
     async with agent(state) as asked:
         code, error = await asked.ask(RESTART, {"started_at": ""})
-        assert (code, asked.code) == (409, "stale_request")
+        assert (code, asked.code) == (409, "state_changed")
         assert asked.events == []
         assert await asked.ask(RESTART, {"started_at": run_id(state)}) == (202, "")
         state.dcs.reads = False
@@ -117,7 +117,7 @@ async def test_a_reinitialize_request_cannot_be_replayed() -> None:
     state.peer("n1").heard_at, state.dcs.reads = state.now, True
     async with agent(state) as asked:
         code, _ = await asked.ask(REINITIALIZE, {"incarnation": "an older one"})
-        assert (code, asked.code) == (409, "stale_request")
+        assert (code, asked.code) == (409, "state_changed")
         assert asked.events == []
         assert await asked.ask(REINITIALIZE, {"incarnation": state.me.id}) == (202, "")
         assert asked.events == [Reinitialize()]

@@ -34,7 +34,7 @@ async def test_each_request_counts_once() -> None:
         assert await ask(restart) == (202, "")
         assert status(subject, dict)["scheduled_restart"] == {"schedule": LATER}
         subject.scheduled_restart = None
-        assert await ask(restart) == (409, "stale_request")
+        assert await ask(restart) == (409, "state_changed")
         assert subject.scheduled_restart is None, "it was withdrawn, and stays so"
 
         assert await ask(body("switchover", leader="n1", scheduled_at=LATER)) == (202, "")

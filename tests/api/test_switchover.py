@@ -238,9 +238,9 @@ async def test_a_switchover_is_scheduled_and_cancelled() -> None:
         message = "failed to write failover key into DCS: dcs: silent"
         assert await asked.ask("/switchover", body) == (503, message)
         assert (await asked.ask("/switchover", {}, "DELETE"))[0] == 503
-        asked.later.fails = Refused("changed", "stale_request")
+        asked.later.fails = Refused("changed", "state_changed")
         assert await asked.ask("/switchover", {}, "DELETE") == (409, "changed")
-        assert asked.code == "stale_request"
+        assert asked.code == "state_changed"
         assert asked.events == []
 
 
@@ -269,7 +269,7 @@ async def test_a_stalled_switchover_times_out(monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(switchover, "WAIT_S", 0.5)
     async with agent(ready_for_switchover()) as asked:
         code, text = await asked.ask("/failover", {"candidate": "n2"})
-        assert (code, asked.code) == (503, "still_running")
+        assert (code, asked.code) == (503, "timed_out")
         assert text.startswith("Failover status unknown")  # As in Patroni.
 
 
@@ -344,7 +344,7 @@ async def test_a_forwarded_refusal_keeps_its_code() -> None:
 
         async with agent(standby(), ask=forward) as asked:
             status, _ = await asked.ask("/switchover", {"leader": "n1"})
-            assert (status, asked.code) == (412, "stale_request")
+            assert (status, asked.code) == (412, "state_changed")
 
 
 async def test_forwarding_fails_if_the_agent_is_down_or_has_another_key() -> None:

@@ -8,7 +8,7 @@ from click.testing import CliRunner, Result
 
 from pgregent.cli import main as program
 from pgregent.cli.config.check import WOULD_START
-from pgregent.config.sections.base import NO_EFFECT
+from pgregent.config.yaml_document import NO_EFFECT
 from tests.cli.refusals import assert_names
 
 SEED = Path(__file__).parents[1] / "seed"

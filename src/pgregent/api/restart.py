@@ -128,7 +128,7 @@ class RestartService:
         except Refused as refused:
             return text_response(503, f"restart failed: {refused}", refused.code)
         if not await wait_until(lambda: state.operations.restart is None, timeout):
-            return text_response(503, f"postgres is still starting: {state.why}", "still_running")
+            return text_response(503, f"postgres is still starting: {state.why}", "timed_out")
         if state.process.started_at == started_at:
             return text_response(
                 503,
@@ -136,7 +136,7 @@ class RestartService:
                 "operation_failed",
             )
         if not await wait_until(lambda: state.server.opened or not state.is_primary, timeout):
-            return text_response(503, f"postgres is still starting: {state.why}", "still_running")
+            return text_response(503, f"postgres is still starting: {state.why}", "timed_out")
         return text_response(200, "restarted successfully")
 
     async def _reinitialize(self, request: web.Request) -> web.Response:

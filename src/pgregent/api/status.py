@@ -140,7 +140,7 @@ def require_same_run(state: State, started_at: str) -> None:
     """Raise Refused unless `started_at` is the current `run_id`."""
     if started_at != run_id(state):
         why = "the agent or PostgreSQL has restarted in the meantime; try again"
-        raise Refused(why, "stale_request")
+        raise Refused(why, "state_changed")
 
 
 def _member(state: State, record: Record, register: Register | None, end: int) -> dict[str, Any]:

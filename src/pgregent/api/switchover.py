@@ -166,7 +166,7 @@ class SwitchoverService:
                 )
                 return text_response(503, f"{action} failed: {why}", "operation_failed")
         why = f"{action} status unknown after {WAIT_S:g} seconds: {state.why}"
-        return text_response(503, why, "still_running")
+        return text_response(503, why, "timed_out")
 
     def _register_if_serving(self) -> Register | None:
         """Return the register if its primary accepts writes, or if this is a standby cluster."""

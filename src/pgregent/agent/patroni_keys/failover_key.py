@@ -83,7 +83,7 @@ class FailoverKey:
         if not await self._clear(self._entry):
             raise Refused(
                 "the scheduled switchover was changed concurrently; check it and try again",
-                "stale_request",
+                "state_changed",
             )
         return True
 

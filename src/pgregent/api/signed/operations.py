@@ -64,7 +64,7 @@ class SignedOperations:
     async def _reset_damping(self, body: Body) -> None:
         term, register = body["term"], self.node.state.register
         if register is None or term != register.term:
-            raise Refused("the primary has changed in the meantime", "stale_request")
+            raise Refused("the primary has changed in the meantime", "state_changed")
         self.post(ResetDamping(term))
 
     async def _restart(self, body: Body) -> None:
@@ -75,14 +75,14 @@ class SignedOperations:
 
     async def _reinitialize(self, body: Body) -> None:
         if body["incarnation"] != self.node.state.me.id:
-            raise Refused("the member has been recloned in the meantime", "stale_request")
+            raise Refused("the member has been recloned in the meantime", "state_changed")
         self.restarts.reinitialize(body)
 
     async def _schedule(self, body: Body) -> web.Response:
         node, action, options = self.node, body["action"], body["asked"]
         if (body["started_at"], body["schedules"]) != (run_id(node.state), node.schedules):
             raise Refused(
-                "the member has restarted or its schedule has changed; try again", "stale_request"
+                "the member has restarted or its schedule has changed; try again", "state_changed"
             )
         if action == "restart":
             self.restarts.schedule(options, replace=True)
@@ -111,7 +111,7 @@ class SignedOperations:
             )
         if state.register is None or state.register.seq != seq:
             raise Refused(
-                "the member's copy of the register has changed; try again", "stale_request"
+                "the member's copy of the register has changed; try again", "state_changed"
             )
         self._start(RestoreDcs(seq))
 

@@ -72,7 +72,7 @@ class SignedRestore:
         undo, register = is_set(body, "undo"), self._node.state.register
         if body["after"] != (register.restore.id if register and register.restore else 0):
             raise Refused(
-                "another restore has replaced the cluster in the meantime", "stale_request"
+                "another restore has replaced the cluster in the meantime", "state_changed"
             )
         match body["action"]:
             case "status":

@@ -103,7 +103,7 @@ class SignedUpgrade:
                 require_fields(body, bin_dir=str, major=int)
                 if state.register is None or state.register.seq + 1 != upgrade_id:
                     raise Refused(
-                        "the cluster has changed in the meantime; try again", "stale_request"
+                        "the cluster has changed in the meantime; try again", "state_changed"
                     )
                 if why := upgrade_refusal(state, kept):
                     raise Refused(why)
