@@ -6,10 +6,10 @@ from typing import Annotated, Self
 
 from pydantic import BeforeValidator, Field, model_validator
 
-from pgregent.config.parameters import RECOVERY
 from pgregent.config.sections.base import Lines, Section, Text, config_error
 
 _PORTS = re.compile(r"[0-9]{1,5}(,[0-9]{1,5})*")
+_RECOVERY = ("restore_command", "archive_cleanup_command", "recovery_min_apply_delay")
 
 
 def _ports(value: object) -> str:
@@ -79,5 +79,5 @@ class StandbyCluster(Section):
     @property
     def recovery(self) -> Mapping[str, str]:
         """The recovery parameters that this section sets."""
-        given = {name: getattr(self, name) for name in RECOVERY}
+        given = {name: getattr(self, name) for name in _RECOVERY}
         return {name: str(text) for name, text in given.items() if text is not None}
