@@ -6,6 +6,8 @@ from pgregent.api.loss_estimate import estimate_loss
 from pgregent.core.effects import Promote
 from pgregent.core.events import AcceptLoss, RestoreDcs
 from pgregent.core.operations.accepted_loss import loss_refusal, missing_members
+from pgregent.core.reasons import code_of
+from pgregent.core.timelines import is_accepted_loss
 from tests.stories.story import Story
 
 PATIENCE = 8.0
@@ -67,7 +69,7 @@ def test_a_primary_that_is_still_alive_cancels_the_election() -> None:
     story.isolate("n2", "peers", "sql")
     story.until("n1 goes on alone", lambda: story.rule() == "the primary alone", 10.0)
     story.run(2.0)
-    assert "n1 was still alive" in ask(story, "n2")
+    assert code_of(ask(story, "n2")) == "still_running"
     agent = story["n2"].agent
     assert agent is not None
     # As if it had been stopped for long, and came back just now.
@@ -104,7 +106,7 @@ def test_a_member_with_more_wal_is_not_passed_over() -> None:
     story["n2"].start_agent()
     story["n3"].start_agent()
     story.run(PATIENCE)
-    assert "n3 has more WAL: make n3 the primary" in ask(story, "n2")
+    assert code_of(ask(story, "n2")) == "better_candidate"
     assert ask(story, "n3") == ""
     story.primary_is("n3", within=8.0)
     story["n1"].start_agent()
@@ -113,8 +115,8 @@ def test_a_member_with_more_wal_is_not_passed_over() -> None:
 
 def test_nothing_is_lost_where_the_others_can_elect() -> None:
     story = Story()
-    assert "the agent of n1 is running" in ask(story, "n2")
-    assert "is already the primary" in ask(story, "n1")
+    assert code_of(ask(story, "n2")) == "better_candidate"
+    assert code_of(ask(story, "n1")) == "is_primary"
     story["n1"].kill()
     story.run(0.3)
     assert ask(story, "n2") != ""
@@ -128,11 +130,9 @@ def test_the_request_is_rejected_if_the_preview_is_out_of_date() -> None:
     story = Story(nodes=2)
     before = look(story, "n2")
     alone(story)
-    assert "has changed in the meantime" in ask(story, "n2", looked=before)
+    assert code_of(ask(story, "n2", looked=before)) == "state_changed"
     now = look(story, "n2")
-    assert "unreachable members has changed (n1)" in ask(
-        story, "n2", looked=AcceptLoss(now.seq, ())
-    )
+    assert code_of(ask(story, "n2", looked=AcceptLoss(now.seq, ()))) == "state_changed"
     assert ask(story, "n2") == ""
     story.primary_is("n2", within=8.0)
 
@@ -180,11 +180,11 @@ def test_all_members_are_restored_from_backups() -> None:
     story.run(20.0)
     assert not any(map(story.serves, names))
     agent = story["n1"].agent
-    assert agent is not None and "all members have voted, but some have lost WAL" in agent.state.why
+    assert agent is not None and agent.state.why.code == "all_lost_wal"
     assert ask(story, "n1") == ""
     story.primary_is("n1", within=8.0)
     story.acknowledges("n1")
-    assert "the loss of commits that no member has any more" in story.register.terms[-1].why
+    assert is_accepted_loss(story.register.terms[-2])
 
 
 def test_the_reason_for_canceling_is_kept_for_the_operator() -> None:

@@ -73,7 +73,7 @@ def test_no_member_takes_over_with_more_lag_than_the_limit() -> None:
     story["n1"].kill(silently=True)
     story.run(10.0)
     assert not story.serves("n2")
-    assert "maximum_lag_on_failover is 500" in state_of(story, "n2").why
+    assert state_of(story, "n2").why.code == "lag_blocks_failover"
     story.heal()
     story["n1"].start_agent()
     story.well()
@@ -127,7 +127,7 @@ def test_a_primary_whose_guard_is_dead_is_not_taken_for_stopped() -> None:
     story["n1"].kill_guard()
     story.run(12.0)
     assert not story.serves("n2") and not story.serves("n3")
-    assert "still runs on the old primary n1" in state_of(story, "n2").why
+    assert state_of(story, "n2").why.code == "old_primary_runs"
     story["n1"].start_agent()
     story.well()
 

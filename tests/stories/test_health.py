@@ -2,7 +2,7 @@
 
 import pytest
 
-from pgregent.core.explain import explain_failover, explain_failures
+from pgregent.core.explain import explain_failures, failover_candidates
 from pgregent.core.heartbeat import record_of
 from pgregent.core.types.observation import Fault, Problem
 from pgregent.core.types.problem_kinds import DURABILITY_REDUCED
@@ -106,22 +106,22 @@ def test_a_standby_with_a_full_disk_is_not_elected() -> None:
     assert agent is not None
     story["n2"].disk_is_full = True
     story.run(1.0)
-    promised = explain_failover(agent.state, record_of(agent.state))
+    promised = failover_candidates(agent.state, record_of(agent.state), frozenset())
     story["n1"].kill()
     replaced(story, 15.0)
     assert [term.writer.name for term in story.register.terms] == ["n1", "n3"], "n2 was elected"
-    assert promised == "if n1 failed now, n3 would take over"
+    assert promised == ["n3"]
 
 
 def test_no_guarantee_is_reported_while_a_setting_breaks_it() -> None:
     story = Story(2)
     agent = story["n2"].agent
     assert agent is not None
+    guarantee = explain_failures(agent.state, record_of(agent.state))["n1"]
     story.observes("n1", problems=(Problem(DURABILITY_REDUCED, "commits of role shop"),))
     story.run(1.0)
-    assert (
-        "allows commits to be lost" in explain_failures(agent.state, record_of(agent.state))["n1"]
-    )
+    now = explain_failures(agent.state, record_of(agent.state))["n1"]
+    assert now != guarantee and now.startswith("n2 ")
 
 
 def test_one_sick_standby_does_not_keep_a_sick_primary_from_restarting() -> None:

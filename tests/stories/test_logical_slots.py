@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from pgregent.core.effects import Promote
+from pgregent.core.reasons import code_of
 from tests.stories.story import Story
 from tests.stories.test_switchover import ask
 
@@ -23,7 +24,7 @@ def test_a_switchover_needs_a_candidate_with_the_slots() -> None:
     with_slots(story, "n1")
     for candidate in ("", "n2"):
         refusal = ask(story, "n1", candidate)
-        assert "n2 has no usable copy of logical slot orders" in refusal
+        assert code_of(refusal) == "slot_missing" and "n2" in refusal and "orders" in refusal
         assert "ignore_slots" in refusal
         story.run(0.1)
     with_slots(story, "n1", "n3")

@@ -37,7 +37,7 @@ def test_a_stopped_server_stays_down_until_the_pause_ends(name: str) -> None:
     story.run(30.0)
     assert story[name].server is None
     agent = story[name].agent
-    assert agent is not None and "the cluster is paused" in agent.state.why
+    assert agent is not None and agent.state.why.code == "paused"
     story.silent("suspect", "election")
     pause(story, False)
     story.well()
@@ -160,7 +160,7 @@ def test_a_standby_without_data_is_recloned_on_request() -> None:
     story.run(20.0)
     assert story["n2"].server is None
     agent = story["n2"].agent
-    assert agent is not None and "the cluster is paused" in agent.state.why
+    assert agent is not None and agent.state.why.code == "paused"
     agent.post(Reinitialize())
     story.until("n2 runs", lambda: story["n2"].server is not None, 15.0)
     story.well()

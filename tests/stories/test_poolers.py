@@ -6,6 +6,7 @@ import pytest
 
 from pgregent.core.events import Event, Leave, PoolerHeard, Restart, Switchover
 from pgregent.core.pause_timer import PauseTimer
+from pgregent.core.reasons import code_of
 from pgregent.core.state import State
 from pgregent.core.timing import LONG_WAIT, RECOVERY_LIMIT
 from pgregent.core.types.record import PoolerReport
@@ -88,11 +89,9 @@ def test_a_long_transaction_cancels_the_change(event: Event) -> None:
     second.blocked, starts = True, story["n1"].starts
     ask(story, event)
     story.run(12.0)
-    state = state_of(story)
-    assert (
-        f"p2 could not be paused: {SESSION}"
-        in state.operations.last.switchover_failure + state.operations.last.restart_failure
-    )
+    last = state_of(story).operations.last
+    failure = last.switchover_failure or last.restart_failure
+    assert code_of(failure) == "pooler_busy" and "p2" in failure and SESSION in failure
     assert (first.pauses, first.paused, story["n1"].starts) == (3, 0, starts)
     story.acknowledges("n1")
 
@@ -108,7 +107,7 @@ def test_sessions_are_ended_on_request_and_at_a_shutdown(event: Event) -> None:
     ask(story, event)
     story.until("n1 stops", stops(story), 12.0)
     assert first.paused
-    assert "going ahead, which ends the remaining sessions: pooler p2" in story.transcript()
+    assert any("[pooler]" in line and SESSION in line for line in story.transcript().splitlines())
 
 
 def test_a_dead_watcher_is_missed_even_by_a_new_agent_and_then_forgotten() -> None:
@@ -120,7 +119,7 @@ def test_a_dead_watcher_is_missed_even_by_a_new_agent_and_then_forgotten() -> No
     story.run(3.0)
     ask(story, Switchover(1))
     story.run(7.0)
-    assert "pooler p2 does not report" in state_of(story).operations.last.switchover_failure, (
+    assert code_of(state_of(story).operations.last.switchover_failure) == "pooler_silent", (
         "p2 was not missed"
     )
     assert first.pauses == 0
@@ -157,4 +156,4 @@ def test_an_idle_watcher_cannot_answer_for_a_busy_one_of_the_same_name() -> None
     story.run(0.5)
     ask(story, Switchover(1))
     story.until("the refusal", lambda: state_of(story).operations.last.switchovers > 0, 15.0)
-    assert "two watchers have that name" in state_of(story).operations.last.switchover_failure
+    assert code_of(state_of(story).operations.last.switchover_failure) == "pooler_busy"

@@ -9,6 +9,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.events import Reinitialize, Restart, Tick
 from pgregent.core.operations.reinitialize import reinitialize_refusal
 from pgregent.core.operations.restart import restart_refusal
+from pgregent.core.reasons import code_of
 from pgregent.core.step import step
 from pgregent.core.timing import STEP_TIMEOUT
 from pgregent.core.types.observation import PgState, Postgres
@@ -123,13 +124,13 @@ def test_a_standby_that_has_just_begun_to_stream_is_not_restarted() -> None:
 
 def test_refusals_change_nothing() -> None:
     story = Story()
-    assert "n1 is the primary" in ask(story, "n1")
+    assert code_of(ask(story, "n1")) == "is_primary"
     assert ask(story, "n2") == ""
-    story.until("it is under way", lambda: "is already in progress" in ask(story, "n2"), 5.0)
+    story.until("it is under way", lambda: code_of(ask(story, "n2")) == "busy", 5.0)
     story.well()
     story.dcs.away = True
     story.run(3.0)
-    assert "commits or a failover may depend" in ask(story, "n3")
+    assert code_of(ask(story, "n3")) == "still_needed"
     story.heal()
     story.well()
     assert story.register.term == 1
@@ -141,7 +142,7 @@ def test_a_standby_is_kept_while_its_primary_cannot_reach_the_dcs() -> None:
     story.isolate("n1", "dcs")
     story.run(5.0)
     story.acknowledges("n1")
-    assert "commits or a failover may depend" in ask(story, "n2")
+    assert code_of(ask(story, "n2")) == "still_needed"
     story.run(12.0)
     story.acknowledges("n1")
     story.silent("rejoin")
@@ -176,7 +177,7 @@ def test_another_clusters_directory_is_not_replaced() -> None:
     story["n2"].disk.system_id = "4711"
     story["n2"].start_agent()
     story.run(5.0)
-    assert "another cluster: move it away" in ask(story, "n2")
+    assert code_of(ask(story, "n2")) == "foreign_data"
     story.run(5.0)
     story.silent("rejoin")
 

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from pgregent.core.events import Remove
 from pgregent.core.operations.removal import removal_refusal
+from pgregent.core.reasons import code_of
 from tests.stories.story import Story
 
 
@@ -49,7 +50,7 @@ def test_a_member_that_shut_down_cleanly_is_removed() -> None:
     story["n3"].leave()
     story.until("n3 has left", lambda: story["n3"].agent is None, 10.0)
     story.run(1.0)  # Until n1 has looked at its walsenders again.
-    assert "stop its agent, then run the command again" in ask(story, "n3")
+    assert code_of(ask(story, "n3")) == "still_running"
     story.run(7.0)
     assert ask(story, "n3") == ""
     story.until("no member knows n3", lambda: not known(story, "n3"), 5.0)
@@ -57,15 +58,15 @@ def test_a_member_that_shut_down_cleanly_is_removed() -> None:
 
 def test_a_running_or_required_member_is_not_removed() -> None:
     story = Story(minimum_k=1)
-    assert "n1 is the primary" in ask(story, "n1")
-    assert "still streaming" in ask(story, "n2")
-    assert "n1 is the primary" in ask(story, "n1", of="n2")
-    assert "removing a member needs a primary" in ask(story, "n3", of="n2")
-    assert "knows no member 'n9'" in ask(story, "n9")
+    assert code_of(ask(story, "n1")) == "is_primary"
+    assert code_of(ask(story, "n2")) == "still_running"
+    assert code_of(ask(story, "n1", of="n2")) == "is_primary"
+    assert code_of(ask(story, "n3", of="n2")) == "no_primary"
+    assert code_of(ask(story, "n9")) == "unknown_member"
     story["n3"].kill()
     story["n2"].kill()
     story.run(7.0)
-    assert "synchronous_mode_strict needs 1" in ask(story, "n2")
+    assert code_of(ask(story, "n2")) == "still_needed"
     story["n2"].start_agent()
     story["n3"].start_agent()
     story.well()

@@ -7,6 +7,7 @@ import pytest
 
 from pgregent.core.events import CutOver
 from pgregent.core.operations.restore import cut_over_refusal
+from pgregent.core.reasons import code_of
 from pgregent.core.types.observation import PgState
 from tests.sim.fake_wal import Disk, Wal
 from tests.stories.story import Story
@@ -193,9 +194,9 @@ def test_refusals() -> None:
     story = Story(clients=False)
     asked, own = prepare(story, "n2"), state(story, "n2")
     assert not cut_over_refusal(own, asked)
-    assert "timeline" in cut_over_refusal(own, replace(asked, timeline=1))
-    assert "another restore" in cut_over_refusal(own, replace(asked, after=1))
-    assert "is running" in cut_over_refusal(own, replace(asked, stopped=("n1",)))
+    assert code_of(cut_over_refusal(own, replace(asked, timeline=1))) == "state_changed"
+    assert code_of(cut_over_refusal(own, replace(asked, after=1))) == "state_changed"
+    assert code_of(cut_over_refusal(own, replace(asked, stopped=("n1",)))) == "still_running"
     for change, word in (({"paused": True}, "paused"), ({"follows": True}, "standby cluster")):
         assert word in cut_over_refusal(
             replace(own, settings=replace(own.settings, **change)), asked
@@ -203,4 +204,4 @@ def test_refusals() -> None:
     record = own.peer("n3").record
     assert record is not None
     own.peer("n3").record = replace(record, restored=None)
-    assert "upgrade pgregent on n3" in cut_over_refusal(own, asked)
+    assert code_of(cut_over_refusal(own, asked)) == "old_release"

@@ -61,7 +61,8 @@ def test_pre_promote_is_killed_when_its_member_is_cut_off() -> None:
     story.until("n2 runs it", lambda: state_of(story, "n2").scripts.current is not None, 5.0)
     story.isolate("n2", "peers", "sql", "dcs")
     story.run(6.0)
-    assert "killed the script pre_promote" in story.transcript()
+    assert state_of(story, "n2").scripts.current is None
+    story.expect("n2 script", "n2 script")
 
 
 @pytest.mark.parametrize(
@@ -80,7 +81,7 @@ def test_a_primary_serves_until_before_stop_has_ended(
     assert server is not None
     assert agent is not None
     agent.post(asked)
-    story.until("it runs", lambda: "before_stop" in agent.state.why, 12.0)
+    story.until("it runs", lambda: agent.state.why.code == "script", 12.0)
     story.run(6.0)
     assert story.serves("n1")
     story.acknowledges("n1")
@@ -96,7 +97,7 @@ def test_before_stop_does_not_delay_the_fencing_of_a_primary() -> None:
     assert server is not None
     assert agent is not None
     agent.post(Leave(cluster=False))
-    story.until("it runs", lambda: "before_stop" in agent.state.why, 12.0)
+    story.until("it runs", lambda: agent.state.why.code == "script", 12.0)
     story.isolate("n1", "peers", "sql")
     story.until("another serves", lambda: story.serves("n2") or story.serves("n3"), 5.0)
     story.until("the old primary is stopped", lambda: not server.alive, 5.0)

@@ -8,6 +8,7 @@ from pgregent.core import explain
 from pgregent.core.events import RestoreDcs, Switchover
 from pgregent.core.heartbeat import record_of
 from pgregent.core.operations.switchover import switchover_refusal
+from pgregent.core.reasons import code_of
 from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story
@@ -62,11 +63,11 @@ def test_an_asynchronous_cascading_standby_takes_over() -> None:
 
 def test_refusals_change_nothing() -> None:
     story = Story()
-    assert "n2 is not the primary, n1 is" in ask(story, "n2")
-    assert "may lack commits; n2, n3 could" in ask(story, "n1", "n4")
+    assert code_of(ask(story, "n2")) == "not_primary"
+    assert code_of(ask(story, "n1", "n4")) == "not_synchronous"
     story["n3"].freeze()
     story.run(1.5)
-    assert "n3 cannot take over now" in ask(story, "n1", "n3")
+    assert code_of(ask(story, "n1", "n3")) == "no_candidate"
     story["n3"].thaw()
     story.well()
     assert story.register.term == 1
@@ -128,8 +129,8 @@ def test_standby_dies_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch) -> 
     story.expect("n1 switchover", "n1 refused", "n1 rule")
     agent = story["n1"].agent
     assert agent is not None
-    ended = agent.state.operations.last.switchovers, agent.state.operations.last.switchover_failure
-    assert ended == (1, "the candidate can no longer take over")
+    last = agent.state.operations.last
+    assert (last.switchovers, code_of(last.switchover_failure)) == (1, "no_candidate")
 
 
 def test_server_that_does_not_answer_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -191,14 +192,14 @@ def test_dcs_is_unavailable() -> None:
     story = Story()
     story.dcs.away = True
     story.run(4.0)
-    assert "the DCS is unavailable" in ask(story, "n1")
+    assert code_of(ask(story, "n1")) == "dcs_unavailable"
     story.run(8.0)
     story.acknowledges("n1")
     agent = story["n1"].agent
     assert agent is not None
     own = record_of(agent.state)
-    assert explain.explain_failover(agent.state, own).endswith("the DCS is unavailable")
-    assert "no standby could take over" in explain.explain_failures(agent.state, own)["n1"]
+    assert explain.failover_candidates(agent.state, own, frozenset()) == []
+    assert "DCS" in explain.explain_failures(agent.state, own)["n1"]
     story.heal()
     story.well()
     assert story.register.term == 1
@@ -222,7 +223,7 @@ def test_candidate_that_does_not_reach_the_dcs() -> None:
     story = Story()
     story.isolate("n2", "dcs")
     story.run(4.0)
-    assert "n2 cannot take over now" in ask(story, "n1", "n2")
+    assert code_of(ask(story, "n1", "n2")) == "no_candidate"
     assert ask(story, "n1") == ""
     story.primary_is("n3", within=8.0)
     story.heal()

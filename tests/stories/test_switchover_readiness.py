@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from pgregent.core.operations import switchover_readiness
+from pgregent.core.reasons import code_of
 from pgregent.core.state import State
 from pgregent.core.timing import CATCH_UP_LIMIT
 from pgregent.core.types.observation import Postgres
@@ -42,7 +43,7 @@ def test_writes_continue_until_the_candidate_has_replayed(monkeypatch: pytest.Mo
     assert ask(story, "n1", "n2") == ""
     story.run(8.0)
     story.acknowledges("n1")
-    assert "still accepting writes while n2 replays" in state_of(story, "n1").why
+    assert state_of(story, "n1").why.code == "switchover"
     assert not checkpoints
     server = story["n2"].server
     assert server is not None
@@ -59,7 +60,7 @@ def test_cancelled_without_downtime_if_the_candidate_does_not_catch_up() -> None
     server, state = story["n1"].server, state_of(story, "n1")
     assert ask(story, "n1", "n2") == ""
     story.until("it ends", lambda: state.operations.last.switchovers == 1, CATCH_UP_LIMIT + 1.0)
-    assert state.operations.last.switchover_failure.startswith("n2 has not caught up in time")
+    assert code_of(state.operations.last.switchover_failure) == "candidate_lags"
     assert story["n1"].server is server
     story.acknowledges("n1")
 

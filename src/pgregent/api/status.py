@@ -14,6 +14,7 @@ from pgregent.core.codec import plain
 from pgregent.core.effects import Clone, RemoveOldVersion
 from pgregent.core.errors import Refused
 from pgregent.core.heartbeat import record_of, serving
+from pgregent.core.reasons import code_of
 from pgregent.core.state import State
 from pgregent.core.tolerance import explain_tolerance
 from pgregent.core.types.observation import PgState
@@ -48,6 +49,11 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "serving": is_serving,
         "term": register.term if register else 0,
         "why": explain.explain_cluster(state, own),
+        "codes": {
+            "why": code_of(state.why),
+            "switchover_failure": code_of(state.operations.last.switchover_failure),
+            "restart_failure": code_of(state.operations.last.restart_failure),
+        },
         "succession": explain.explain_failover(state, own),
         "tolerance": explain_tolerance(state),
         "candidates": explain.failover_candidates(state, own, frozenset()),
