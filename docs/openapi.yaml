@@ -276,7 +276,8 @@ paths:
             the cluster as this member sees it. `v` is the version of this format, and `version` the
             pgregent version of this agent (absent in 0.1.0). Each of `members` has `problems`, a
             list of `kind` and `text`; monitoring.md explains the kinds. `trusted_cas` has the
-            SHA-256 of each CA by which this agent verifies other agents
+            SHA-256 of each CA by which this agent verifies other agents. `state_code` is the code of
+            this member's own state; see messages.md
           content:
             application/json: {schema: {type: object}}
   /pgregent/events:

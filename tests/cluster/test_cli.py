@@ -262,6 +262,12 @@ def test_list_why_and_history_answer(cluster: Cluster) -> None:
         assert done.code == 0, done.message
         assert done.out.strip()
 
+    def codes() -> set[str]:
+        members = json.loads(cluster.cli("why", "-f", "json").out)["members"]
+        return {member["code"] for member in members.values()}
+
+    wait_for("each member's code", lambda: codes() == {"primary", "streaming"}, timeout=20.0)
+
 
 # As patronictl does it
 

@@ -49,11 +49,7 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "serving": is_serving,
         "term": register.term if register else 0,
         "why": explain.explain_cluster(state, own),
-        "codes": {
-            "why": code_of(state.why),
-            "switchover_failure": code_of(state.operations.last.switchover_failure),
-            "restart_failure": code_of(state.operations.last.restart_failure),
-        },
+        "state_code": code_of(state.why),
         "succession": explain.explain_failover(state, own),
         "tolerance": explain_tolerance(state),
         "candidates": explain.failover_candidates(state, own, frozenset()),

@@ -32,7 +32,12 @@ def _summary(statuses: Statuses) -> dict[str, Any]:
     keys = ("primary", "serving", "term", "why", "succession", "tolerance", "if_dies", "dcs")
     problems = statuses.problems
     members = {
-        m["name"]: {"state": m.get("state"), "why": m.get("why"), "problems": problems[m["name"]]}
+        m["name"]: {
+            "state": m.get("state"),
+            "why": m.get("why"),
+            "code": (statuses.by_node.get(m["name"]) or {}).get("state_code", ""),
+            "problems": problems[m["name"]],
+        }
         for m in best.get("members") or ()
     }
     return {
@@ -49,7 +54,8 @@ def _lines(statuses: Statuses) -> list[str]:
     lines = [why, summary["succession"] or "", *filter(None, [summary["tolerance"]]), ""]
     for name, member in summary["members"].items():
         parts = (member["state"], member["why"])
-        lines.append(f"{name}: {': '.join(str(part) for part in parts if part)}")
+        code = f" [{member['code']}]" if member["code"] else ""
+        lines.append(f"{name}: {': '.join(str(part) for part in parts if part)}{code}")
     lines += [f"{name}: its agent does not answer" for name in summary["silent"]]
     dcs: dict[str, Any] = summary["dcs"] or {}
     lines.append(f"DCS: {dcs.get('why') or ('reachable' if dcs.get('ok') else 'unknown')}")

@@ -137,7 +137,7 @@ def try_elect_winner(state: State, register: Register) -> None:
         why = f"{winner.name} was elected, with all acknowledged commits"
         if counted != register:
             behind = missing_wal_bytes(state, register, cast)
-            why = f"{winner.name} was elected, lacking {behind} bytes of WAL as far as is known"
+            why = f"{winner.name} was elected, without {behind} bytes of the WAL last reported"
         write_register(state, with_winner(state, register, winner, cast, why))
 
 

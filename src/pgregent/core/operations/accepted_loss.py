@@ -246,7 +246,7 @@ def plan_accepted_loss(state: State) -> None:
     if register.seq > asked.seq + 1 or (register.seq > asked.seq and not register.electing):
         _cancel(state, Reason("state_changed", f"the cluster's state has changed: {register.why}"))
     elif state.now - operation.since > (limit := GONE_AFTER + register.longest_lease):
-        _cancel(state, Reason("timeout", f"not finished within {limit:.0f} s: {state.why}"))
+        _cancel(state, Reason("timed_out", f"not finished within {limit:.0f} s: {state.why}"))
     elif state.postgres.damaged_wal:
         operation.restarts = True
         give_up_damaged_wal(state)
@@ -317,7 +317,8 @@ def with_loss_accepted(
     only it satisfies. The write that drops the first one also records where the new timeline really
     begins."""
     skipped = 1 + max([register.newest_term, *(v.newest_history for v in cast.values())])
-    mark = accepted_loss(skipped, cast[state.me].position.lsn, f"term skipped: {why}", state.epoch)
+    unused = f"this timeline was left unused to mark a loss: {why}"
+    mark = accepted_loss(skipped, cast[state.me].position.lsn, unused, state.epoch)
     marked = replace(register, terms=(*register.terms, mark))
     alone = make_sync_set(state, state.me, ())
     rules = (replace(alone, strict=not alone.strict), alone)

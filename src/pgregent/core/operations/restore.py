@@ -150,7 +150,7 @@ def _store(state: State, register: Register, operation: CuttingOver) -> None:
         return
     why = cut_over_refusal(state, operation.request)
     if not why and state.now - operation.since > GONE_AFTER:
-        why = Reason("timeout", f"the DCS has not stored it within {GONE_AFTER:.0f} s")
+        why = Reason("timed_out", f"the DCS has not stored it within {GONE_AFTER:.0f} s")
     if why:
         work.request, work.failure = None, why
         state.announce("refused", f"restore: {why}")

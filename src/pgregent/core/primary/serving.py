@@ -8,6 +8,7 @@ from dataclasses import replace
 from pgregent.core.effects import AdmitClients, ApplySyncSet, Checkpoint
 from pgregent.core.lease import has_lease
 from pgregent.core.primary.giving_way import others_could_take_over
+from pgregent.core.reasons import Reason
 from pgregent.core.requests import commit_barrier, probe, request, write_register
 from pgregent.core.slots import maintain_slots
 from pgregent.core.state import State
@@ -23,6 +24,10 @@ from pgregent.core.synchronous_standbys import (
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.register import ANALYZING, Register, SyncSet
 
+_AWAITS_GUARD = Reason(
+    "changing_sync_set", "waiting until the guard process knows when to suspend PostgreSQL"
+)
+
 
 def serve(state: State, role: Primary, register: Register) -> None:
     role.down = _cannot_open(state, register)
@@ -37,7 +42,7 @@ def serve(state: State, role: Primary, register: Register) -> None:
     changing = len(register.rules) > 1
     if sync_set.asynchronous and changing and not _deadline_is_confirmed(state, sync_set):
         # From here on, others rely on the guard.
-        state.explain("changing_sync_set", "waiting for the guard to confirm the lease")
+        state.why = _AWAITS_GUARD
     elif state.server.applied != sync_set:
         state.explain(
             "changing_sync_set", f"setting synchronous_standby_names, so that {sync_set.effect}"
@@ -54,7 +59,7 @@ def serve(state: State, role: Primary, register: Register) -> None:
         )
         commit_barrier(state, sync_set, register.term)
     elif len(register.rules) > 1 and not _deadline_is_confirmed(state, sync_set):
-        state.explain("changing_sync_set", "waiting for the guard to confirm the lease")
+        state.why = _AWAITS_GUARD
     elif len(register.rules) > 1:
         state.explain(
             "changing_sync_set",

@@ -111,7 +111,7 @@ class SyncSet(Stored):
     def __str__(self) -> str:
         names = ", ".join(m.name for m in self.members)
         if self.strict:
-            return "a standby that is missing"
+            return "no standby (synchronous_mode_strict)"
         if self.asynchronous:
             return f"asynchronous replication to {names}"
         return f"ANY {self.k} ({names})" if self.k else "the primary alone"

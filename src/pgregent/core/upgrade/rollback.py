@@ -107,7 +107,7 @@ def _plan_rollback(
     has proved that it starts, and has all its commits."""
     postgres = state.postgres
     if state.now - operation.since > state.settings.primary_start_timeout:
-        return Reason("timeout", f"not finished within primary_start_timeout: {state.why}")
+        return Reason("timed_out", f"not finished within primary_start_timeout: {state.why}")
     state.explain("upgrading", "upgrade: starting the old version for a rollback")
     if state.pg is not None or postgres.state in (PgState.STARTING, PgState.UNKNOWN):
         return ""
