@@ -1,5 +1,6 @@
 """The command line: resuming, who is refused, and that secrets stay secret."""
 
+import json
 import os
 import select
 import shlex
