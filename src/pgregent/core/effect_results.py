@@ -240,7 +240,7 @@ def _note_promoted(state: State, effect: Promote, promoted: Promoted) -> None:
     state.postgres = replace(state.postgres, state=PgState.PRIMARY, position=position)
     state.process.is_own, state.process.promotions_failed = True, 0
     if isinstance(state.role, Primary):
-        state.role.promotion = promoted
+        state.role.promotion, state.role.fenced_on = promoted, -1
 
 
 def handle_failed(state: State, answer: Failed) -> None:

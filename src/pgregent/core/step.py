@@ -138,7 +138,7 @@ def step(state: State, event: Event, now: float, epoch: float = 0.0) -> list[Eff
 
 
 def _decide(state: State) -> None:
-    register, role = state.register, state.role
+    register = state.register
     forget_silent_poolers(state)
     note_failovers(state)
     measure_replay_lag(state)
@@ -159,19 +159,19 @@ def _decide(state: State) -> None:
             "the data directory belongs to another cluster (system identifier "
             f"{state.postgres.system_id}): move it away, or correct data_dir",
         )
-    elif register is not None and register.follows and isinstance(role, Standby):
-        plan_standby_cluster(state, role, register)
+    elif register is not None and register.follows and isinstance(state.role, Standby):
+        plan_standby_cluster(state, state.role, register)
     elif register is None or register.term == 0:
         plan_bootstrap(state)
     elif _plan_operation(state, register):
         pass
     elif state.stays_stopped and state.stopped and state.pg is None and not register.electing:
-        role.stop_requesting_failover()
+        state.role.stop_requesting_failover()
         state.why = STAYS_STOPPED
-    elif isinstance(role, Primary):
-        plan_primary(state, role, register)
+    elif isinstance(state.role, Primary):
+        plan_primary(state, state.role, register)
     else:
-        plan_standby(state, role, register)
+        plan_standby(state, state.role, register)
     plan_accepted_loss(state)
     plan_removal(state)
     review_script(state)

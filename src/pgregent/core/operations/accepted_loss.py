@@ -129,7 +129,7 @@ def _objection(state: State, register: Register) -> str:
         mine = replayable_end(state.postgres)
     if mine is None:
         return Reason(
-            "state_changed",
+            "wrong_state",
             f"{state.me.name} has not found the end of its WAL yet: run the command again",
         )
     answering = [r for n in sorted(state.peers) if (r := _answering(state, n)) is not None]
@@ -168,7 +168,7 @@ def _why_other_is_better(record: Record, mine: Position) -> str:
         )
     if (end := replayable_end(record)) is None:
         return Reason(
-            "state_changed", f"{name} has not found the end of its WAL yet: run the command again"
+            "wrong_state", f"{name} has not found the end of its WAL yet: run the command again"
         )
     if end > mine:
         return Reason(

@@ -68,7 +68,7 @@ def serve(state: State, role: Primary, register: Register) -> None:
         write_register(state, _with_fork_point(role, with_old_sets_dropped(register, state.why)))
     elif state.server.closed_to_clients:
         state.explain(
-            "promoting", "all local commits are replicated: opening PostgreSQL to clients"
+            "restarting", "all local commits are replicated: opening PostgreSQL to clients"
         )
         request(state, AdmitClients())
     elif not state.server.opened:

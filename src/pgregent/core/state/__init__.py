@@ -1,7 +1,8 @@
 """The state of one agent's core: everything that decisions are made from.
 
 Its parts are grouped by how long they last. Each is created when its subject begins, and dropped
-when that ends. The last paragraph of a core module's docstring names the parts that it changes.
+when that ends. The last paragraph of a core module's docstring names the parts that it changes
+itself; what it calls in other modules may change theirs.
 """
 
 from dataclasses import dataclass, field, replace
