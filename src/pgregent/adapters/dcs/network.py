@@ -11,7 +11,7 @@ import random
 import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Generator, Sequence
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from typing import Generic, NamedTuple, Protocol, Self, TypeVar
 from urllib.parse import urlsplit
 
@@ -101,10 +101,6 @@ class Call(NamedTuple, Generic[L]):
 
     link: L
     deadline: float
-
-
-StartCall = Callable[[], AbstractContextManager[Call[L]]]
-"""Starts a call on a client's current link: NetworkDcs._call."""
 
 
 class Watcher(ABC, Generic[L]):

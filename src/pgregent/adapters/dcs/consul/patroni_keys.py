@@ -1,10 +1,11 @@
 """Patroni's keys in Consul: the ephemeral ones are locked by a session of this agent."""
 
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
+from contextlib import AbstractContextManager
 
 from pgregent.adapters.dcs.consul.connection import Conflict, Link, Message, entry_of, operation
-from pgregent.adapters.dcs.network import StartCall
+from pgregent.adapters.dcs.network import Call
 from pgregent.adapters.dcs.versions import Versions
 from pgregent.core.errors import Unavailable
 from pgregent.ports.patroni_keys import Precondition, StoredKey
@@ -21,7 +22,7 @@ class ConsulKeys:
 
     def __init__(
         self,
-        call: StartCall[Link],
+        call: Callable[[], AbstractContextManager[Call[Link]]],
         versions: Versions,
         name: str,
         checks: Sequence[str],

@@ -2,11 +2,13 @@
 
 import re
 import time
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from urllib.parse import urljoin
 
 from pgregent.adapters.dcs.consul.connection import Link, Message
 from pgregent.adapters.dcs.consul.options import ConsulOptions
-from pgregent.adapters.dcs.network import StartCall
+from pgregent.adapters.dcs.network import Call
 from pgregent.core.errors import Unavailable
 from pgregent.ports.service import Offer
 
@@ -25,7 +27,7 @@ class ConsulService:
 
     def __init__(
         self,
-        call: StartCall[Link],
+        call: Callable[[], AbstractContextManager[Call[Link]]],
         options: ConsulOptions,
         scope: str,
         member: str,

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Collection
+from contextlib import AbstractContextManager
 
 from pgregent.adapters.dcs.etcd.connection import (
     Link,
@@ -12,7 +13,7 @@ from pgregent.adapters.dcs.etcd.connection import (
     has_revision,
     to_base64,
 )
-from pgregent.adapters.dcs.network import StartCall
+from pgregent.adapters.dcs.network import Call
 from pgregent.ports.patroni_keys import Precondition, StoredKey
 
 _NO_LEASE = "etcdserver: requested lease not found"
@@ -27,7 +28,7 @@ class EtcdKeys:
 
     def __init__(
         self,
-        call: StartCall[Link],
+        call: Callable[[], AbstractContextManager[Call[Link]]],
         comparison: Callable[[str, int], list[Message] | None],
         ttl: int,
     ) -> None:

@@ -1,12 +1,13 @@
 """Patroni's keys in ZooKeeper: plain znodes, the ephemeral ones owned by this agent's session."""
 
 # pyright: reportMissingTypeStubs=false
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
+from contextlib import AbstractContextManager
 from operator import methodcaller
 
 from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
 
-from pgregent.adapters.dcs.network import Call, StartCall
+from pgregent.adapters.dcs.network import Call
 from pgregent.adapters.dcs.zookeeper.call import (
     check_answer,
     create_request,
@@ -30,7 +31,9 @@ class ZookeeperKeys:
     `call` starts a call on that connection; `versions` belongs to the ZookeeperDcs.
     """
 
-    def __init__(self, call: StartCall[Link], versions: Versions) -> None:
+    def __init__(
+        self, call: Callable[[], AbstractContextManager[Call[Link]]], versions: Versions
+    ) -> None:
         self._call = call
         self._versions = versions
 
