@@ -52,7 +52,7 @@ async def a_timeline_without_a_checkpoint(server: Pg) -> None:
         query = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'"
         for row in await (await conn.execute(query)).fetchall():
             os.kill(row["pid"], signal.SIGSTOP)
-        assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(2)
+        assert await promotion_queries.promote(conn, timeout=10) == 2
     await server.execute("INSERT INTO t VALUES (1)")
 
 

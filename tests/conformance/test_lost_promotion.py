@@ -46,7 +46,7 @@ async def test_rewind_discards_commits_that_the_primary_lacks(
 
         async def loses_the_reply(
             conn: sql.Connection, *, timeout: float, slots: Sequence[str]
-        ) -> promotion_queries.Promoted:
+        ) -> int:
             assert not slots, "a standby could stream before the history file is corrected"
             found = await real_promote(conn, timeout=timeout)
             if not lost:

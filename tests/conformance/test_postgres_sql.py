@@ -58,7 +58,7 @@ async def set_names(pg: Pg, names: str) -> None:
     """Set synchronous_standby_names, with the checkpoint needed if it was empty before."""
     pg.set_role(conf_format.Role(synchronous_standby_names=names))
     async with pg.session() as conn:
-        await config_queries.reload(conn)
+        await conn.execute("SELECT pg_reload_conf()")
         await promotion_queries.checkpoint(conn, timeout=10)
 
 
@@ -82,8 +82,7 @@ async def test_observe_both_sides(servers: Servers) -> None:
     await b.execute("SELECT pg_reload_conf()")
 
     async def slot_in_use() -> bool:
-        receiver = (await b.status()).walreceiver
-        return receiver is not None and (receiver.status, receiver.slot) == ("streaming", "b")
+        return await a.execute("SELECT active FROM pg_replication_slots") == [(True,)]
 
     await eventually("slot in use", slot_in_use)
     await eventually("b streams", lambda: streams(b, a))
@@ -100,8 +99,7 @@ async def test_observe_both_sides(servers: Servers) -> None:
     assert primary.synchronous_standby_names == ANY_1_B
     (sender,) = primary.walsenders
     assert (sender.application_name, sender.user) == ("b", SUPERUSER)
-    assert (sender.state, sender.sync_state) == ("streaming", "quorum")
-    assert sender.flush_lsn >= lsn
+    assert sender.streaming and sender.flush_lsn >= lsn
     receiver = standby.walreceiver
     assert receiver is not None
     assert (receiver.sender_port, receiver.received_timeline) == (a.port, 1)
@@ -253,15 +251,13 @@ async def test_a_walsender_that_has_not_seen_the_reload_is_ended(
 
     async with a.session() as conn:
         await config_queries.wait_for_walsender_reload(conn)
-        senders = {
-            w.application_name: w.pid for w in (await status_queries.observe(conn)).walsenders
-        }
+    senders = dict(await a.execute("SELECT application_name, pid FROM pg_stat_replication"))
     stale = senders["c@1"]
     os.kill(stale, signal.SIGSTOP)
     try:
         a.set_role(conf_format.Role(synchronous_standby_names='ANY 2 ("b@1", "c@1")'))
         async with a.session() as conn:
-            await config_queries.reload(conn)
+            await conn.execute("SELECT pg_reload_conf()")
 
         async def seen() -> bool:
             rows = await a.execute("SHOW synchronous_standby_names")
@@ -277,9 +273,7 @@ async def test_a_walsender_that_has_not_seen_the_reload_is_ended(
         os.kill(stale, signal.SIGCONT)
     async with a.session() as conn:
         await config_queries.wait_for_walsender_reload(conn)
-        senders = {
-            w.application_name: w.pid for w in (await status_queries.observe(conn)).walsenders
-        }
+    senders = dict(await a.execute("SELECT application_name, pid FROM pg_stat_replication"))
     assert senders.get("c@1") != stale
     await barrier_done(a, 'ANY 2 ("b@1", "c@1")')
 
@@ -290,7 +284,7 @@ async def test_seal(servers: Servers, capsys: pytest.CaptureFixture[str]) -> Non
     async with b.session() as conn:
         b.set_role(conf_format.Role())
         began = time.monotonic()
-        await config_queries.reload(conn)
+        await conn.execute("SELECT pg_reload_conf()")
         await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn), every=0.001)
         with capsys.disabled():
             print(f"\nwalreceiver gone {1000 * (time.monotonic() - began):.1f} ms after the reload")
@@ -362,7 +356,7 @@ async def test_sessions_that_block_replay(servers: Servers) -> None:
 async def seal(pg: Pg) -> None:
     pg.set_role(conf_format.Role())
     async with pg.session() as conn:
-        await config_queries.reload(conn)
+        await conn.execute("SELECT pg_reload_conf()")
         await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn))
 
 
@@ -387,13 +381,13 @@ async def test_failover_to_term_4_over_stubs(
     sync_names = f'ANY 1 ("{follower.name}")'
     winner.set_role(conf_format.Role(synchronous_standby_names=sync_names))
     async with winner.session() as conn:
-        await config_queries.reload(conn)
-        assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(4)
+        await conn.execute("SELECT pg_reload_conf()")
+        assert await promotion_queries.promote(conn, timeout=10) == 4
         with pytest.raises(Refused, match="recovery is not in progress"):
             await promotion_queries.promote(conn, timeout=10)
     follower.set_role(conf_format.Role(upstream=follower.upstream(winner)))
     async with follower.session() as conn:
-        await config_queries.reload(conn)
+        await conn.execute("SELECT pg_reload_conf()")
     await barrier_done(winner, sync_names)
     with capsys.disabled():
         print(f"\nSIGKILL to the successor's barrier: {1000 * (time.monotonic() - began):.0f} ms")

@@ -14,7 +14,6 @@ import pytest
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.process import installation, tools
-from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal.control_file import controldata
@@ -227,9 +226,9 @@ async def diverged(servers: Servers) -> tuple[Pg, Pg]:
     new.set_role(conf_format.Role())
     os.kill(await checkpointer(new), signal.SIGSTOP)
     async with new.session() as conn:
-        await config_queries.reload(conn)
+        await conn.execute("SELECT pg_reload_conf()")
         await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn))
-        assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(2)
+        assert await promotion_queries.promote(conn, timeout=10) == 2
     await old.execute("INSERT INTO t VALUES ('old')")
     await new.execute("INSERT INTO t VALUES ('new')")
     return old, new

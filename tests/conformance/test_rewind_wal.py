@@ -17,7 +17,6 @@ import pytest
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.installation import postgres_version
-from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server import LocalServer
@@ -135,7 +134,7 @@ async def forked(servers: Servers) -> Pair:
     for pg in (new, late):
         pg.set_role(conf_format.Role())
         async with pg.session() as conn:
-            await config_queries.reload(conn)
+            await conn.execute("SELECT pg_reload_conf()")
             await eventually("sealed", lambda conn=conn: status_queries.is_walreceiver_gone(conn))
     assert (await new.status()).replay_lsn == (await late.status()).replay_lsn
     late.stop()
@@ -144,7 +143,7 @@ async def forked(servers: Servers) -> Pair:
     assert isinstance(checkpointer, int)
     os.kill(checkpointer, signal.SIGSTOP)
     async with new.session() as conn:
-        assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(2)
+        assert await promotion_queries.promote(conn, timeout=10) == 2
     await new.execute("INSERT INTO t VALUES ('new')")
     return Pair(servers, new, late, checkpointer)
 
@@ -191,7 +190,7 @@ async def test_recovery_after_a_rewind_has_the_wal_that_its_source_has_removed(
     old = await servers.standby("a", first, **settings)
     first.stop()
     async with old.session() as conn:
-        assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(2)
+        assert await promotion_queries.promote(conn, timeout=10) == 2
     await old.execute("CREATE TABLE t (who text)")
     new = await servers.standby("b", old, wal_keep_size=0)
     await old.execute("CREATE TABLE many AS SELECT n FROM generate_series(1, 10000) n")
@@ -210,11 +209,11 @@ async def test_recovery_after_a_rewind_has_the_wal_that_its_source_has_removed(
     assert len(waiting) >= 4 and "00000002.history" in waiting
     new.set_role(conf_format.Role())
     async with new.session() as conn:
-        await config_queries.reload(conn)
+        await conn.execute("SELECT pg_reload_conf()")
         await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn))
         await old.execute("INSERT INTO t VALUES ('lost')")
         old.stop(signal.SIGKILL)
-        assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(3)
+        assert await promotion_queries.promote(conn, timeout=10) == 3
     await new.execute("CHECKPOINT")
     await new.execute("SELECT pg_create_physical_replication_slot('a', true)")
     for _ in range(2):

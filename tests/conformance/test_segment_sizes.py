@@ -237,7 +237,7 @@ async def test_a_new_primary_archives_what_the_old_one_had_not(
 
     conn = await session(trio, "n2")
     end = (await status_queries.observe(conn)).flush_lsn
-    assert await wal_queries.has_wal(conn, format_lsn(end))
+    assert await wal_queries.has_wal(conn, end)
     assert await slot_queries.skip_wal(conn, end + 70 * MB) >= end + 70 * MB
     await sql.close(conn)
 

@@ -18,7 +18,6 @@ import pgregent
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.process import tools
-from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.timelines import STUB, ensure_history, history_name
@@ -540,7 +539,7 @@ async def test_standby_follows_a_promotion_through_the_archive_alone(archive: Ar
     await eventually("c replays", lambda: has(100))
     a.stop()
     async with b.session() as conn:
-        assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(2)
+        assert await promotion_queries.promote(conn, timeout=10) == 2
     await switch(b, 50)
     await eventually("c follows", lambda: has(150))
 
@@ -580,7 +579,7 @@ def plain(folder: Path, copy: str = "cp %p {}") -> str:
 async def reload_archive_command(pg: Pg, command: str) -> None:
     pg.configure(archive_mode="always", archive_command=command)
     async with pg.session() as conn:
-        await config_queries.reload(conn)
+        await conn.execute("SELECT pg_reload_conf()")
 
 
 async def test_fault_1_a_second_promoter_is_not_blocked_by_the_same_history(
@@ -663,7 +662,7 @@ async def test_all_members_archive_to_one_place_across_a_failover(archive: Archi
     for pg in (c, d):
         pg.set_role(conf_format.Role(upstream=pg.upstream(b)))
         async with pg.session() as conn:
-            await config_queries.reload(conn)
+            await conn.execute("SELECT pg_reload_conf()")
     names = [await switch(b) for _ in range(3)]
     for pg in (c, d):
         await eventually(f"{pg.name} follows", lambda pg=pg: streams(pg, b))

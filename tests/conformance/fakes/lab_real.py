@@ -14,7 +14,6 @@ import psycopg
 from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.process import installation, tools
-from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
@@ -277,7 +276,7 @@ class RealLab(Lab):
         server = self._pgs[name]
         server.set_role(conf_format.Role(synchronous_standby_names=names))
         async with server.session() as conn:
-            await config_queries.reload(conn)
+            await conn.execute("SELECT pg_reload_conf()")
 
         async def shown() -> bool:
             return (await server.status()).synchronous_standby_names == names
@@ -291,7 +290,7 @@ class RealLab(Lab):
     async def _set_role(self, name: str, role: conf_format.Role) -> None:
         self._pgs[name].set_role(role)
         async with self._pgs[name].session() as conn:
-            await config_queries.reload(conn)
+            await conn.execute("SELECT pg_reload_conf()")
 
     async def follow(self, name: str, of: str) -> None:
         upstream = self._pgs[name].upstream(self._pgs[of])
@@ -429,8 +428,8 @@ class RealLab(Lab):
             return not await status_queries.is_walreceiver_gone(conn)
 
     async def is_synchronous(self, name: str, standby: str) -> bool:
-        senders = (await self._pgs[name].status()).walsenders
-        return any((s.application_name, s.sync_state) == (standby, "quorum") for s in senders)
+        query = "SELECT sync_state FROM pg_stat_replication WHERE application_name = %s"
+        return ("quorum",) in await self._pgs[name].execute(query, standby)
 
     async def confirmed(self, name: str, standby: str) -> int:
         senders = (await self._pgs[name].status()).walsenders

@@ -77,12 +77,11 @@ async def end_recovery(conn: sql.Connection, observer: Observer, slots: Sequence
     files on a slow disk."""
     work = promotion_queries.promote(conn, timeout=NO_LIMIT, slots=slots)
     try:
-        done = await wait_while_progressing(
+        return await wait_while_progressing(
             work, observer.postmaster, PROMOTE_TIMEOUT, observer.record_promotion_progress
         )
     except TimeoutError:
         raise Unavailable("postgres", "timed out waiting for the promotion to complete") from None
-    return done.timeline
 
 
 async def checkpoint(conn: sql.Connection, observer: Observer) -> None:

@@ -89,8 +89,7 @@ class SealedWal:
         and has replayed WAL of the timeline that it receives, so that no WAL is missing."""
         async with self._observer.connection() as conn:
             status = await status_queries.observe(conn)
-        receiver = status.walreceiver
-        if receiver is None or receiver.status != "streaming":
+        if (receiver := status.stream) is None:
             return False
         fork = (await self._files(forks, config.data_dir)).get(receiver.received_timeline)
         sender = receiver.sender_host, receiver.sender_port

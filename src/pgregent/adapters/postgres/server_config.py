@@ -13,7 +13,7 @@ from pgregent.adapters.postgres.conf_format import HBA_CONF, IDENT_CONF, POSTGRE
 from pgregent.adapters.postgres.postmaster import listen_address
 from pgregent.adapters.postgres.sql import Connection, Credentials, Server, session
 from pgregent.adapters.postgres.wal.control_file import ControlData
-from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
+from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod, Upstream
 
 FIXED_PARAMETERS: Mapping[str, Value] = {
     "hot_standby": "on",
@@ -306,6 +306,10 @@ class ServerConfig:
     def local_session(self, database: str = "") -> AbstractAsyncContextManager[Connection]:
         """Open a superuser session, which has the configuration that the postmaster read last."""
         return session(self.local, self.superuser, timeout=2.0, dbname=database, superuser=True)
+
+    def remote_session(self, source: Upstream) -> AbstractAsyncContextManager[Connection]:
+        """Open a session on another member's server."""
+        return session(Server(source.host, source.port), self.remote_role, timeout=5.0)
 
     @property
     def tcp_host(self) -> str:

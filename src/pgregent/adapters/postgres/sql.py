@@ -150,6 +150,11 @@ class Credentials:
         """Return a copy with the two passwords exchanged."""
         return replace(self, password=self.other_password, other_password=self.password)
 
+    def for_replication(self, mode: str = "true") -> "Credentials":
+        """Return a copy that opens a physical replication connection, or with "database" a logical
+        one."""
+        return replace(self, options={**self.options, "replication": mode})
+
 
 def libpq_options(settings: Mapping[str, str] = _PROGRAM_OPTIONS) -> str:
     """Return the value of libpq's `options`, or of PGOPTIONS, that makes these settings."""
@@ -310,13 +315,20 @@ def error_text(error: psycopg.Error) -> str:
     return lines[0] if lines else type(error).__name__
 
 
+def server_message(error: object) -> str:
+    """Return the reason of a failed login, without libpq's preamble."""
+    return str(error).rpartition("FATAL:")[2].strip()
+
+
 async def fetch(
     conn: Connection,
     query: LiteralString | sql.Composed,
     arguments: Sequence[Any] = (),
     *,
-    timeout: float,
+    timeout: float = 1.0,
 ) -> list[DictRow]:
+    """Run a statement, and return its rows. Raises Refused, Unavailable."""
+
     async def work() -> list[DictRow]:
         cursor = await conn.execute(query, arguments or None)
         return await cursor.fetchall() if cursor.description else []
@@ -333,3 +345,9 @@ async def fetch(
         raise Bug(f"pgregent sent an invalid query: {error_text(error)}") from error
     except psycopg.Error as error:
         raise Refused(f"PostgreSQL rejected the query: {error_text(error)}") from error
+
+
+async def value(conn: Connection, query: LiteralString, *args: object, timeout: float = 1.0) -> Any:
+    """Like `fetch`, but return the first column of the first row; None if there is no row."""
+    rows = await fetch(conn, query, args, timeout=timeout)
+    return next(iter(rows[0].values())) if rows else None

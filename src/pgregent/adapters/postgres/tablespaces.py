@@ -85,8 +85,7 @@ async def prepare_clone(config: ServerConfig, upstream: Upstream) -> tuple[str, 
     """Create the directories that a clone of `upstream` needs on other disks, and return the
     pg_basebackup options that use them. Raises Refused, Unavailable."""
     stamp = timestamp_name()
-    server = sql.Server(upstream.host, upstream.port)
-    async with sql.session(server, config.remote_role, timeout=5.0) as conn:
+    async with config.remote_session(upstream) as conn:
         spaces = await status_queries.tablespaces(conn)
         moves = [await _map_tablespace(config, upstream, conn, space) for space in spaces]
     return await asyncio.to_thread(_create_directories, config, moves, stamp)

@@ -18,5 +18,4 @@ async def min_lag(config: ServerConfig) -> int | None:
     if unmanaged.foreign_postmaster(config.data_dir, config.state_dir) is None:
         return None
     async with unmanaged.session(config) as conn:
-        (row,) = await sql.fetch(conn, _MIN_LAG, timeout=5.0)
-    return row["lag"]
+        return await sql.value(conn, _MIN_LAG, timeout=5.0)

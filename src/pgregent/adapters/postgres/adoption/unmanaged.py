@@ -59,7 +59,7 @@ async def inspect(config: ServerConfig) -> Inspection:
     async with session(config) as conn:
         status = await status_queries.observe(conn)
         users = await slot_queries.slot_users(conn)
-        has_standbys = bool(await sql.fetch(conn, _STANDBYS, timeout=1.0))
+        has_standbys = bool(await sql.fetch(conn, _STANDBYS))
     data = DataDir(
         str(status.system_identifier),
         status.timeline,

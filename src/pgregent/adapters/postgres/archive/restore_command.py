@@ -65,8 +65,7 @@ class Primary(Lineage):
 @asynccontextmanager
 async def primary_session(config: ServerConfig, source: Upstream) -> AsyncGenerator[Primary]:
     """Connect to `source`. Raises Unavailable, also if it is not a primary."""
-    server = sql.Server(source.host, source.port)
-    async with sql.session(server, config.remote_role, timeout=5.0) as conn:
+    async with config.remote_session(source) as conn:
         status = await status_queries.observe(conn)
         if status.in_recovery:
             raise Unavailable("postgres", f"{source.name} is not the primary yet")

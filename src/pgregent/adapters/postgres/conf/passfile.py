@@ -30,10 +30,7 @@ async def _accepted_password(
     """Find out which of the role's two passwords is valid: a program can try only one."""
     server, database = sql.Server(upstream.host, upstream.port), ""
     if role is config.replication:
-        role, database = (
-            replace(role, options={**role.options, "replication": "true"}),
-            "replication",
-        )
+        role, database = role.for_replication(), "replication"
     with contextlib.suppress(Unavailable):
         async with sql.session(server, role, timeout=5.0, dbname=database) as conn:
             return conn.info.password

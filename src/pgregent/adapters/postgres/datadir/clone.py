@@ -26,7 +26,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import upstream_host
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.layout import written_until
-from pgregent.adapters.postgres.wal.segments import format_lsn, segment_names, segment_number
+from pgregent.adapters.postgres.wal.segments import segment_names, segment_number
 from pgregent.adapters.postgres.wal.timelines import fork_point
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Donor, ReplicaMethod, Upstream
@@ -244,13 +244,13 @@ async def _can_follow(config: ServerConfig, info: CloneInfo, source: Upstream) -
             return False
         if status.in_recovery and config.upstream_cluster is None:
             return False
-        timeline = upstream_host.timeline(status)
+        timeline = status.timeline
         # A standby's timeline is only a lower bound.
         if timeline > info.timeline or (timeline < info.timeline and not status.in_recovery):
             fork = fork_point(await wal_queries.history(conn, timeline), info.timeline)
             if fork is None or fork < info.end_lsn:
                 return False
-        return await wal_queries.has_wal(conn, format_lsn(info.end_lsn))
+        return await wal_queries.has_wal(conn, info.end_lsn)
 
 
 async def _hold_wal(

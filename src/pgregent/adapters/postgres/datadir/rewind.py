@@ -4,7 +4,6 @@ import os
 from contextlib import ExitStack
 from pathlib import Path
 
-from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.atomic_files import FileRunner, file_errors
 from pgregent.adapters.postgres.conf import tls_files
 from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
@@ -72,7 +71,6 @@ def _has_hard_links(folder: Path) -> bool:
 async def _checkpoint_at(config: ServerConfig, source: Upstream) -> status_queries.PgStatus:
     """Run a checkpoint on `source`, and return its status. Until then, a new primary's control file
     shows the old timeline, and pg_rewind would report that no rewind is required."""
-    server = sql.Server(source.host, source.port)
-    async with sql.session(server, config.remote_role, timeout=5.0) as conn:
+    async with config.remote_session(source) as conn:
         await promotion_queries.checkpoint(conn, timeout=tools.IDLE_TIMEOUT_S)
         return await status_queries.observe(conn)

@@ -34,7 +34,7 @@ from pgregent.adapters.postgres.wal.records import (
 )
 from pgregent.adapters.postgres.wal.timelines import newest_history
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types.observation import Fault, PgState, Postgres, Problem, Walsender
+from pgregent.core.types.observation import Fault, PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import CATALOG_LOCKED, CPU_THROTTLED
 from pgregent.core.types.register import Position
 
@@ -459,8 +459,8 @@ class Observer:
 
     def _unchanged_wal_end(self, status: status_queries.PgStatus) -> Position | None:
         """Return the last end of WAL, if this standby has replayed it and streams on from there."""
-        receiver, last = status.walreceiver, self._last_observed
-        if receiver is None or receiver.status != "streaming" or last is None or not last.streaming:
+        receiver, last = status.stream, self._last_observed
+        if receiver is None or last is None or not last.streaming:
             return None
         if not self.restored_lsn <= status.receive_lsn == status.replay_lsn:
             return None
@@ -496,7 +496,7 @@ class Observer:
             PgState.PRIMARY,
             position=Position(status.timeline, status.flush_lsn),
             replay_lsn=status.flush_lsn,
-            walsenders=_walsenders(status),
+            walsenders=status.walsenders,
             standby_names=status.synchronous_standby_names,
             system_id=str(status.system_identifier),
             started_at=status.started_at,
@@ -515,7 +515,7 @@ class Observer:
             upstream_timeline=receiver.received_timeline if receiver is not None else 0,
             replay_paused=status.replay_paused,
             needs_higher_parameters=self._settings_too_low,
-            walsenders=_walsenders(status),
+            walsenders=status.walsenders,
             system_id=str(status.system_identifier),
             newest_history=newest_history(self.config.data_dir),
             started_at=status.started_at,
@@ -549,17 +549,3 @@ class Observer:
         if unread:
             status = await status_queries.observe(conn)
         return await asyncio.to_thread(received_wal_end, self.config.data_dir, status, max_records)
-
-
-def _walsenders(status: status_queries.PgStatus) -> tuple[Walsender, ...]:
-    return tuple(
-        Walsender(
-            w.application_name,
-            w.state == "streaming",
-            w.flush_lsn,
-            w.user,
-            w.client_addr,
-            w.replay_lsn,
-        )
-        for w in status.walsenders
-    )

@@ -107,7 +107,7 @@ class ReplayMonitor:
         if not runs and await asyncio.to_thread(_next_record_is_intact, data_dir, status):
             self._frozen_lsn = lsn
             raise Refused(_frozen_text(lsn))
-        if status.walreceiver is not None and status.walreceiver.status == "streaming":
+        if status.stream is not None:
             return False  # Damage ends every walreceiver, and this one may rewrite the record.
         self._damaged_lsn = lsn
         raise Refused(damage_problem(lsn).text)

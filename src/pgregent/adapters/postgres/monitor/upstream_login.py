@@ -5,7 +5,6 @@ the same kind of connection itself.
 """
 
 import asyncio
-from dataclasses import replace
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
@@ -42,7 +41,9 @@ class UpstreamLogin:
             self.cancel()
             self._server = server
         if has_ended(self._task):
-            self._task = asyncio.create_task(self._try(server, config.replication))
+            self._task = asyncio.create_task(
+                self._try(server, config.replication.for_replication())
+            )
 
     def cancel(self) -> None:
         """Cancel the login, and forget the last one."""
@@ -52,9 +53,8 @@ class UpstreamLogin:
     async def _try(self, server: sql.Server, role: sql.Credentials) -> None:
         self._logins += 1
         await asyncio.sleep(PAUSES.pause(self._logins))
-        role = replace(role, options={**role.options, "replication": "true"})
         try:
             async with sql.session(server, role, timeout=TIMEOUT, dbname="replication"):
                 self.error = ""
         except Unavailable as error:
-            self.error = error.reason.rpartition("FATAL:")[2].strip()
+            self.error = sql.server_message(error.reason)

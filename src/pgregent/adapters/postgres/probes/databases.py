@@ -11,7 +11,6 @@ from psycopg.sql import SQL, Identifier
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.probes.catalog import DEFAULTS
 from pgregent.adapters.postgres.probes.libraries import TIMEOUT_S, Libraries, split_list
-from pgregent.adapters.postgres.probes.logins import server_message
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.text_loaders import REPLACEMENT
 from pgregent.core.doctor.findings import format_list
@@ -83,8 +82,8 @@ async def configured_libraries(conn: sql.Connection) -> dict[str, str]:
                 library = f"$libdir/plugins/{name}" if in_plugins else name
                 found.setdefault(library, f"{key} of {user}")
     query = "SELECT setting FROM pg_settings WHERE name = 'archive_library' AND setting <> ''"
-    for row in await sql.fetch(conn, query, timeout=TIMEOUT_S):
-        found.setdefault(row["setting"], "archive_library")
+    if library := await sql.value(conn, query, timeout=TIMEOUT_S):
+        found.setdefault(library, "archive_library")
     return found
 
 
@@ -130,7 +129,7 @@ class _Visits:
             elif "pg_hba.conf" in str(error):
                 self.skipped["pg_hba.conf does not admit the superuser there"].append(name)
             else:
-                self.errors[name] = server_message(error)
+                self.errors[name] = sql.server_message(error)
         finally:
             await sql.close(conn)
 

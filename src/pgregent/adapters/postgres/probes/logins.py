@@ -4,7 +4,7 @@ import asyncio
 import random
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries.roles import REWIND_FUNCTIONS
@@ -80,7 +80,7 @@ async def _login_error(login: Login) -> str:
             async with asyncio.timeout(LOGIN_S):
                 return await _log_in(login)
         except (Refused, Unavailable) as failure:
-            error = server_message(failure)
+            error = sql.server_message(failure)
         if not _CROWDED.search(error):
             break
     return error
@@ -89,8 +89,7 @@ async def _login_error(login: Login) -> str:
 async def _log_in(login: Login) -> str:
     credentials, database = login.credentials, ""
     if login.role == "replication":
-        options = {**credentials.options, "replication": "true"}
-        credentials, database = replace(credentials, options=options), "replication"
+        credentials, database = credentials.for_replication(), "replication"
     is_own = login.role == "superuser"
     async with sql.session(
         login.server, credentials, timeout=2 * LOGIN_S, dbname=database, superuser=is_own
@@ -101,10 +100,5 @@ async def _log_in(login: Login) -> str:
             "SELECT name FROM unnest(%s::text[]) name "
             "WHERE NOT has_function_privilege(name, 'EXECUTE')"
         )
-        denied = await sql.fetch(conn, query, (list(REWIND_FUNCTIONS),), timeout=2 * LOGIN_S)
-    return f"pg_rewind needs EXECUTE on {denied[0]['name']}" if denied else ""
-
-
-def server_message(error: Exception) -> str:
-    """Return the reason of a failed login, without libpq's preamble."""
-    return str(error).rpartition("FATAL:")[2].strip()
+        denied = await sql.value(conn, query, list(REWIND_FUNCTIONS), timeout=2 * LOGIN_S)
+    return f"pg_rewind needs EXECUTE on {denied}" if denied else ""

@@ -95,10 +95,9 @@ async def oldest_unarchived_segment(conn: sql.Connection) -> int:
     (row,) = await sql.fetch(conn, _UPSTREAM, (ARCHIVE_SLOT,), timeout=TIMEOUT)
     size: int = row["segment_size"]
     found = [lsn_of(lsn) // size for lsn in (row["lsn"], row["slot"]) if lsn]
-    if row["lsn"] and row["archives"]:
-        (oldest,) = await sql.fetch(conn, _OLDEST_READY, timeout=TIMEOUT)
-        if oldest["number"]:
-            found.append(segment_number("0" * 8 + oldest["number"], size))
+    archives = row["lsn"] and row["archives"]
+    if archives and (oldest := await sql.value(conn, _OLDEST_READY, timeout=TIMEOUT)):
+        found.append(segment_number("0" * 8 + oldest, size))
     return min(found, default=0)
 
 
@@ -115,12 +114,10 @@ async def switch_segment(conn: sql.Connection, segment_size: int) -> None:
     await sql.fetch(conn, query, timeout=TIMEOUT + extra_time(segment_size))
 
 
-async def standbys_archive_command(conn: sql.Connection, *, timeout: float = 5.0) -> str | None:
+async def standbys_archive_command(conn: sql.Connection) -> str | None:
     """Return the archive_command that a standby with archive_mode = on does not run, or None."""
-    rows = await sql.fetch(
-        conn,
-        "SELECT current_setting('archive_command') AS command"
-        " WHERE pg_is_in_recovery() AND current_setting('archive_mode') = 'on'",
-        timeout=timeout,
+    query = (
+        "SELECT current_setting('archive_command')"
+        " WHERE pg_is_in_recovery() AND current_setting('archive_mode') = 'on'"
     )
-    return rows[0]["command"] or None if rows else None
+    return await sql.value(conn, query, timeout=TIMEOUT) or None

@@ -5,24 +5,18 @@ import json
 from collections.abc import Mapping
 from typing import LiteralString
 
-from pgregent.adapters.postgres.sql import PREFIX, Connection, fetch
+from pgregent.adapters.postgres.sql import PREFIX, Connection, fetch, value
 from pgregent.core.errors import Unavailable
 
 _POLL_S = 0.005
 
 
-async def reload(conn: Connection, *, timeout: float = 1.0) -> None:
-    """Request a reload, without waiting for it."""
-    await fetch(conn, "SELECT pg_reload_conf()", timeout=timeout)
-
-
-async def loaded_at(conn: Connection, *, timeout: float = 1.0) -> float:
+async def loaded_at(conn: Connection) -> float:
     """Return the Unix time of the last reload, including pg_hba.conf, as this session sees it."""
-    query: LiteralString = "SELECT extract(epoch FROM pg_conf_load_time())::float8 AS at"
-    return float((await fetch(conn, query, timeout=timeout))[0]["at"])
+    return await value(conn, "SELECT extract(epoch FROM pg_conf_load_time())::float8")
 
 
-async def pending_restart(conn: Connection, *, timeout: float = 2.0) -> dict[str, tuple[str, str]]:
+async def pending_restart(conn: Connection) -> dict[str, tuple[str, str]]:
     """Return (running value, value in the files or "") for each parameter that needs a restart.
     Skip parameters that were added and removed again, which PostgreSQL keeps flagging."""
     query: LiteralString = (
@@ -32,19 +26,17 @@ async def pending_restart(conn: Connection, *, timeout: float = 2.0) -> dict[str
         "OR EXISTS (SELECT FROM pg_file_settings f WHERE lower(f.name) = lower(s.name))) "
         "ORDER BY s.name"
     )
-    rows = await fetch(conn, query, timeout=timeout)
+    rows = await fetch(conn, query, timeout=2.0)
     return {str(row["name"]): (str(row["old"]), str(row["new"])) for row in rows}
 
 
-async def has_lower_setting(
-    conn: Connection, needed: Mapping[str, int], *, timeout: float = 1.0
-) -> bool:
+async def has_lower_setting(conn: Connection, needed: Mapping[str, int]) -> bool:
     """True if any of these parameters is lower on the server than in `needed`."""
     query: LiteralString = (
-        "SELECT coalesce(bool_or(current_setting(n.key)::int < n.value::int), false) AS less "
+        "SELECT coalesce(bool_or(current_setting(n.key)::int < n.value::int), false) "
         "FROM json_each_text(%s::json) n"
     )
-    return bool((await fetch(conn, query, (json.dumps(needed),), timeout=timeout))[0]["less"])
+    return await value(conn, query, json.dumps(needed))
 
 
 async def wait_for_walsender_reload(
@@ -59,17 +51,17 @@ async def wait_for_walsender_reload(
     """
     loop = asyncio.get_running_loop()
     deadline, until = loop.time() + timeout, loop.time() + terminate_after
-    stale = {r["pid"]: r["sent"] for r in await fetch(conn, _STREAMING, timeout=1.0)}
-    await fetch(conn, "SET synchronous_commit = local", timeout=1.0)
+    stale = {r["pid"]: r["sent"] for r in await fetch(conn, _STREAMING)}
+    await fetch(conn, "SET synchronous_commit = local")
     await fetch(conn, _EMIT, (PREFIX,), timeout=timeout)
     while stale:
-        sent = {r["pid"]: r["sent"] for r in await fetch(conn, _STREAMING, timeout=1.0)}
+        sent = {r["pid"]: r["sent"] for r in await fetch(conn, _STREAMING)}
         stale = {pid: at for pid, at in stale.items() if sent.get(pid) == at}
         if stale and loop.time() >= deadline:
             raise Unavailable("postgres", f"walsenders {sorted(stale)} did not reload in time")
         if stale and loop.time() >= until:
             # Repeat it: a walsender that cannot send survives the first SIGTERM.
-            await fetch(conn, _TERMINATE, (list(stale),), timeout=1.0)
+            await fetch(conn, _TERMINATE, (list(stale),))
             until = loop.time() + terminate_after
         await asyncio.sleep(_POLL_S)
 

@@ -3,24 +3,16 @@
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import LiteralString
 
 from pgregent.adapters.postgres.queries.slots import create_slot
-from pgregent.adapters.postgres.sql import APPLICATION_NAME, Connection, fetch
+from pgregent.adapters.postgres.sql import APPLICATION_NAME, Connection, fetch, value
 from pgregent.core.errors import Refused
 
 _PROMOTE_POLL_S = 0.005
 
 
-@dataclass(frozen=True, slots=True)
-class Promoted:
-    """The server is a primary on `timeline`."""
-
-    timeline: int
-
-
-async def terminate_sessions_blocking_replay(conn: Connection, *, timeout: float = 1.0) -> int:
+async def terminate_sessions_blocking_replay(conn: Connection) -> int:
     """Terminate a standby's non-idle client sessions, and return their number. Raises Unavailable,
     or Refused on a primary, where waiting commits would become visible."""
     rows = await fetch(
@@ -35,28 +27,27 @@ async def terminate_sessions_blocking_replay(conn: Connection, *, timeout: float
                    AND usesysid = (SELECT usesysid FROM pg_stat_get_activity(pg_backend_pid())))
         """,
         (APPLICATION_NAME,),
-        timeout=timeout,
     )
     if not rows[0]["standby"]:
-        raise Refused("cannot terminate sessions: this server is a primary")
+        raise Refused("cannot terminate sessions: this server is a primary", "not_standby")
     return int(rows[0]["ended"])
 
 
-async def has_promotion_settings(conn: Connection, names: str, *, timeout: float = 1.0) -> bool:
+async def has_promotion_settings(conn: Connection, names: str) -> bool:
     """True if the server has these synchronous_standby_names, no source of WAL, and no delay of
     replay. Raises Unavailable."""
     query: LiteralString = """
         SELECT current_setting('synchronous_standby_names') = %s
            AND current_setting('primary_conninfo') = '' AND current_setting('restore_command') = ''
-           AND current_setting('recovery_min_apply_delay') = '0' AS ready
+           AND current_setting('recovery_min_apply_delay') = '0'
     """
-    return bool((await fetch(conn, query, (names,), timeout=timeout))[0]["ready"])
+    return await value(conn, query, names)
 
 
-async def promote(conn: Connection, *, timeout: float, slots: Sequence[str] = ()) -> Promoted:
-    """Request promotion, try to create the physical `slots` meanwhile, and wait for up to `timeout`
-    seconds. Raises Refused on a primary. After TimeoutError or Unavailable, the promotion may still
-    complete; it cannot be cancelled."""
+async def promote(conn: Connection, *, timeout: float, slots: Sequence[str] = ()) -> int:
+    """Request promotion, try to create the physical `slots` meanwhile, wait for up to `timeout`
+    seconds, and return the new timeline. Raises Refused on a primary. After TimeoutError or
+    Unavailable, the promotion may still complete; it cannot be cancelled."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + timeout
     await fetch(conn, "SELECT pg_promote(wait => false)", timeout=timeout)
@@ -64,9 +55,8 @@ async def promote(conn: Connection, *, timeout: float, slots: Sequence[str] = ()
         for name in slots:
             await create_slot(conn, name, timeout=timeout)
     while (left := deadline - loop.time()) > 0:
-        rows = await fetch(conn, _TIMELINE, timeout=left)
-        if rows[0]["timeline"] is not None:
-            return Promoted(int(rows[0]["timeline"]))
+        if timeline := await value(conn, _TIMELINE, timeout=left):
+            return timeline
         await asyncio.sleep(_PROMOTE_POLL_S)
     raise TimeoutError
 

@@ -9,11 +9,13 @@ from typing import LiteralString
 
 from psycopg import sql
 
-from pgregent.adapters.postgres.sql import Connection, Credentials, fetch
+from pgregent.adapters.postgres.sql import Connection, Credentials, fetch, value
+
+_TIMEOUT = 5.0
 
 
 async def ensure_role(
-    conn: Connection, credentials: Credentials, *, replication: bool = False, timeout: float = 5.0
+    conn: Connection, credentials: Credentials, *, replication: bool = False
 ) -> None:
     """Create the role, or update its password (if given) and add missing attributes.
 
@@ -21,29 +23,28 @@ async def ensure_role(
     Waits for synchronous standbys like any commit. Raises Refused, Unavailable.
     """
     verifier = _new_verifier(conn, credentials.user, credentials.password)
-    query = "SELECT 1 AS found FROM pg_roles WHERE rolname = %s"
-    found = await fetch(conn, query, (credentials.user,), timeout=timeout)
+    query = "SELECT 1 FROM pg_roles WHERE rolname = %s"
+    found = await value(conn, query, credentials.user, timeout=_TIMEOUT)
     statement = sql.SQL("{verb} ROLE {name} LOGIN {repl} {password}").format(
         verb=sql.SQL("ALTER" if found else "CREATE"),
         name=sql.Identifier(credentials.user),
         repl=sql.SQL("REPLICATION" if replication else ""),
         password=sql.SQL("PASSWORD {}").format(verifier) if credentials.password else sql.SQL(""),
     )
-    await _run_unlogged(conn, statement, timeout)
+    await _run_unlogged(conn, statement)
 
 
 async def set_password(conn: Connection, user: str, password: str) -> None:
     """Like `ensure_role`, but change nothing else."""
     statement = sql.SQL("ALTER ROLE {} PASSWORD {}")
     verifier = _new_verifier(conn, user, password)
-    await _run_unlogged(conn, statement.format(sql.Identifier(user), verifier), 5.0)
+    await _run_unlogged(conn, statement.format(sql.Identifier(user), verifier))
 
 
 async def stored_password(conn: Connection, user: str) -> str:
     """Return the role's rolpassword; empty if it has none. Raises Refused, Unavailable."""
     query = "SELECT rolpassword FROM pg_authid WHERE rolname = %s AND rolpassword IS NOT NULL"
-    rows = await fetch(conn, query, (user,), timeout=2.0)
-    return rows[0]["rolpassword"] if rows else ""
+    return await value(conn, query, user, timeout=2.0) or ""
 
 
 def is_stored_as(stored: str, user: str, password: str) -> bool:
@@ -64,14 +65,14 @@ def _new_verifier(conn: Connection, user: str, password: str) -> str:
     return conn.pgconn.encrypt_password(password.encode(), user.encode(), b"scram-sha-256").decode()
 
 
-async def _run_unlogged(conn: Connection, statement: sql.Composed, timeout: float) -> None:
+async def _run_unlogged(conn: Connection, statement: sql.Composed) -> None:
     """Not even a verifier may get into the server's log."""
-    await fetch(conn, _DISABLE_LOGGING, timeout=timeout)
+    await fetch(conn, _DISABLE_LOGGING, timeout=_TIMEOUT)
     try:
-        await fetch(conn, statement, timeout=timeout)
+        await fetch(conn, statement, timeout=_TIMEOUT)
     finally:
         if not conn.broken:
-            await fetch(conn, _RESET_LOGGING, timeout=timeout)
+            await fetch(conn, _RESET_LOGGING, timeout=_TIMEOUT)
 
 
 _DISABLE_LOGGING: LiteralString = """
@@ -84,16 +85,16 @@ _RESET_LOGGING: LiteralString = (
 )
 
 
-async def grant_rewind(conn: Connection, user: str, *, timeout: float = 5.0) -> None:
+async def grant_rewind(conn: Connection, user: str) -> None:
     """Allow the role to run pg_rewind through this database. If the superuser has no password,
     other agents connect as this role, so also allow checkpoints and WAL monitoring. Waits for
     synchronous standbys like any commit. Raises Refused, Unavailable."""
     grantee, grant = sql.Identifier(user), sql.SQL("GRANT EXECUTE ON FUNCTION pg_catalog.{} TO {}")
     for function in REWIND_FUNCTIONS:
-        await fetch(conn, grant.format(sql.SQL(function), grantee), timeout=timeout)
-    for row in await fetch(conn, _REMOTE_ROLE_GROUPS, timeout=timeout):
+        await fetch(conn, grant.format(sql.SQL(function), grantee), timeout=_TIMEOUT)
+    for row in await fetch(conn, _REMOTE_ROLE_GROUPS, timeout=_TIMEOUT):
         statement = sql.SQL("GRANT {} TO {}").format(sql.Identifier(row["rolname"]), grantee)
-        await fetch(conn, statement, timeout=timeout)
+        await fetch(conn, statement, timeout=_TIMEOUT)
 
 
 _REMOTE_ROLE_GROUPS: LiteralString = """
@@ -108,13 +109,8 @@ REWIND_FUNCTIONS: tuple[LiteralString, ...] = (
 )
 
 
-async def ensure_database(
-    conn: Connection, name: str, owner: str, *, timeout: float = 60.0
-) -> None:
+async def ensure_database(conn: Connection, name: str, owner: str) -> None:
     """Create the database, owned by `owner`, unless it exists. Raises Refused, Unavailable."""
-    query = "SELECT 1 AS one FROM pg_database WHERE datname = %s"
-    if not await fetch(conn, query, (name,), timeout=timeout):
+    if not await value(conn, "SELECT 1 FROM pg_database WHERE datname = %s", name, timeout=60.0):
         create = sql.SQL("CREATE DATABASE {} OWNER {}")
-        await fetch(
-            conn, create.format(sql.Identifier(name), sql.Identifier(owner)), timeout=timeout
-        )
+        await fetch(conn, create.format(sql.Identifier(name), sql.Identifier(owner)), timeout=60.0)

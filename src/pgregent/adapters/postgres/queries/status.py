@@ -8,9 +8,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, LiteralString
 
-from pgregent.adapters.postgres.sql import Connection, fetch
+from pgregent.adapters.postgres.sql import Connection, fetch, value
 from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.core.errors import Refused
+from pgregent.core.types.observation import Walsender
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,23 +25,8 @@ class Walreceiver:
     received_timeline: int
     sender_end: int
     """The sender's end of WAL, as last reported."""
-    slot: str
     silent_for: float = 0.0
     """Seconds since the sender's last message."""
-
-
-@dataclass(frozen=True, slots=True)
-class Walsender:
-    """A row of pg_stat_replication. LSNs in bytes; 0 where PostgreSQL shows none."""
-
-    pid: int
-    user: str
-    application_name: str
-    client_addr: str
-    state: str
-    sync_state: str
-    flush_lsn: int
-    replay_lsn: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +55,17 @@ class PgStatus:
     loaded_at: float = 0.0
     """The Unix time of the last configuration reload."""
 
+    @property
+    def end_lsn(self) -> int:
+        """The LSN up to which this primary or standby can send WAL."""
+        return max(self.flush_lsn, self.receive_lsn, self.replay_lsn)
+
+    @property
+    def stream(self) -> Walreceiver | None:
+        """The walreceiver, if it is streaming."""
+        receiver = self.walreceiver
+        return receiver if receiver is not None and receiver.status == "streaming" else None
+
 
 _OBSERVE: LiteralString = """
 SELECT r.in_recovery,
@@ -91,13 +88,12 @@ SELECT r.in_recovery,
        END AS replay_pause,
        current_setting('synchronous_standby_names') AS synchronous_standby_names,
        (SELECT to_json(w) FROM (
-            SELECT pid, status, sender_host, sender_port, received_tli, latest_end_lsn, slot_name,
+            SELECT pid, status, sender_host, sender_port, received_tli, latest_end_lsn,
                    extract(epoch FROM clock_timestamp() - last_msg_receipt_time) AS silent_for
             FROM pg_stat_get_wal_receiver() WHERE pid IS NOT NULL) w) AS walreceiver,
        (SELECT coalesce(json_agg(s), '[]') FROM (
-            SELECT pid, pg_get_userbyid(a.usesysid) AS usename, a.application_name,
-                   host(a.client_addr) AS client_addr, w.state, w.sync_state, w.flush_lsn,
-                   w.replay_lsn
+            SELECT pg_get_userbyid(a.usesysid) AS usename, a.application_name,
+                   host(a.client_addr) AS client_addr, w.state, w.flush_lsn, w.replay_lsn
             FROM pg_stat_get_activity(NULL) a JOIN pg_stat_get_wal_senders() w USING (pid)) s)
        AS walsenders
 FROM (SELECT pg_is_in_recovery() AS in_recovery OFFSET 0) r
@@ -149,39 +145,36 @@ def _walreceiver(row: Mapping[str, Any]) -> Walreceiver:
         sender_port=row["sender_port"] or 0,
         received_timeline=row["received_tli"] or 0,
         sender_end=lsn_of(row["latest_end_lsn"]),
-        slot=row["slot_name"] or "",
         silent_for=max(0.0, row["silent_for"] or 0.0),
     )
 
 
 def _walsender(row: Mapping[str, Any]) -> Walsender:
     return Walsender(
-        pid=row["pid"],
-        user=row["usename"] or "",
         application_name=row["application_name"] or "",
-        client_addr=row["client_addr"] or "",
-        state=row["state"] or "",
-        sync_state=row["sync_state"] or "",
+        streaming=row["state"] == "streaming",
         flush_lsn=lsn_of(row["flush_lsn"]),
+        user=row["usename"] or "",
+        client_addr=row["client_addr"] or "",
         replay_lsn=lsn_of(row["replay_lsn"]),
     )
 
 
-async def is_walreceiver_gone(conn: Connection, *, timeout: float = 1.0) -> bool:
+async def is_walreceiver_gone(conn: Connection) -> bool:
     """True if no walreceiver runs, not even a connecting one. Recovery may still start one with the
     primary_conninfo that it read last: see standby.seal. Raises Unavailable."""
     query = "SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'walreceiver'"
-    return not await fetch(conn, query, timeout=timeout)
+    return not await fetch(conn, query)
 
 
-async def is_waiting_for_wal(conn: Connection, *, timeout: float = 1.0) -> bool:
+async def is_waiting_for_wal(conn: Connection) -> bool:
     """True if recovery has read all local WAL and waits for more. In any other wait (a recovery
     conflict, a pause, the disk), local WAL may be left. Raises Unavailable."""
     query = (
         "SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'startup'"
         " AND wait_event IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')"
     )
-    return bool(await fetch(conn, query, timeout=timeout))
+    return bool(await fetch(conn, query))
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,18 +186,16 @@ class Tablespace:
     location: str
 
 
-async def tablespaces(conn: Connection, *, timeout: float = 5.0) -> tuple[Tablespace, ...]:
+async def tablespaces(conn: Connection) -> tuple[Tablespace, ...]:
     """Return the tablespaces located outside the data directory. Raises Unavailable."""
-    rows = await fetch(
-        conn,
-        "SELECT oid::int8, spcname, pg_tablespace_location(oid) AS location FROM pg_tablespace"
-        " WHERE pg_tablespace_location(oid) LIKE '/%%' ORDER BY 2",
-        timeout=timeout,
+    query = (
+        "SELECT oid::int8, spcname AS name, pg_tablespace_location(oid) AS location"
+        " FROM pg_tablespace WHERE pg_tablespace_location(oid) LIKE '/%%' ORDER BY 2"
     )
-    return tuple(Tablespace(row["oid"], row["spcname"], row["location"]) for row in rows)
+    return tuple(Tablespace(**row) for row in await fetch(conn, query, timeout=5.0))
 
 
-async def has_file(conn: Connection, path: str, *, timeout: float = 5.0) -> bool:
+async def has_file(conn: Connection, path: str) -> bool:
     """True if `path` exists on the server's host. Raises Unavailable."""
-    query = "SELECT (pg_stat_file(%s, true)).size IS NOT NULL AS seen"
-    return bool((await fetch(conn, query, (path,), timeout=timeout))[0]["seen"])
+    query = "SELECT (pg_stat_file(%s, true)).size IS NOT NULL"
+    return await value(conn, query, path, timeout=5.0)

@@ -7,7 +7,6 @@ import re
 import time
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import replace
 
 from pgregent.adapters.postgres import incidents, slot_files, sql
 from pgregent.adapters.postgres.atomic_files import FileRunner, remove_file
@@ -132,8 +131,7 @@ class LogicalSlots:
         disconnects = slot.name in config.logical_slots.keys() - self._disconnected
         if slot.active and not disconnects:
             return False
-        options = {**config.superuser.options, "replication": "database"}
-        role = replace(config.superuser, options=options)
+        role = config.superuser.for_replication("database")
         with suppress(Refused, Unavailable):
             async with sql.session(
                 config.local, role, timeout=2.0, dbname=slot.database, superuser=True

@@ -106,9 +106,8 @@ class ArchiveRestorer:
             status = await status_queries.observe(conn)
             if status.in_recovery and config.upstream_cluster is None:
                 raise Unavailable("postgres", f"{source.name} is not the primary yet")
-            timeline = upstream_host.timeline(status)
+            timeline, size = status.timeline, status.wal_segment_size
             history = await wal_queries.history(conn, timeline)
-            size = status.wal_segment_size
             lineage = restore_command.Lineage(status.system_identifier, timeline, history, size)
             if config.upstream_cluster is not None and await self._has_diverged(lineage):
                 return  # The upstream's segments would hide that this standby needs a rewind.
@@ -132,9 +131,8 @@ class ArchiveRestorer:
         although its agent cannot connect to the upstream."""
         with contextlib.suppress(Refused, Unavailable):
             async with self._observer.connection() as conn:
-                receiver = (await status_queries.observe(conn)).walreceiver
-            if receiver is not None and receiver.status == "streaming":
-                return False
+                if (await status_queries.observe(conn)).stream is not None:
+                    return False
             await self.restore_to_end()
         return True
 
@@ -193,9 +191,9 @@ async def _has_removed(upstream: sql.Connection, number: int) -> bool:
     """True if `upstream` had this segment and removed it; False if it does not exist yet."""
     status = await status_queries.observe(upstream)
     start = number * status.wal_segment_size
-    if upstream_host.wal_end(status) <= start:
+    if status.end_lsn <= start:
         return False
-    return not await wal_queries.has_wal(upstream, format_lsn(start + 1))
+    return not await wal_queries.has_wal(upstream, start + 1)
 
 
 async def restore_during_startup(
@@ -211,7 +209,7 @@ async def restore_during_startup(
     size = control.wal_segment_size
     lineage = restore_command.Lineage(control.system_identifier, timeline, history, size)
     async with upstream_host.session(config, source) as upstream:
-        newer = upstream_host.timeline(await status_queries.observe(upstream))
+        newer = (await status_queries.observe(upstream)).timeline
         end = first + max(STARTING_BATCH // size, 2)
         theirs = await wal_queries.history(upstream, newer)
         fork = fork_point(theirs, timeline) or 0

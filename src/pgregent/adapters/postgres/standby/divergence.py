@@ -18,7 +18,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import upstream_host
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.layout import CHECKPOINT_REDO, PAGE, written_until
-from pgregent.adapters.postgres.wal.segments import format_lsn, segment_size
+from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.adapters.postgres.wal.timelines import parse_history, read_history, segment_in_history
 from pgregent.core.errors import Refused
 from pgregent.core.types.observation import NEEDS_CLONE
@@ -73,9 +73,9 @@ async def compare(
         if end is None:
             return found if is_replaying else replace(found, diverged_at=None)
         is_receiving = previous.end is not None and end.lsn > previous.end.lsn
-        has_all = own.replay_lsn == upstream_host.wal_end(status)
+        has_all = own.replay_lsn == status.end_lsn
         keeps_up = has_all or (is_receiving and is_replaying)
-        if keeps_up and _is_streaming(own, upstream_host.timeline(status)):
+        if keeps_up and own.stream is not None and own.stream.received_timeline >= status.timeline:
             return found
         # Without a primary, it is not known yet which standby's WAL will be continued.
         if not no_primary and (left := await _diverged_at(config, conn, status, end)):
@@ -89,7 +89,7 @@ async def _diverged_at(
 ) -> int:
     """Return where the WAL that ends at `end` diverges from the server at `conn`; 0 if it does not.
     Return NEEDS_CLONE if both wrote the same timeline: pg_rewind would miss that fork."""
-    timeline, reached = upstream_host.timeline(status), upstream_host.wal_end(status)
+    timeline, reached = status.timeline, status.end_lsn
     theirs = await wal_queries.history(conn, timeline)
     ours = await asyncio.to_thread(read_history, config.data_dir, end.timeline)
     left = divergence_point(end, ours, timeline, theirs)
@@ -151,14 +151,6 @@ async def awaited_removed_segment(
     return None if has_it else number
 
 
-def _is_streaming(own: status_queries.PgStatus, timeline: int) -> bool:
-    """True if this standby receives WAL of `timeline` or a newer one."""
-    receiver = own.walreceiver
-    if receiver is None or receiver.status != "streaming":
-        return False
-    return receiver.received_timeline >= timeline
-
-
 def divergence_point(end: Position, ours: bytes, timeline: int, theirs: bytes) -> int:
     """Return where WAL that ends at `end`, with the history file `ours`, diverges from `timeline`,
     with the history file `theirs`; 0 if it is a prefix of that timeline's WAL."""
@@ -180,5 +172,5 @@ def divergence_point(end: Position, ours: bytes, timeline: int, theirs: bytes) -
 async def _has_next_wal(config: ServerConfig, source: Upstream, end: Position) -> bool:
     """True unless `source` has removed the WAL that follows `end`."""
     async with upstream_host.session(config, source) as conn:
-        reached = upstream_host.wal_end(await status_queries.observe(conn))
-        return reached <= end.lsn or await wal_queries.has_wal(conn, format_lsn(end.lsn + 1))
+        reached = (await status_queries.observe(conn)).end_lsn
+        return reached <= end.lsn or await wal_queries.has_wal(conn, end.lsn + 1)

@@ -51,7 +51,7 @@ async def wait_until_sealed(conn: sql.Connection, config: ServerConfig) -> None:
             await _until_no_request_follows(conn, config)
             while not await status_queries.is_walreceiver_gone(conn):
                 # Recovery stops it only after replaying all WAL, which a delay or query can block.
-                for row in await sql.fetch(conn, _WALRECEIVER, timeout=1.0):
+                for row in await sql.fetch(conn, _WALRECEIVER):
                     _send_signal(row["pid"], signal.SIGTERM)
                 await asyncio.sleep(POLL)
     except OSError:
@@ -61,7 +61,7 @@ async def wait_until_sealed(conn: sql.Connection, config: ServerConfig) -> None:
 async def _until_no_request_follows(conn: sql.Connection, config: ServerConfig) -> None:
     """Wait until a walreceiver with the old primary_conninfo either runs, or never will."""
     replayed: set[str] = set()
-    while rows := await sql.fetch(conn, _STARTUP, timeout=1.0):
+    while rows := await sql.fetch(conn, _STARTUP):
         startup = rows[0]
         waits = str(startup["wait_event"])
         if startup["conninfo"]:
@@ -69,7 +69,7 @@ async def _until_no_request_follows(conn: sql.Connection, config: ServerConfig) 
         elif not replayed:
             # The postmaster may be stopped before it has passed the signal on to all children.
             _send_signal(startup["pid"], signal.SIGHUP)
-            rows = await sql.fetch(conn, _STARTUP, timeout=1.0)
+            rows = await sql.fetch(conn, _STARTUP)
             replayed.add(rows[0]["replayed"] if rows else "")
             continue
         elif waits == _IDLE:

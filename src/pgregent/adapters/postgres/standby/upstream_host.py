@@ -16,8 +16,7 @@ from pgregent.ports.postgres import Upstream
 @contextlib.asynccontextmanager
 async def session(config: ServerConfig, source: Upstream) -> AsyncGenerator[sql.Connection]:
     """Open a session on the host that `choose` picks. Raises Unavailable."""
-    one = await choose(config, source)
-    async with sql.session(sql.Server(one.host, one.port), config.remote_role, timeout=5.0) as conn:
+    async with config.remote_session(await choose(config, source)) as conn:
         yield conn
 
 
@@ -45,7 +44,7 @@ async def choose(config: ServerConfig, source: Upstream) -> Upstream:
         cancel(*queries)
     if not standbys:
         raise Unavailable("postgres", reason)
-    return max(standbys, key=lambda found: (timeline(found[1]), wal_end(found[1])))[0]
+    return max(standbys, key=lambda found: (found[1].timeline, found[1].end_lsn))[0]
 
 
 async def _query_status(
@@ -57,14 +56,3 @@ async def _query_status(
             return one, await status_queries.observe(conn)
     except Unavailable as error:
         return one, error.reason
-
-
-def wal_end(status: status_queries.PgStatus) -> int:
-    """Return the LSN up to which a primary or standby can send WAL."""
-    return max(status.flush_lsn, status.receive_lsn, status.replay_lsn)
-
-
-def timeline(status: status_queries.PgStatus) -> int:
-    """Return the newest timeline that a primary or standby is known to be on."""
-    receiver = status.walreceiver
-    return max(status.timeline, receiver.received_timeline if receiver is not None else 0)

@@ -11,7 +11,6 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import BinaryIO
 
-from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.atomic_files import FileRunner, file_errors
 from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -44,8 +43,7 @@ async def repair(
     def theirs(lsn: int, length: int) -> bytes:
         return bytes(fetched[lsn - first : lsn - first + length]) if lsn >= first else b""
 
-    server = sql.Server(source.host, source.port)
-    async with sql.session(server, config.remote_role, timeout=TIMEOUT) as conn:
+    async with config.remote_session(source) as conn:
         history = await wal_queries.history(conn, until.timeline)
         while (at := first + len(fetched)) < end:
             number, offset = divmod(at, size)

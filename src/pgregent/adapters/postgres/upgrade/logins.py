@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.server_config import LogicalSlotConfig, ServerConfig
 from pgregent.adapters.postgres.upgrade import facts
-from pgregent.adapters.postgres.upgrade.programs import PORT, Programs
+from pgregent.adapters.postgres.upgrade.programs import Programs
 from pgregent.core.errors import Refused, Unavailable
 
 _LOGINS = (
@@ -25,14 +25,13 @@ async def failed_logins(programs: Programs) -> list[str]:
         owner = programs.cluster.install_user
         logins = [(owner, name) for name in await facts.database_names(conn)]
         rows = await sql.fetch(conn, _LOGINS, timeout=facts.TIMEOUT_S)
-    server, found = sql.Server(str(programs.sockets), PORT), dict[str, str]()
+    found = dict[str, str]()
     for role, database in (*logins, *((row["rolname"], row["datname"]) for row in rows)):
         try:
-            login = sql.Credentials(role, "")
-            async with sql.session(server, login, timeout=30.0, dbname=database):
+            async with programs.session(database, role=role):
                 pass
         except (Refused, Unavailable) as error:
-            cause = _cause(error)
+            cause = sql.server_message(error)
             found.setdefault(cause, f"role {role} could not log in to database {database}: {cause}")
     return list(found.values())
 
@@ -54,8 +53,8 @@ async def refused_libraries(programs: Programs) -> list[str]:
                 pass
         except Unavailable as error:
             found.append(
-                f"no login of {', '.join(who[:5])} would succeed: {_cause(error)}; install that "
-                f"library for the new version, or remove it from {name}"
+                f"no login of {', '.join(who[:5])} would succeed: {sql.server_message(error)}; "
+                f"install that library for the new version, or remove it from {name}"
             )
     return found
 
@@ -86,7 +85,3 @@ async def refused_slots(
                 f"install it, and list it in {facts.PLUGINS} if the new version has that parameter"
             )
     return found
-
-
-def _cause(error: Exception) -> str:
-    return str(error).rpartition("FATAL:")[2].strip()

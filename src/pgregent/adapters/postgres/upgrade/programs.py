@@ -198,11 +198,11 @@ class Programs:
         return list(dict.fromkeys(_errors(self.work_dir / "server.log")))
 
     def session(
-        self, database: str = "", settings: Mapping[str, str] | None = None
+        self, database: str = "", settings: Mapping[str, str] | None = None, role: str = ""
     ) -> AbstractAsyncContextManager[sql.Connection]:
         """Connect to the temporary server."""
-        server, role = sql.Server(str(self.sockets), PORT), self.cluster.install_user
-        login = sql.Credentials(role, "")
+        server = sql.Server(str(self.sockets), PORT)
+        login = sql.Credentials(role or self.cluster.install_user, "")
         return sql.session(server, login, timeout=30.0, dbname=database, settings=settings)
 
 
