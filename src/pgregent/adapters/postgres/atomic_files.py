@@ -7,7 +7,7 @@ import pwd
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import ParamSpec, Protocol, TypeVar
+from typing import BinaryIO, ParamSpec, Protocol, TypeVar
 
 from pgregent.core.errors import Refused
 
@@ -59,34 +59,47 @@ def fsync_dir(path: Path) -> None:
         os.close(fd)
 
 
+def create_file(path: Path, owner: Owner | None, mode: int = 0o600) -> BinaryIO:
+    """Create and open a file that must not exist yet, so that root does not follow a link that
+    another user planted. Raises OSError."""
+    fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    try:
+        if owner is not None:
+            os.fchown(fd, owner.uid, owner.gid)
+        if mode != 0o600:
+            os.fchmod(fd, mode)
+    except OSError:
+        os.close(fd)
+        raise
+    return open(fd, "wb")
+
+
+def temporary_path(path: Path) -> Path:
+    """Return the name that the replacement of `path` has until it is complete."""
+    return path.with_name(f".{path.name}.pgregent")
+
+
 def write_file(
     path: Path,
     content: str | bytes,
     owner: Owner | None = None,
     *,
     durably: bool = True,
-    group_access: bool = False,
+    mode: int = 0o600,
 ) -> None:
-    """Replace `path` atomically, with mode 0600, or 0640 if `group_access`. Raises Refused, and
-    then the old file is unchanged.
+    """Replace `path` atomically. Raises Refused, and then the old file is unchanged.
 
     `durably=False` skips fsync, for files that are rewritten at every start.
     """
-    data = content.encode() if isinstance(content, str) else content
-    temporary = path.with_name(f".{path.name}.pgregent")
+    data = content.encode("utf-8", "surrogateescape") if isinstance(content, str) else content
+    temporary = temporary_path(path)
     try:
-        # O_EXCL on a name just removed: root must not follow a link that another user planted.
         temporary.unlink(missing_ok=True)
-        fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
-        with open(fd, "wb") as file:
-            if owner is not None:
-                os.fchown(fd, owner.uid, owner.gid)
-            if group_access:
-                os.fchmod(fd, 0o640)
+        with create_file(temporary, owner, mode) as file:
             file.write(data)
             file.flush()
             if durably:
-                os.fsync(fd)
+                os.fsync(file.fileno())
         os.replace(temporary, path)
         if durably:
             fsync_dir(path.parent)
@@ -114,10 +127,22 @@ def has_group_access(data_dir: Path) -> bool:
     return data_dir.stat().st_mode & 0o050 == 0o050
 
 
+def file_mode(data_dir: Path) -> int:
+    """Return the mode that PostgreSQL gives to the files in this data directory."""
+    return 0o640 if has_group_access(data_dir) else 0o600
+
+
 def set_owner(path: Path, owner: Owner | None) -> None:
     """Change the owner of `path`, if there is an `owner`. Raises OSError."""
     if owner is not None:
         os.chown(path, owner.uid, owner.gid)
+
+
+def make_dir(path: Path, owner: Owner | None, mode: int = 0o700) -> None:
+    """Create a directory that belongs to `owner`. Raises OSError."""
+    path.mkdir(mode=mode)
+    if owner is not None:
+        os.chown(path, owner.uid, owner.gid, follow_symlinks=False)
 
 
 def remove_file(path: Path) -> None:

@@ -14,8 +14,8 @@ from pathlib import Path
 from pgregent.adapters.postgres.atomic_files import (
     Owner,
     file_errors,
+    file_mode,
     fsync_dir,
-    has_group_access,
     remove_file,
     write_file,
 )
@@ -310,7 +310,6 @@ def set_standby_signal(data_dir: Path, present: bool, owner: Owner | None = None
     # A recovery.signal left in place would promote the server to a timeline of its own choice.
     remove_file(data_dir / "recovery.signal")
     if present:
-        group = has_group_access(data_dir)
-        write_file(data_dir / "standby.signal", b"", owner, group_access=group)
+        write_file(data_dir / "standby.signal", b"", owner, mode=file_mode(data_dir))
     else:
         remove_file(data_dir / "standby.signal")

@@ -453,8 +453,8 @@ class LocalServer:
         last_fork_lsn = await self._files(promotion.fill_history_below, config, term)
         has_consumers = await self._files(logical.are_in_use, config)
         if has_consumers:
-            sent = max(sent, self._observer.upstream_lsn)
-            await self._files(slot_files.save_promotion, config, term, sent, accepts_loss)
+            noted = slot_files.Promotion(term, max(sent, self._observer.upstream_lsn), accepts_loss)
+            await self._files(slot_files.save_promotion, config, noted)
         if has_consumers or not await self._has_promotion_settings(names):
             await self._apply_role("", names, None, no_apply_delay=True, read_only=has_consumers)
         async with self._observer.connection() as conn:

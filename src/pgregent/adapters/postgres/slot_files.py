@@ -1,15 +1,16 @@
 """Reads PostgreSQL's replication slot files (ReplicationSlotOnDisk in slot.c), and stores the
 agent's own lists of slots."""
 
-import json
 import struct
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
+from pgregent.adapters.postgres import state_files
 from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.intact_records import crc32c
 
 CREATED_FILE = "slots"
 """The file in the state directory that lists the configured slots which agents created."""
@@ -36,6 +37,15 @@ class Tracked:
     """The timeline on which this member had them as the primary; 0 if it was a standby."""
     foreign: frozenset[str] = frozenset()
     """Slots that users had created on this standby before the primary got one of the same name."""
+
+
+@dataclass(frozen=True, slots=True)
+class Promotion:
+    """This server is being promoted to `timeline`; core.effects.Promote explains the rest."""
+
+    timeline: int
+    sent: int
+    accepts_loss: bool = False
 
 
 def restart_lsn(state: bytes) -> int:
@@ -88,22 +98,13 @@ def set_flags(config: ServerConfig) -> None:
 
 def _with_checksum(state: bytes) -> bytes:
     """Return `state` with the CRC-32C of its content."""
-    crc = 0xFFFFFFFF
-    for byte in state[_CHECKED_FROM:]:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
-    return state[:_CHECKSUM] + struct.pack("=I", crc ^ 0xFFFFFFFF) + state[_CHECKED_FROM:]
+    checked = state[_CHECKED_FROM:]
+    return state[:_CHECKSUM] + struct.pack("=I", crc32c(checked)) + checked
 
 
 def read_tracked(config: ServerConfig) -> Tracked:
     """Return what `write_tracked` last saved."""
-    try:
-        found = json.loads((config.state_dir / TRACKED_FILE).read_bytes())
-        names, foreign = (frozenset(map(str, found[key])) for key in ("names", "foreign"))
-        return Tracked(names, int(found["timeline"]), foreign)
-    except (OSError, ValueError, KeyError, TypeError):
-        return Tracked()
+    return state_files.load(config.state_dir / TRACKED_FILE, Tracked) or Tracked()
 
 
 def write_tracked(config: ServerConfig, names: Iterable[str], timeline: int = 0) -> None:
@@ -120,27 +121,21 @@ def write_tracked(config: ServerConfig, names: Iterable[str], timeline: int = 0)
             for name in here.keys() & (new | before.foreign)
             if config.major < FAILOVER_SINCE or not here[name][_SYNCED]
         )
-    if Tracked(names, timeline, foreign) != before:
-        found = {"names": sorted(names), "timeline": timeline, "foreign": sorted(foreign)}
-        write_file(config.state_dir / TRACKED_FILE, json.dumps(found) + "\n")
+    if (tracked := Tracked(names, timeline, foreign)) != before:
+        state_files.save(config.state_dir / TRACKED_FILE, tracked)
 
 
-def save_promotion(config: ServerConfig, timeline: int, sent: int, accepts_loss: bool) -> None:
-    """Save that this server is being promoted to `timeline`; core.effects.Promote explains the
-    other arguments. Raises Refused."""
-    if (before := read_promotion(config)) is not None and before[0] == timeline:
-        sent = max(sent, before[1])  # An earlier agent's attempt may have known more.
-    noted = {"timeline": timeline, "sent": sent, "accepts_loss": accepts_loss}
-    write_file(config.state_dir / PROMOTION_FILE, json.dumps(noted))
+def save_promotion(config: ServerConfig, promotion: Promotion) -> None:
+    """Raises Refused."""
+    if (before := read_promotion(config)) is not None and before.timeline == promotion.timeline:
+        # An earlier agent's attempt may have known more.
+        promotion = replace(promotion, sent=max(promotion.sent, before.sent))
+    state_files.save(config.state_dir / PROMOTION_FILE, promotion)
 
 
-def read_promotion(config: ServerConfig) -> tuple[int, int, bool] | None:
+def read_promotion(config: ServerConfig) -> Promotion | None:
     """Return what `save_promotion` saved for an unfinished promotion."""
-    try:
-        found = json.loads((config.state_dir / PROMOTION_FILE).read_bytes())
-        return int(found["timeline"]), int(found["sent"]), bool(found.get("accepts_loss"))
-    except (OSError, ValueError, KeyError, TypeError):
-        return None
+    return state_files.load(config.state_dir / PROMOTION_FILE, Promotion)
 
 
 def add_created(config: ServerConfig, names: Iterable[str]) -> None:

@@ -13,6 +13,7 @@ import socket
 import time
 from pathlib import Path
 
+from pgregent.adapters.postgres.atomic_files import make_dir
 from pgregent.adapters.postgres.conf import dry_run
 from pgregent.adapters.postgres.monitor import disks
 from pgregent.adapters.postgres.monitor.server_log import LogTail
@@ -77,9 +78,7 @@ async def _repair(config: ServerConfig, log_tail: LogTail) -> bool:
         with contextlib.suppress(OSError, KeyError, Refused, Unavailable):
             name = "stats_temp_directory"
             directory = config.data_dir / (await dry_run.effective_values(config, [name]))[name]
-            directory.mkdir(mode=0o750)
-            if config.owner is not None:
-                os.chown(directory, config.owner.uid, config.owner.gid, follow_symlinks=False)
+            make_dir(directory, config.owner, 0o750)
             log.warning("created missing %s %s", name, directory)
             return True
     return repaired

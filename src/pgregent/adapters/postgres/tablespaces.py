@@ -17,7 +17,13 @@ from datetime import datetime
 from pathlib import Path
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.atomic_files import file_errors, remove_file, set_owner, write_file
+from pgregent.adapters.postgres.atomic_files import (
+    file_errors,
+    make_dir,
+    remove_file,
+    set_owner,
+    write_file,
+)
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
@@ -84,24 +90,19 @@ def mount_point_problem(data_dir: Path) -> str:
 async def prepare_clone(config: ServerConfig, upstream: Upstream) -> tuple[str, ...]:
     """Create the directories that a clone of `upstream` needs on other disks, and return the
     pg_basebackup options that use them. Raises Refused, Unavailable."""
-    stamp = timestamp_name()
     async with config.remote_session(upstream) as conn:
         spaces = await status_queries.tablespaces(conn)
         moves = [await _map_tablespace(config, upstream, conn, space) for space in spaces]
-    return await asyncio.to_thread(_create_directories, config, moves, stamp)
+    return await asyncio.to_thread(_create_directories, config, moves)
 
 
 def _create_directories(
-    config: ServerConfig, moves: Sequence[TablespaceMapping], stamp: str
+    config: ServerConfig, moves: Sequence[TablespaceMapping]
 ) -> tuple[str, ...]:
-    waldir = _new_wal_dir(config, stamp)
+    waldir = _clone_wal_dir(config)
     made = [move.local_dir for move in moves] + ([waldir] if waldir else [])
     if made:
-        write_file(config.state_dir / CLONE_DIRS_FILE, "".join(f"{place}\n" for place in made))
-    for place in made:
-        with file_errors(f"could not create directory {place}"):
-            place.mkdir(mode=0o700)
-            set_owner(place, config.owner)
+        create_listed(config, CLONE_DIRS_FILE, made)
     mappings = (f"{_escaped(move.upstream_dir)}={_escaped(str(move.local_dir))}" for move in moves)
     return (
         *(f"--tablespace-mapping={mapping}" for mapping in mappings),
@@ -109,14 +110,22 @@ def _create_directories(
     )
 
 
-def _new_wal_dir(config: ServerConfig, stamp: str) -> Path | None:
+def create_listed(config: ServerConfig, list_file: str, places: Sequence[Path]) -> None:
+    """Create directories, after listing them in this file of the state directory. Raises
+    Refused."""
+    write_file(config.state_dir / list_file, "".join(f"{place}\n" for place in places))
+    for place in places:
+        with file_errors(f"could not create directory {place}"):
+            make_dir(place, config.owner)
+
+
+def _clone_wal_dir(config: ServerConfig) -> Path | None:
     """Choose the target of the clone's pg_wal: below the option `waldir`, which may still hold the
     WAL of the present data directory, or else on the disk that pg_wal links to. Raises Refused."""
     data = real_data_dir(config)
     given = [o.removeprefix(WALDIR) for o in config.basebackup if o.startswith(WALDIR)]
     if not given:
-        wal = _last_data_dir(config) / "pg_wal"
-        return path_on_same_disk(wal.resolve(), stamp) if wal.is_symlink() else None
+        return new_wal_dir(_last_data_dir(config))
     place = Path(given[-1])
     if Path(os.path.normpath(place)).is_relative_to(config.data_dir) or (
         place.resolve().is_relative_to(data.resolve())
@@ -131,7 +140,7 @@ def _new_wal_dir(config: ServerConfig, stamp: str) -> Path | None:
         with file_errors(f"basebackup: waldir: could not create directory {place}"):
             place.mkdir(mode=0o750, exist_ok=True)
             set_owner(place, config.owner)
-    return place / f"{CLONE_MARKER}{stamp}"
+    return place / f"{CLONE_MARKER}{timestamp_name()}"
 
 
 async def _map_tablespace(
@@ -184,11 +193,15 @@ def without_marker(place: Path) -> Path:
     return place.parent if place.name.startswith(CLONE_MARKER) else place
 
 
-def path_on_same_disk(path: Path, stamp: str) -> Path:
-    """Return a new path on the same disk: next to `path`, or inside it if it is a mount point."""
+def new_wal_dir(data_dir: Path) -> Path | None:
+    """Return a new path on the disk that pg_wal links to: next to the link's target, or inside it
+    if it is a mount point. None if pg_wal is no link."""
+    if not (data_dir / "pg_wal").is_symlink():
+        return None
+    path, name = (data_dir / "pg_wal").resolve(), f"{CLONE_MARKER}{timestamp_name()}"
     if path.name.startswith(CLONE_MARKER) or os.path.ismount(path):
-        return without_marker(path) / f"{CLONE_MARKER}{stamp}"
-    return path.with_name(f"{path.name.split('.' + CLONE_MARKER)[0]}.{CLONE_MARKER}{stamp}")
+        return without_marker(path) / name
+    return path.with_name(f"{path.name.split('.' + CLONE_MARKER)[0]}.{name}")
 
 
 def _escaped(path: str) -> str:

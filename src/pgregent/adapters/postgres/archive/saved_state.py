@@ -1,10 +1,9 @@
 """Saves how complete the archive is, across restarts of the agent."""
 
-import json
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import write_file
+from pgregent.adapters.postgres import state_files
 
 FILE = "archiving.json"
 """In the state directory."""
@@ -25,14 +24,9 @@ class ArchiveState:
 
 def read(state_dir: Path) -> ArchiveState:
     """Return the saved state; an empty one if the file is missing or damaged."""
-    try:
-        found = json.loads((state_dir / FILE).read_bytes())
-        numbers = int(found["system_id"]), int(found["watermark"]), int(found["history"])
-        return ArchiveState(*numbers, guessed=bool(found.get("guessed")))
-    except (OSError, ValueError, KeyError, TypeError):
-        return ArchiveState()
+    return state_files.load(state_dir / FILE, ArchiveState) or ArchiveState()
 
 
 def write(state_dir: Path, notes: ArchiveState) -> None:
     """Replace the saved state durably. Raises Refused."""
-    write_file(state_dir / FILE, json.dumps(asdict(notes)) + "\n")
+    state_files.save(state_dir / FILE, notes)

@@ -17,9 +17,11 @@ from pathlib import Path
 from pgregent.adapters.dns import is_address
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.atomic_files import (
+    Owner,
     file_errors,
+    file_mode,
     fsync_dir,
-    has_group_access,
+    temporary_path,
     write_file,
 )
 from pgregent.adapters.postgres.conf import hba
@@ -45,7 +47,7 @@ def write_hba(config: ServerConfig, *, open_to_clients: bool) -> None:
         block = "" if open_to_clients else _closing_block(config, config.pg_hba, "")
         text = conf_format.records_conf(config.pg_hba).replace(HEADER, HEADER + block, 1)
         _back_up_operator_file(config, file)
-        _write(config, file, text, durably=False)
+        write_file(file, text, config.owner, durably=False, mode=file_mode(config.data_dir))
         return
     with file_errors(f"could not read or write {file}"):
         _update_operator_hba(config, file, open_to_clients)
@@ -76,9 +78,11 @@ def _update_operator_hba(config: ServerConfig, file: Path, open_to_clients: bool
     _copy_for_clones(config, file, text, linked=bool(link))
     if link and open_to_clients:
         if not file.is_symlink():
-            temporary = _clear_temporary(file)
+            temporary = temporary_path(file)
+            temporary.unlink(missing_ok=True)
             temporary.symlink_to(link)
-            _rename(temporary, file)
+            temporary.replace(file)
+            fsync_dir(file.parent)
         return
     if not open_to_clients:
         text = _closing_block(config, text.splitlines(), link) + text
@@ -216,39 +220,12 @@ def _read(file: Path) -> str:
     return file.read_bytes().decode("utf-8", "surrogateescape")
 
 
-def _write(
-    config: ServerConfig,
-    file: Path,
-    text: str,
-    data_dir: Path | None = None,
-    *,
-    durably: bool = True,
-) -> None:
-    content = text.encode("utf-8", "surrogateescape")
-    group = has_group_access(data_dir or config.data_dir)
-    write_file(file, content, config.owner, durably=durably, group_access=group)
+def _write(config: ServerConfig, file: Path, text: str, data_dir: Path | None = None) -> None:
+    write_file(file, text, config.owner, mode=file_mode(data_dir or config.data_dir))
 
 
 def _replace(file: Path, text: str) -> None:
     """Replace the operator's file atomically and durably, keeping its mode and owner."""
-    status, temporary = file.stat(), _clear_temporary(file)
-    fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
-    with open(fd, "wb") as new:
-        if os.geteuid() == 0:
-            os.fchown(fd, status.st_uid, status.st_gid)
-        os.fchmod(fd, stat.S_IMODE(status.st_mode))
-        new.write(text.encode("utf-8", "surrogateescape"))
-        new.flush()
-        os.fsync(fd)
-    _rename(temporary, file)
-
-
-def _clear_temporary(file: Path) -> Path:
-    path = file.with_name(f".{file.name}.pgregent")
-    path.unlink(missing_ok=True)
-    return path
-
-
-def _rename(temporary: Path, file: Path) -> None:
-    temporary.replace(file)
-    fsync_dir(file.parent)
+    status = file.stat()
+    owner = Owner(status.st_uid, status.st_gid) if os.geteuid() == 0 else None
+    write_file(file, text, owner, mode=stat.S_IMODE(status.st_mode))

@@ -5,7 +5,12 @@ from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, file_errors, has_group_access, write_file
+from pgregent.adapters.postgres.atomic_files import (
+    Owner,
+    file_errors,
+    file_mode,
+    write_file,
+)
 from pgregent.adapters.postgres.conf_format import AUTO_CONF, OWNED_PARAMETERS, REMOVED_HEADER
 
 _SETTING = re.compile(r"\s*([A-Za-z_][\w$.]*)\s*(?:=\s*|\s)(.*)")
@@ -54,8 +59,7 @@ def strip_auto_conf(
     removed = "".join(f"{name} = {value}\n" for name, value in stripped)
     if backup is not None:
         before = backup.read_text("utf-8", "surrogateescape") if backup.exists() else REMOVED_HEADER
-        write_file(backup, (before + removed).encode("utf-8", "surrogateescape"))
+        write_file(backup, before + removed)
     lines = [line for line, found in _read_lines(data_dir) if not found or found not in stripped]
-    text = "".join(lines).encode("utf-8", "surrogateescape")
-    write_file(data_dir / AUTO_CONF, text, owner, group_access=has_group_access(data_dir))
+    write_file(data_dir / AUTO_CONF, "".join(lines), owner, mode=file_mode(data_dir))
     return stripped

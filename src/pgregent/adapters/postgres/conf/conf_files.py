@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from pgregent.adapters.postgres import conf_format, slot_files, sql
 from pgregent.adapters.postgres.atomic_files import (
     file_errors,
-    has_group_access,
+    file_mode,
+    make_dir,
     overwrite_in_place,
     remove_file,
     set_owner,
@@ -74,8 +75,7 @@ def prepare_start(
     if not config.conf_dir.exists():
         # The operator's restore command could have created it, but has not.
         with file_errors(f"could not create config_dir {config.conf_dir}"):
-            config.conf_dir.mkdir(mode=0o700)
-            set_owner(config.conf_dir, owner)
+            make_dir(config.conf_dir, owner)
     conf_format.ensure_base_conf(config.conf_dir, data, owner)
     strip_auto_conf(config)
     control = controldata(config.bin_dir, data) if standby else None
@@ -139,9 +139,8 @@ def write_static(
 
 
 def _write(config: ServerConfig, name: str, text: str | bytes, *, durably: bool = True) -> None:
-    group = has_group_access(config.data_dir)
     file = config.conf_dir / name
-    write_file(file, text, config.owner, durably=durably, group_access=group)
+    write_file(file, text, config.owner, durably=durably, mode=file_mode(config.data_dir))
 
 
 def _included_file(config: ServerConfig) -> str:

@@ -27,8 +27,7 @@ def update(config: ServerConfig, entries: str) -> None:
         before = _read(config, file)
         others = _AGENT_ENTRY.sub("", before)
         if ours + others != before:
-            content = (ours + others).encode("utf-8", "surrogateescape")
-            write_file(file, content, config.owner, durably=bool(others))
+            write_file(file, ours + others, config.owner, durably=bool(others))
     except OSError as error:
         log.warning("postgresql.pgpass: %s", file_error(error, f"could not read {file}"))
     except Refused as error:

@@ -1,12 +1,12 @@
 """Keeps the passwords that the roles are known to have: for an agent that starts with a newer
 configuration, and for PgBouncer, which can try only one."""
 
-import json
 import os
 from dataclasses import replace
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import file_errors, write_file
+from pgregent.adapters.postgres import state_files
+from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Credentials
 from pgregent.ports.postgres import AUTH_FILE_MARK
@@ -18,7 +18,7 @@ def save(config: ServerConfig) -> None:
     """Raises Refused."""
     passwords = {role.user: role.old_password for role in config.roles}
     if passwords != _read(config):
-        write_file(config.state_dir / _FILE, json.dumps(passwords))
+        state_files.save(config.state_dir / _FILE, passwords)
     if config.pgbouncer_auth_file is not None:
         _update_auth_file(config.pgbouncer_auth_file, config.superuser)
 
@@ -34,10 +34,7 @@ def with_saved_passwords(config: ServerConfig) -> ServerConfig:
 
 
 def _read(config: ServerConfig) -> dict[str, str]:
-    try:
-        return dict(json.loads((config.state_dir / _FILE).read_bytes()))
-    except (OSError, ValueError, TypeError):
-        return {}
+    return state_files.load(config.state_dir / _FILE, dict[str, str]) or {}
 
 
 def _update_auth_file(path: Path, role: Credentials) -> None:

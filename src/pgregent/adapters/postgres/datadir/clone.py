@@ -6,17 +6,19 @@ complete. After an interrupted clone that file is missing, or describes an earli
 
 import asyncio
 import contextlib
-import json
 import logging
 import shutil
 import time
-from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
-from pgregent.adapters.postgres import sql, tablespaces
-from pgregent.adapters.postgres.atomic_files import fsync_dir, remove_file, set_owner, write_file
+from pgregent.adapters.postgres import sql, state_files, tablespaces
+from pgregent.adapters.postgres.atomic_files import (
+    fsync_dir,
+    make_dir,
+    remove_file,
+    write_file,
+)
 from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
 from pgregent.adapters.postgres.datadir import replica_method
 from pgregent.adapters.postgres.process import tools
@@ -78,8 +80,7 @@ def make_new_data_dir(config: ServerConfig) -> None:
             "renamed %s to %s: a clone needs that name, and pgregent did not create it", fresh, kept
         )
     write_file(begun, "")
-    fresh.mkdir(mode=0o700)
-    set_owner(fresh, config.owner)
+    make_dir(fresh, config.owner)
 
 
 def rename_to_unique(fresh: Path) -> Path:
@@ -103,13 +104,12 @@ def invalidate(config: ServerConfig) -> None:
 
 def completed_clone(config: ServerConfig) -> CloneInfo | None:
     """Return the description of the clone in `new_data_dir`; None if there is no complete clone."""
+    info = state_files.load(config.state_dir / INFO_FILE, CloneInfo)
     try:
-        found: Mapping[str, Any] = json.loads((config.state_dir / INFO_FILE).read_bytes())
-        info = CloneInfo(**{name: found[name] for name in CloneInfo.__slots__})
         label = (new_data_dir(config) / BACKUP_LABEL).read_text()
-    except (OSError, ValueError, KeyError, TypeError):
+    except (OSError, ValueError):
         return None
-    return info if info.label == label else None
+    return info if info is not None and info.label == label else None
 
 
 async def ensure(
@@ -207,7 +207,7 @@ def _write_info(config: ServerConfig, source: Upstream) -> CloneInfo:
     label = (fresh / BACKUP_LABEL).read_text()
     info = CloneInfo(source.name, str(control.system_identifier), timeline, end_lsn, label)
     fsync_dir(fresh.parent)
-    write_file(config.state_dir / INFO_FILE, json.dumps(asdict(info), indent=1) + "\n")
+    state_files.save(config.state_dir / INFO_FILE, info)
     return info
 
 

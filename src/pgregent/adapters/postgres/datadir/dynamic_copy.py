@@ -5,7 +5,7 @@ import json
 from pathlib import Path
 
 from pgregent.adapters.postgres import incidents
-from pgregent.adapters.postgres.atomic_files import has_group_access, write_file
+from pgregent.adapters.postgres.atomic_files import file_mode, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
@@ -22,7 +22,7 @@ def save(config: ServerConfig, text: str) -> None:
         if (data / COPY_FILE).read_bytes() == text.encode():
             return
     if (data / "PG_VERSION").exists():
-        write_file(data / COPY_FILE, text, config.owner, group_access=has_group_access(data))
+        write_file(data / COPY_FILE, text, config.owner, mode=file_mode(data))
 
 
 def report_ended_archiving(config: ServerConfig, restored: Path) -> None:

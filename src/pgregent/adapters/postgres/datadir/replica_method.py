@@ -6,7 +6,6 @@ member's own, which may be in use. If the command names the member's own, the ne
 substituted.
 """
 
-import os
 import re
 from collections.abc import Mapping
 from functools import partial
@@ -14,6 +13,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, tablespaces
 from pgregent.adapters.postgres.archive import restore_command
+from pgregent.adapters.postgres.atomic_files import make_dir
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import may_write
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -81,9 +81,7 @@ async def run(
         if fresh.exists():
             raise
         # The command may have been written for a release that always created the directory.
-        fresh.mkdir(mode=0o700)
-        if config.owner is not None:
-            os.chown(fresh, config.owner.uid, config.owner.gid, follow_symlinks=False)
+        make_dir(fresh, config.owner)
         await command()
     if not (fresh / "PG_VERSION").exists():
         raise Refused(

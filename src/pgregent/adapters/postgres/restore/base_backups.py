@@ -22,11 +22,16 @@ from pgregent.adapters.postgres.restore.repository import (
 )
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import layout
-from pgregent.adapters.postgres.wal.segments import file_names, parse_lsn, segment_name
+from pgregent.adapters.postgres.wal.control_file import read_system_id
+from pgregent.adapters.postgres.wal.segments import (
+    SEGMENT_NAME,
+    file_names,
+    parse_lsn,
+    segment_name,
+)
 from pgregent.core.errors import Refused
 
 MANIFEST = "backup_manifest"
-_SEGMENT = re.compile(r"[0-9A-F]{24}")
 _FILE = re.compile(r'Path": "(?:pg_tblspc/(\d+)/)?.*"Size": (\d+), "Last-Modified": "(.{19}) GMT"')
 _MAJOR_BY_WAL_MAGIC = {0xD10D: 14, 0xD110: 15, 0xD113: 16, 0xD116: 17, 0xD118: 18}
 _DECOMPRESS = {".tar": (), ".gz": ("--gzip",), ".lz4": ("-I", "lz4"), ".zst": ("-I", "zstd")}
@@ -118,7 +123,7 @@ class BaseBackups:
         """Return the header of the segment in which a backup without WAL starts."""
         folders = [self._archive / name for name in file_names(self._archive) if name.isdigit()]
         if (control := place / "global" / "pg_control").exists():
-            folders = [self._archive / str(memoryview(control.read_bytes()[:8]).cast("Q")[0])]
+            folders = [self._archive / str(read_system_id(control))]
         paths = (
             (folder / segment_name(timeline, start // size, size), size)
             for folder in folders
@@ -208,11 +213,11 @@ def _extract(archive: Path) -> list[str | Path]:
 def _own_header(place: Path) -> bytes:
     """Return the header of a segment that the backup contains; empty if it has none."""
     if (archive := _tar(place, "pg_wal")) is None:
-        paths = (path for path in place.glob("pg_wal/*") if _SEGMENT.fullmatch(path.name))
+        paths = (path for path in place.glob("pg_wal/*") if SEGMENT_NAME.fullmatch(path.name))
         return _head(first) if (first := min(paths, default=None)) else b""
     with tarfile.open(archive) as members:
         for member in members:
-            if _SEGMENT.fullmatch(member.name) and (file := members.extractfile(member)):
+            if SEGMENT_NAME.fullmatch(member.name) and (file := members.extractfile(member)):
                 return file.read(layout.LONG_HEADER).ljust(layout.LONG_HEADER, b"\0")
     return b""
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from pgregent.adapters.postgres.conf import access_files, tls_files
 from pgregent.adapters.postgres.restore.repository import run
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.control_file import read_system_id
 
 _SERVER_STATE = (
     *("PG_VERSION", "backup_*", "tablespace_map*", "postmaster.*", "current_logfiles", "promote"),
@@ -52,6 +53,6 @@ def _files(config: ServerConfig, place: Path, same: bool) -> list[Path]:
 
 
 def _system_id(data_dir: Path) -> int | None:
-    with contextlib.suppress(OSError, TypeError, IndexError):
-        return memoryview((data_dir / "global" / "pg_control").read_bytes()[:8]).cast("Q")[0]
+    with contextlib.suppress(OSError):
+        return read_system_id(data_dir / "global" / "pg_control")
     return None

@@ -43,9 +43,7 @@ def new_tablespace_dirs(config: ServerConfig, spaces: Sequence[Tablespace]) -> d
 
 def new_wal_dir(config: ServerConfig) -> Path | None:
     """Return a new directory for pg_wal if the member's is a link."""
-    wal = tablespaces.real_data_dir(config) / "pg_wal"
-    stamp = tablespaces.timestamp_name()
-    return tablespaces.path_on_same_disk(wal.resolve(), stamp) if wal.is_symlink() else None
+    return tablespaces.new_wal_dir(tablespaces.real_data_dir(config))
 
 
 def check_space(

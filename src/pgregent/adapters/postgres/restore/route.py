@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import re
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -10,11 +9,14 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.restore.repository import Backup, Repository
 from pgregent.adapters.postgres.wal import timelines
-from pgregent.adapters.postgres.wal.segments import format_lsn, segment_name, segment_number
+from pgregent.adapters.postgres.wal.segments import (
+    SEGMENT_NAME,
+    format_lsn,
+    segment_name,
+    segment_number,
+)
 from pgregent.core.errors import Refused
 
-_SEGMENT = re.compile(r"[0-9A-F]{24}")
-_HISTORY = re.compile(r"[0-9A-F]{8}\.history")
 _CONCURRENT_FETCHES = 4
 
 
@@ -60,7 +62,7 @@ class Archive:
     @staticmethod
     async def read(repository: Repository, sample: Backup, scratch: Path) -> "Archive":
         names = await repository.archived(sample)
-        wanted = sorted(filter(_HISTORY.fullmatch, names))
+        wanted = sorted(filter(timelines.HISTORY_NAME.fullmatch, names))
         histories: dict[int, bytes] = {}
         for at in range(0, len(wanted), _CONCURRENT_FETCHES):
             batch = wanted[at : at + _CONCURRENT_FETCHES]
@@ -77,7 +79,7 @@ class Archive:
     @property
     def newest_timeline(self) -> int:
         """The highest number in use, also by a placeholder."""
-        used = (int(name[:8], 16) for name in self.names if _SEGMENT.match(name))
+        used = (int(name[:8], 16) for name in self.names if SEGMENT_NAME.match(name))
         return max((self.sample.timeline, *self.histories, *used))
 
     def leads_to(self, backup: Backup, timeline: int) -> bool:
@@ -89,7 +91,7 @@ class Archive:
         """Return all archived segments in the history of `timeline`, in order. Where a timeline's
         first segment is missing, its parent's file has the WAL up to the fork."""
         size, lineage = self.segment_size, self._lineage(timeline)
-        numbers = {segment_number(name, size) for name in self.names if _SEGMENT.match(name)}
+        numbers = {segment_number(name, size) for name in self.names if SEGMENT_NAME.match(name)}
         found: list[Segment] = []
         for number in sorted(numbers):
             candidates = [(lineage.name(number), 0)] + [

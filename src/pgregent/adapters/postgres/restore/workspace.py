@@ -4,16 +4,15 @@ Each directory is listed in the state directory before it is created, so only th
 """
 
 import contextlib
-import json
 import os
 import shutil
 import time
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres import tablespaces
-from pgregent.adapters.postgres.atomic_files import file_errors, remove_file, set_owner, write_file
+from pgregent.adapters.postgres import state_files, tablespaces
+from pgregent.adapters.postgres.atomic_files import remove_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 
 PREPARED_FILE = "restore.prepared.json"
@@ -40,29 +39,19 @@ class Prepared:
 
 def prepared(config: ServerConfig) -> Prepared | None:
     """Return the directory that is complete, and has not been moved into place yet."""
-    try:
-        found = json.loads((config.state_dir / PREPARED_FILE).read_bytes())
-        found |= {"path": Path(found["path"]), "warnings": tuple(found["warnings"])}
-        result = Prepared(**{name: found[name] for name in Prepared.__slots__})
-    except (OSError, ValueError, KeyError, TypeError):
-        return None
-    return result if result.path.is_dir() else None
+    found = state_files.load(config.state_dir / PREPARED_FILE, Prepared)
+    return found if found is not None and found.path.is_dir() else None
 
 
 def save(config: ServerConfig, result: Prepared) -> None:
-    text = json.dumps(asdict(result), indent=1, default=str)
-    write_file(config.state_dir / PREPARED_FILE, text + "\n")
+    state_files.save(config.state_dir / PREPARED_FILE, result)
 
 
 def create(config: ServerConfig, others: Iterable[Path]) -> Path:
     """Create an empty directory next to the data directory, and `others`. Return the former."""
     data = tablespaces.real_data_dir(config).absolute()
     places = [data.with_name(f"{data.name}.restoring-{tablespaces.timestamp_name()}"), *others]
-    write_file(config.state_dir / PLACES_FILE, "".join(f"{place}\n" for place in places))
-    for place in places:
-        with file_errors(f"could not create directory {place}"):
-            place.mkdir(mode=0o700)
-            set_owner(place, config.owner)
+    tablespaces.create_listed(config, PLACES_FILE, places)
     return places[0]
 
 

@@ -149,13 +149,11 @@ class LogicalSlots:
         is done already. Raises Refused."""
         if (noted := await self._files(slot_files.read_promotion, config)) is None:
             return
-        self.problems, (timeline, sent, accepts_loss) = (), noted
+        self.problems = ()
         try:
             async with config.local_session() as conn:
-                if (await status_queries.observe(conn)).timeline == timeline:
-                    forks = await self._files(timelines.forks, config.data_dir)
-                    fork = forks[timeline].switch_lsn
-                    await self._skip_discarded_lsns(conn, config, fork, sent, accepts_loss)
+                if (await status_queries.observe(conn)).timeline == noted.timeline:
+                    await self._skip_discarded_lsns(conn, config, noted)
             await self.maintain(config, timeout=1.0)
         except (Refused, Unavailable) as error:
             text = f"consumers of logical slots may miss commits after a promotion: {error}"
@@ -163,16 +161,19 @@ class LogicalSlots:
         await self._files(remove_file, config.state_dir / slot_files.PROMOTION_FILE)
 
     async def _skip_discarded_lsns(
-        self, conn: sql.Connection, config: ServerConfig, fork: int, sent: int, accepts_loss: bool
+        self, conn: sql.Connection, config: ServerConfig, noted: slot_files.Promotion
     ) -> None:
         """Skip the LSNs that the old primary may have sent to consumers. A consumer that received a
         discarded commit resumes after its LSN, and would miss all new commits with a lower one."""
+        forks = await self._files(timelines.forks, config.data_dir)
+        fork, sent = forks[noted.timeline].switch_lsn, noted.sent
         slots = slots_to_preserve(config, await slot_queries.logical_slots(conn))
         # The old primary may have written as much again since its last report.
         ahead = max(0, sent - fork)
         skipped = await slot_queries.skip_wal(conn, fork + 2 * ahead + UNREPORTED_BYTES)
         exposed = [name for name, slot in slots.items() if not (slot.failover and config.use_slots)]
-        if accepts_loss and slots:  # Even `failover` slots wait for nobody while no standby runs.
+        # Even `failover` slots wait for nobody while no standby runs.
+        if noted.accepts_loss and slots:
             text = (
                 f"the operator accepted the loss of WAL after {format_lsn(fork)}: consumers of "
                 f"logical slots {format_names(slots)} may have received lost commits, and may "

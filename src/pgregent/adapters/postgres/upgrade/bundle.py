@@ -16,7 +16,11 @@ from collections.abc import Container, Iterator
 from pathlib import Path, PurePosixPath
 from typing import IO
 
-from pgregent.adapters.postgres.atomic_files import file_errors, has_group_access
+from pgregent.adapters.postgres.atomic_files import (
+    create_file,
+    file_errors,
+    file_mode,
+)
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.upgrade import directories
 from pgregent.core.errors import Refused
@@ -28,7 +32,7 @@ _COPY_BYTES = 1 << 20
 def write(config: ServerConfig, major: int, checksum_version: int, target: Path) -> None:
     """Describe the new cluster that pg_upgrade has made from the data directory."""
     old, new = config.data_dir, directories.new_dir(config)
-    with file_errors("could not pack", name_file=True), _create(target) as out:
+    with file_errors("could not pack", name_file=True), create_file(target, None) as out:
         old_names = {
             _inode(old / folder / name): f"{folder}/{name}"
             for folder, names in _walk(old, config.major)
@@ -85,12 +89,6 @@ def _write_entry(out: IO[bytes], *fields: object) -> None:
     out.write(json.dumps(fields).encode() + b"\n")
 
 
-def _create(path: Path, mode: int = 0o600) -> IO[bytes]:
-    fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
-    os.fchmod(fd, mode)
-    return open(fd, "wb")
-
-
 def _copy(source: IO[bytes], target: IO[bytes], size: int) -> None:
     while size:
         if not (data := source.read(min(size, _COPY_BYTES))):
@@ -104,7 +102,7 @@ def unpack(
     """Fill the empty `new_dir` from the bundle and this standby's own files. Of the primary's
     replication slots, take only `slots`."""
     old, new = config.data_dir, directories.new_dir(config)
-    mode = 0o640 if has_group_access(old) else 0o600
+    mode = file_mode(old)
     with file_errors("could not link or create", name_file=True), open(source, "rb") as bundle:
         own = _relation_files(config)
         while (entry := json.loads(bundle.readline() or "[]")) != ["end"]:
@@ -123,9 +121,7 @@ def unpack(
                 case ["link", _, str(old_name)]:
                     raise Refused(f"{old / old_name} is missing on this standby")
                 case ["file", str(name), int(size)] if _is_wanted(name, slots):
-                    with _create(_inside(new, name), mode) as file:
-                        if (owner := config.owner) is not None:
-                            os.fchown(file.fileno(), owner.uid, owner.gid)
+                    with create_file(_inside(new, name), config.owner, mode) as file:
                         _copy(bundle, file, size)
                 case ["file", _, int(size)]:
                     bundle.seek(size, os.SEEK_CUR)

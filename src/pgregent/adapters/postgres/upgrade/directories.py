@@ -6,24 +6,25 @@ remove the new cluster. After that, `install` makes it the data directory, and l
 of the shared files where no program writes to them.
 """
 
+import contextlib
 import ctypes
 import json
 import os
 import re
 import shutil
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
-from pgregent.adapters.postgres import tablespaces
+from pgregent.adapters.postgres import state_files, tablespaces
 from pgregent.adapters.postgres.atomic_files import (
     file_errors,
     fsync_dir,
     has_group_access,
     remove_file,
     set_owner,
-    write_file,
 )
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.control_file import read_system_id
 from pgregent.core.errors import Refused
 
 PLAN_FILE, MOVED_FILE = "upgrade.json", "upgrade.moved"
@@ -78,8 +79,8 @@ def obstacles(config: ServerConfig, major: int) -> list[str]:
     ]
     # Moving a directory changes its entry "..".
     changed = [data.parent, *(p for p in data.iterdir() if p.is_dir() and not p.is_symlink())]
-    if (wal := data / "pg_wal").is_symlink():
-        changed.append(tablespaces.path_on_same_disk(wal.resolve(), "").parent)
+    if wal_dir := tablespaces.new_wal_dir(data):
+        changed.append(wal_dir.parent)
     found += [
         f"the agent cannot write to {path}, which the upgrade changes: change its owner or mode"
         for path in changed
@@ -124,11 +125,9 @@ def begin(config: ServerConfig, upgrade_id: int, major: int) -> Plan:
     with file_errors("could not read", name_file=True):
         if found := obstacles(config, major):
             raise Refused(found[0])
-    wal_dir, wal = "", data / "pg_wal"
-    if wal.is_symlink():
-        wal_dir = str(tablespaces.path_on_same_disk(wal.resolve(), tablespaces.timestamp_name()))
+    wal_dir = str(tablespaces.new_wal_dir(data) or "")
     plan = Plan(upgrade_id, major, [str(p.resolve()) for p in tablespace_links(data)], wal_dir)
-    write_file(config.state_dir / PLAN_FILE, json.dumps(asdict(plan)))
+    state_files.save(config.state_dir / PLAN_FILE, plan)
     with file_errors("could not create", name_file=True):
         for path in (new_dir(config), *([Path(wal_dir)] if wal_dir else [])):
             make_dir(config, path)
@@ -151,7 +150,7 @@ def complete(config: ServerConfig) -> None:
         places = filter(None, (str(new_dir(config)), plan.wal_dir, *plan.tablespaces))
         for place in {os.stat(place).st_dev: place for place in places}.values():
             _sync_file_system(place)
-    write_file(config.state_dir / PLAN_FILE, json.dumps(asdict(replace(plan, complete=True))))
+    state_files.save(config.state_dir / PLAN_FILE, replace(plan, complete=True))
 
 
 def _sync_file_system(path: str) -> None:
@@ -221,7 +220,7 @@ def install(config: ServerConfig, upgrade_id: int) -> None:
                 fsync_dir(data / "global")
             names = [p.name for p in data.iterdir() if not _NOT_MOVED.fullmatch(p.name)]
             names = [name for name in names if not os.path.lexists(new / name)]
-            write_file(config.state_dir / MOVED_FILE, json.dumps([*_moved(config), *names]))
+            state_files.save(config.state_dir / MOVED_FILE, [*_moved(config), *names])
             for name in names:
                 (data / name).rename(new / name)
             fsync_dir(new)
@@ -261,11 +260,8 @@ def remove_old(config: ServerConfig, major: int) -> None:
 def system_id(config: ServerConfig) -> str:
     """Return the data directory's system identifier, whatever its version; empty if it has none."""
     for name in (_CONTROL, _DISABLED_CONTROL):
-        try:
-            with open(config.data_dir / name, "rb") as file:
-                return str(memoryview(file.read(8).ljust(8, b"\0")).cast("Q")[0])
-        except FileNotFoundError:
-            continue
+        with contextlib.suppress(FileNotFoundError):
+            return str(read_system_id(config.data_dir / name))
     return ""
 
 

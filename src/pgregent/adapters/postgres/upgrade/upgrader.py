@@ -12,7 +12,12 @@ from typing import ParamSpec, TypeVar
 
 from pgregent.adapters.postgres import conf_format, slot_files
 from pgregent.adapters.postgres.archive import archive_status
-from pgregent.adapters.postgres.atomic_files import file_errors, has_group_access, write_file
+from pgregent.adapters.postgres.atomic_files import (
+    file_errors,
+    file_mode,
+    has_group_access,
+    write_file,
+)
 from pgregent.adapters.postgres.live_config import LiveConfig
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.process import installation
@@ -294,8 +299,8 @@ def _finish_new_cluster(config: ServerConfig, upgrade: Upgrade, old: ControlData
     # Standbys need a history file. Its parent is a timeline that has no file, so that a recovery of
     # an old backup stops looking there.
     entry = f"{upgrade.term - 1}\t{format_lsn(old.wal_segment_size)}\tpg_upgrade\n"
-    path, group = new / "pg_wal" / history_name(upgrade.term), has_group_access(new)
-    write_file(path, entry, config.owner, durably=False, group_access=group)
+    path = new / "pg_wal" / history_name(upgrade.term)
+    write_file(path, entry, config.owner, durably=False, mode=file_mode(new))
     with file_errors("could not remove", name_file=True):
         for name in _REPLACED_FILES:
             (new / name).unlink(missing_ok=True)

@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -119,6 +120,11 @@ def _content(data_dir: Path) -> bytes:
         return (data_dir / "global" / "pg_control").read_bytes()
     except OSError:
         return b""  # pg_controldata gives the reason.
+
+
+def read_system_id(control_file: Path) -> int:
+    """Return the system identifier in a control file of any version. Raises OSError."""
+    return int.from_bytes(control_file.read_bytes()[:8], sys.byteorder)
 
 
 def parse_controldata(text: str) -> ControlData:

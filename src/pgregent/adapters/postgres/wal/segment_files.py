@@ -7,7 +7,14 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
-from pgregent.adapters.postgres.atomic_files import Owner, file_errors, fsync_dir, write_file
+from pgregent.adapters.postgres.atomic_files import (
+    Owner,
+    create_file,
+    file_errors,
+    fsync_dir,
+    temporary_path,
+    write_file,
+)
 from pgregent.adapters.postgres.wal.intact_records import repairs
 from pgregent.adapters.postgres.wal.layout import CHUNK, check_segment, page_header
 from pgregent.adapters.postgres.wal.records import WalFiles
@@ -86,14 +93,10 @@ class NewSegment:
 
     def __init__(self, path: Path, owner: Owner | None) -> None:
         self._path, self._owner, self._failure = path, owner, f"could not write {path}"
-        self._temporary = path.with_name(f".{path.name}.pgregent")
+        self._temporary = temporary_path(path)
         with file_errors(self._failure):
-            # O_EXCL on a name just removed: root must not follow a link that another user planted.
             self._temporary.unlink(missing_ok=True)
-            fd = os.open(self._temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-            self._file = os.fdopen(fd, "wb")
-            if owner is not None:
-                os.fchown(fd, owner.uid, owner.gid)
+            self._file = create_file(self._temporary, owner)
 
     def __enter__(self) -> "NewSegment":
         return self

@@ -9,7 +9,7 @@ from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.wal.layout import SEGMENT_SIZES
 from pgregent.core.errors import Bug, Refused
 
-_SEGMENT_NAME = re.compile(r"[0-9A-F]{24}")
+SEGMENT_NAME = re.compile(r"[0-9A-F]{24}")
 _LSN = re.compile(r"([0-9A-Fa-f]{1,8})/([0-9A-Fa-f]{1,8})")
 _FLOAT_FORMAT = struct.pack("=d", 1234567.0)
 """A constant in the control file. Its offset depends on the version; what follows it does not."""
@@ -64,4 +64,4 @@ def segment_number(name: str, size: int) -> int:
 
 def segment_names(data_dir: Path) -> list[str]:
     """Return the names of all segment files in pg_wal. Raises Refused."""
-    return [name for name in file_names(data_dir / "pg_wal") if _SEGMENT_NAME.fullmatch(name)]
+    return [name for name in file_names(data_dir / "pg_wal") if SEGMENT_NAME.fullmatch(name)]

@@ -19,7 +19,7 @@ from pgregent.core.errors import Bug, Refused
 
 # Every member writes the same bytes: archives compare files, and members copy them from each other.
 STUB = b"# pgregent: nobody was promoted to this timeline\n"
-_HISTORY = re.compile(r"([0-9A-F]{8})\.history")
+HISTORY_NAME = re.compile(r"([0-9A-F]{8})\.history")
 _ENTRY = re.compile(r"\s*(\d+)\s+([0-9A-Fa-f]{1,8}/[0-9A-Fa-f]{1,8})(?:\s+(.*))?")
 
 
@@ -96,7 +96,7 @@ def history_name(timeline: int) -> str:
 def history_files(data_dir: Path) -> dict[int, bytes]:
     """Return all history files in pg_wal by timeline, including stubs. Raises Refused."""
     directory = data_dir / "pg_wal"
-    found = [match for name in file_names(directory) if (match := _HISTORY.fullmatch(name))]
+    found = [match for name in file_names(directory) if (match := HISTORY_NAME.fullmatch(name))]
     with file_errors(f"could not read the timeline history in {directory}"):
         return {int(match[1], 16): (directory / match[0]).read_bytes() for match in found}
 
@@ -111,7 +111,7 @@ def read_history(data_dir: Path, timeline: int) -> bytes:
 
 def newest_history(data_dir: Path) -> int:
     """Return the highest timeline with a history file or stub in pg_wal; 1 if there is none."""
-    names = (_HISTORY.fullmatch(name) for name in file_names(data_dir / "pg_wal"))
+    names = (HISTORY_NAME.fullmatch(name) for name in file_names(data_dir / "pg_wal"))
     return max((int(match[1], 16) for match in names if match), default=1)
 
 
