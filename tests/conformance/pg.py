@@ -18,9 +18,9 @@ from typing import LiteralString, TypeVar
 
 from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.atomic_files import Owner, write_file
+from pgregent.adapters.postgres.capture import tool_environment
 from pgregent.adapters.postgres.process import installation, tools
 from pgregent.adapters.postgres.queries import status as status_queries
-from pgregent.adapters.postgres.wal.control_file import tool_environment
 from pgregent.core.errors import Unavailable
 from tests.places import KEPT, fast_parent
 from tests.ports import free_port

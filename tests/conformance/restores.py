@@ -1,11 +1,10 @@
 """A server with a history of rows, which is restored, and judged with psql."""
 
 import asyncio
-import json
 import subprocess
 import time
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +12,7 @@ import pytest
 
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.process import tools
-from pgregent.adapters.postgres.restore import prepare
+from pgregent.adapters.postgres.restore import prepare, workspace
 from pgregent.adapters.postgres.restore.plan import RestorePlan, plan
 from pgregent.adapters.postgres.restore.request import RestoreRequest
 from pgregent.adapters.postgres.restore.workspace import Prepared
@@ -76,8 +75,7 @@ class Site:
         return last
 
     async def plan(self, **request: Any) -> RestorePlan:
-        found = await plan(self.config, RestoreRequest(**{**self.source, **request}))
-        return RestorePlan.from_json(json.loads(json.dumps(asdict(found))))
+        return await plan(self.config, RestoreRequest(**{**self.source, **request}))
 
     async def refusal(self, **request: Any) -> str:
         with pytest.raises(Refused) as refused:
@@ -87,7 +85,7 @@ class Site:
     async def prepare(self, above: int = 0, **request: Any) -> Prepared:
         planned = await self.plan(**request)
         done = await prepare.prepare(self.config, planned, above, self.reports.append)
-        assert prepare.prepared(self.config) == done
+        assert workspace.prepared(self.config) == done
         return done
 
     async def query(self, place: Path, *statements: str) -> str:

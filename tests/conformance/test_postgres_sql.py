@@ -19,12 +19,12 @@ from pgregent.adapters.postgres.queries import roles as role_queries
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal.timelines import (
-    ensure_history,
     fork_point,
     history_files,
     parse_history,
     remove_trailing_stubs,
     wal_timeline_at,
+    write_stubs,
 )
 from pgregent.core.errors import Refused, Unavailable
 from tests.conformance.pg import (
@@ -377,7 +377,7 @@ async def test_failover_to_term_4_over_stubs(
     votes = {pg.name: (await pg.status()).receive_lsn for pg in (b, c)}
     winner, follower = (b, c) if votes["b"] >= votes["c"] else (c, b)
     for pg in (b, c):
-        assert ensure_history(pg.data_dir, {}, below=4, owner=servers.owner) == (2, 3)
+        write_stubs(pg.data_dir, 4, servers.owner)
     sync_names = f'ANY 1 ("{follower.name}")'
     winner.set_role(conf_format.Role(synchronous_standby_names=sync_names))
     async with winner.session() as conn:
@@ -404,8 +404,8 @@ async def test_failover_to_term_4_over_stubs(
     assert wal_timeline_at(follower.data_dir, status.receive_lsn) == 4
 
     # With a late stub it would not start again; without, it does, and follows.
-    ensure_history(follower.data_dir, {}, below=7, owner=servers.owner)
+    write_stubs(follower.data_dir, 7, servers.owner)
     follower.stop()
-    assert remove_trailing_stubs(follower.data_dir) == (5, 6)
+    remove_trailing_stubs(follower.data_dir)
     await servers.start_standby(follower, winner)
     assert await follower.execute("SELECT i FROM t") == [(1,)]

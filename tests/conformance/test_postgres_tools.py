@@ -13,6 +13,7 @@ import pytest
 
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.atomic_files import write_file
+from pgregent.adapters.postgres.datadir.rewind import run_pg_rewind
 from pgregent.adapters.postgres.process import installation, tools
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
@@ -21,6 +22,7 @@ from pgregent.core.errors import Refused, Unavailable
 from tests.cluster.servers import bin_dir_of
 from tests.conformance import pg as fixture
 from tests.conformance.pg import Pg, Servers, eventually, servers_of
+from tests.conformance.refusals import refused
 
 pytestmark = pytest.mark.postgresql(15, 18)
 
@@ -246,32 +248,30 @@ async def test_rewind_of_a_diverged_primary(servers: Servers, ending: int) -> No
     old, new = await diverged(servers)
     old.stop(ending)
 
-    async def rewind() -> tools.RewindOutcome:
-        return await tools.rewind(
-            servers.bin_dir, old.data_dir, old.upstream(new), owner=servers.owner
-        )
+    async def rewind() -> bool:
+        return await run_pg_rewind(servers.bin_dir, old.data_dir, old.upstream(new), servers.owner)
 
     if installation.postgres_version(servers.bin_dir).major < 16:
         # It reads the source's control file, which a checkpoint has yet to update.
-        assert await rewind() == tools.NotRequired()
+        assert not await rewind()
     os.kill(await checkpointer(new), signal.SIGCONT)
     async with new.session() as conn:
         await promotion_queries.checkpoint(conn, timeout=10)
-    assert await rewind() == tools.Rewound()
+    assert await rewind()
     await servers.start_standby(old, new)
     assert await old.execute("SELECT who FROM t") == [("new",)]
     old.stop()
-    assert await rewind() == tools.NotRequired()
+    assert not await rewind()
 
 
 async def test_rewind_failures_have_a_reason(servers: Servers) -> None:
     old, new = await diverged(servers)
     target = old.upstream(new)
-    running = await tools.rewind(servers.bin_dir, old.data_dir, target, owner=servers.owner)
-    assert isinstance(running, tools.Failed) and "failed" in running.reason
+    with refused("", "pg_rewind"):
+        await run_pg_rewind(servers.bin_dir, old.data_dir, target, servers.owner)
     old.stop(signal.SIGKILL)
     conf_format.set_standby_signal(old.data_dir, True, servers.owner)
-    crashed = await tools.rewind(servers.bin_dir, old.data_dir, target, owner=servers.owner)
-    assert isinstance(crashed, tools.Failed) and "not shut down cleanly" in crashed.reason
-    nothing = await tools.rewind(servers.bin_dir, servers.root, target, owner=servers.owner)
-    assert isinstance(nothing, tools.Failed)
+    with refused("unclean_shutdown"):
+        await run_pg_rewind(servers.bin_dir, old.data_dir, target, servers.owner)
+    with pytest.raises(Refused):
+        await run_pg_rewind(servers.bin_dir, servers.root, target, servers.owner)

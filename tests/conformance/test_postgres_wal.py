@@ -12,7 +12,6 @@ from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
 from pgregent.adapters.postgres.wal.timelines import (
     STUB,
     HistoryEntry,
-    ensure_history,
     fork_point,
     history_files,
     is_stub,
@@ -20,6 +19,8 @@ from pgregent.adapters.postgres.wal.timelines import (
     parse_history,
     remove_trailing_stubs,
     wal_timeline_at,
+    write_history_chain,
+    write_stubs,
 )
 from pgregent.core.errors import Bug, Refused
 from tests.conformance.segments import SEGMENT_SIZE, fake_data_dir
@@ -93,34 +94,23 @@ def test_history_lineage_and_fork_point() -> None:
             parse_history(bad)
 
 
-def test_ensure_history_fills_gaps_and_real_replaces_stub(data_dir: Path) -> None:
-    assert ensure_history(data_dir, {}, below=4) == (2, 3)
-    assert ensure_history(data_dir, {3: None}, below=4) == ()
-    assert ensure_history(data_dir, {3: REAL_4, 6: REAL_4, 7: None}, below=5) == (
-        3,
-        4,
-        6,
-    )
-    assert ensure_history(data_dir, {3: STUB}, below=5) == ()
-    files = history_files(data_dir)
-    assert files == {2: STUB, 3: REAL_4, 4: STUB, 6: REAL_4}
+def test_stubs_fill_gaps_and_a_real_history_replaces_a_stub(data_dir: Path) -> None:
+    write_stubs(data_dir, 5)
+    write_history_chain(data_dir, 4, REAL_4)
+    write_stubs(data_dir, 6)
+    assert history_files(data_dir) == {2: STUB, 3: STUB, 4: REAL_4, 5: STUB}
     mode = (data_dir / "pg_wal" / "00000002.history").stat().st_mode & 0o777
     assert mode == 0o600
 
 
-def test_two_histories_of_one_timeline_are_refused(data_dir: Path) -> None:
-    ensure_history(data_dir, {2: REAL_4}, below=3)
-    ensure_history(data_dir, {2: REAL_4.replace(b"specified", b"")}, below=3)
-    with pytest.raises(Refused, match="timeline 2 has two histories"):
-        ensure_history(data_dir, {2: b"1\t0/4000000\tx\n"}, below=3)
-
-
 def test_stubs_above_the_newest_real_timeline_are_removed(data_dir: Path) -> None:
-    ensure_history(data_dir, {4: REAL_4}, below=7)
-    assert remove_trailing_stubs(data_dir) == (5, 6)
+    write_history_chain(data_dir, 4, REAL_4)
+    write_stubs(data_dir, 7)
+    remove_trailing_stubs(data_dir)
     assert sorted(history_files(data_dir)) == [2, 3, 4]
     (data_dir / "pg_wal" / "00000004.history").unlink()
-    assert remove_trailing_stubs(data_dir) == (2, 3)
+    remove_trailing_stubs(data_dir)
+    assert not history_files(data_dir)
 
 
 def test_invalid_controldata_output_is_rejected() -> None:
@@ -152,10 +142,8 @@ class SwitchedStandby:
     def filled(self, old: bytes, new: bytes, end: int = 0) -> bytes:
         self.file(1).write_bytes(old)
         self.file(2).write_bytes(new)
-        found = complete_first_segments(self.data_dir, end)
-        changed = self.file(2).read_bytes()
-        assert found == ((self.file(2).name,) if changed != new else ())
-        return changed[:100_000]
+        complete_first_segments(self.data_dir, end)
+        return self.file(2).read_bytes()[:100_000]
 
 
 def test_a_segment_that_ends_before_its_fork_is_completed(data_dir: Path) -> None:
@@ -197,8 +185,9 @@ def test_a_hole_is_filled_from_the_newest_ancestor_that_is_there(
     standby, complete = SwitchedStandby(data_dir), bytes(_segment(3, 200_000))
     left = 3 * MB16 + left_2_at
     history = f"1\t{format_lsn(3 * MB16 + 100_000)}\tx\n2\t{format_lsn(left)}\tx\n"
-    ensure_history(data_dir, {3: history.encode()}, below=4)
+    (data_dir / "pg_wal" / "00000003.history").write_text(history)
+    write_stubs(data_dir, 4)
     standby.file(1).write_bytes(complete)
     standby.file(3).write_bytes(_segment(3, 8192))
-    assert complete_first_segments(data_dir) == (standby.file(3).name,)
+    complete_first_segments(data_dir)
     assert standby.file(3).read_bytes() == complete[:100_000].ljust(MB16, b"\0")

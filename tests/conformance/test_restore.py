@@ -14,7 +14,7 @@ import pytest
 from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.datadir import recovery
-from pgregent.adapters.postgres.restore import plan, prepare
+from pgregent.adapters.postgres.restore import plan, prepare, workspace
 from pgregent.adapters.postgres.restore.request import RestoreRequest, parse_time
 from pgregent.adapters.postgres.restore.workspace import Prepared
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -180,7 +180,7 @@ async def restore_again(
     assert cluster.sql(ROWS, "SELECT subenabled FROM pg_subscription") == "1 2 3 4 5 6 7 8 20\nt"
     assert await cluster.restored_rows(time=after_10) == "1 2 3 10"
     assert await cluster.restored_rows() == "1 2 3 4 5 6 7 8 20"
-    prepare.discard(config)
+    workspace.discard(config)
     assert await cluster.query(root / "data.before-18", ROWS) == "1 2 3 10 11"
 
 
@@ -216,7 +216,7 @@ async def test_recovery_never_ends_early_without_a_word(
         with pytest.raises(Refused, match=match):
             await with_method.prepare()
         assert not cluster.leftovers()
-        assert prepare.prepared(config) is None
+        assert workspace.prepared(config) is None
 
     content = second.rename(root / "lost").read_bytes()
     up_to_gap = (await cluster.refusal()).rpartition("--lsn ")[2]

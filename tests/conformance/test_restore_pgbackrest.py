@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.adapters.postgres.restore import prepare
+from pgregent.adapters.postgres.restore import workspace
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from tests.conformance import pg
 from tests.conformance.restores import ROWS, Site
@@ -75,7 +75,7 @@ async def test_pgbackrest_restores_and_then_finds_the_new_timeline(members: Memb
     site.config = replace(new.config, parameters=elsewhere)
     done = await site.prepare(stanza="main", time=after_3)
     assert (done.timeline, await site.query(done.path, ROWS)) == (12, "1 2 3")
-    prepare.discard(site.config)
+    workspace.discard(site.config)
     assert len(os.listdir(root / "space")) == 2
 
     # A second attempt of bootstrap.method reads an archive that lacks the first one's timeline.

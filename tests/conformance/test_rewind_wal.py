@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.datadir.rewind import run_pg_rewind
 from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
@@ -25,6 +25,7 @@ from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg as fixture
 from tests.conformance.pg import Pg, Servers, eventually, servers_of, streams
+from tests.conformance.refusals import refused
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.trio import end
 
@@ -77,14 +78,14 @@ class Pair:
         finally:
             await end(server)
 
-    async def rewind_alone(self) -> tools.RewindOutcome:
+    async def rewind_alone(self) -> bool:
         """Rewind without checking the source's timeline first."""
         os.kill(self.checkpointer, signal.SIGCONT)
         async with self.primary.session() as conn:
             await promotion_queries.checkpoint(conn, timeout=10)
         source = self.standby.upstream(self.primary)
         data, owner = self.standby.data_dir, self.servers.owner
-        return await tools.rewind(self.servers.bin_dir, data, source, owner=owner)
+        return await run_pg_rewind(self.servers.bin_dir, data, source, owner)
 
     async def follow(self) -> None:
         """Replay WAL of timeline 2, and stop without a restart point there."""
@@ -165,9 +166,8 @@ async def test_a_standby_with_records_of_its_own_on_the_timeline_of_its_source_i
 ) -> None:
     pair = await forked(servers)
     await pair.follow()
-    outcome = await pair.rewind_alone()
-    assert isinstance(outcome, tools.Failed)
-    assert "did not undo local WAL records on the source's timeline 2" in outcome.reason
+    with refused("not_rewound", "timeline 2"):
+        await pair.rewind_alone()
 
 
 async def test_wal_of_a_timeline_that_was_not_replayed_does_not_hide_its_ancestors(

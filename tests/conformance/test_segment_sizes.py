@@ -87,7 +87,7 @@ def test_a_hole_before_a_fork_is_filled(tmp_path: Path, size: int) -> None:
     complete = _pages(70 * size, size)
     old.write_bytes(complete)
     new.write_bytes(complete[:PAGE].ljust(size, b"\0"))
-    assert complete_first_segments(data) == (new.name,)
+    complete_first_segments(data)
     assert new.read_bytes() == complete[:before] + bytes(PAGE)
 
 

@@ -202,7 +202,7 @@ async def test_standby_lowers_a_setting_only_after_its_primary(members: Members)
 
     async def replayed() -> bool:
         control = await asyncio.to_thread(controldata, members.bin_dir, n2.config.data_dir)
-        return control.max_locks_per_xact == 80
+        return control.standby_minimums["max_locks_per_transaction"] == 80
 
     await pg.eventually("n2 knows that its primary has less", replayed)
     await n2.stop(False)

@@ -10,9 +10,10 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.capture import tool_environment
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.adapters.postgres.wal.control_file import controldata, tool_environment
+from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState
 from tests.conformance import pg

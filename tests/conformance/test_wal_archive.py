@@ -20,7 +20,7 @@ from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.wal.control_file import controldata
-from pgregent.adapters.postgres.wal.timelines import STUB, ensure_history, history_name
+from pgregent.adapters.postgres.wal.timelines import STUB, history_name, write_stubs
 from tests.conformance.pg import Pg, Servers, copy_tree, eventually, servers_of, streams
 from tests.conformance.segments import SEGMENT_SIZE
 
@@ -657,7 +657,7 @@ async def test_all_members_archive_to_one_place_across_a_failover(archive: Archi
     end = max(p.name for p in (d.data_dir / "pg_wal").glob("0" * 7 + "1" + "?" * 16))
     overwrite_tail(d.data_dir / "pg_wal" / end)
     for pg in (b, c, d):
-        ensure_history(pg.data_dir, {}, below=4, owner=pg.owner)
+        write_stubs(pg.data_dir, 4, pg.owner)
     await promote_manually(b, 4)
     for pg in (c, d):
         pg.set_role(conf_format.Role(upstream=pg.upstream(b)))

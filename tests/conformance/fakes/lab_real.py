@@ -13,7 +13,8 @@ import psycopg
 
 from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.atomic_files import write_file
-from pgregent.adapters.postgres.process import installation, tools
+from pgregent.adapters.postgres.datadir.rewind import run_pg_rewind
+from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
@@ -24,7 +25,7 @@ from pgregent.adapters.postgres.wal.timelines import (
     remove_trailing_stubs,
     wal_timeline_at,
 )
-from pgregent.core.errors import Unavailable
+from pgregent.core.errors import Refused, Unavailable
 from tests.conformance import pg
 from tests.conformance.fakes.lab import Commit, Lab, Part, Rewind, Session, Stop
 from tests.conformance.pg import Pg, Servers
@@ -355,24 +356,22 @@ class RealLab(Lab):
     async def rewind(self, name: str, source: str, *, checkpoint: bool = True) -> Rewind:
         if checkpoint:
             await self.checkpoint(source)
-        match await self._pg_rewind(self._servers.bin_dir, name, source):
-            case tools.NotRequired():
-                return Rewind.NOT_REQUIRED
-            case tools.Rewound():
-                return Rewind.DONE
-            case tools.Failed():
-                return Rewind.FAILED
+        return await self._pg_rewind(self._servers.bin_dir, name, source)
 
-    async def _pg_rewind(self, bin_dir: Path, name: str, source: str) -> tools.RewindOutcome:
+    async def _pg_rewind(self, bin_dir: Path, name: str, source: str) -> Rewind:
         target = self._pgs[name]
         upstream = target.upstream(self._pgs[source])
-        return await tools.rewind(bin_dir, target.data_dir, upstream, owner=self._servers.owner)
+        try:
+            rewound = await run_pg_rewind(bin_dir, target.data_dir, upstream, self._servers.owner)
+        except (Refused, Unavailable):
+            return Rewind.FAILED
+        return Rewind.DONE if rewound else Rewind.NOT_REQUIRED
 
     async def rewind_fails(self, name: str, source: str) -> None:
         await self.checkpoint(source)
         bin_dir = self._limited_tools()
         outcome = await self._pg_rewind(bin_dir, name, source)
-        assert isinstance(outcome, tools.Failed), outcome
+        assert outcome is Rewind.FAILED, outcome
 
     def _limited_tools(self) -> Path:
         """pg_rewind that cannot write files of more than 64 kB, as on a disk that is full."""

@@ -12,13 +12,14 @@ from pathlib import Path
 
 from pgregent.adapters.dns import is_address
 from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.capture import capture
 from pgregent.adapters.postgres.conf import dry_run, hba
 from pgregent.adapters.postgres.conf.unreadable_values import unreadable_values
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.root_safety import run_as
 from pgregent.adapters.postgres.server_config import CLUSTER_PARAMETERS, ServerConfig
-from pgregent.adapters.postgres.wal.control_file import controldata, tool_environment
-from pgregent.core.errors import Refused
+from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.core.errors import Refused, Unavailable
 
 log = logging.getLogger("pgregent")
 
@@ -324,40 +325,26 @@ class _ParseResult:
 
 async def _parse(config: ServerConfig, content: bytes) -> _ParseResult:
     try:
-        return await _run_parser(config, content)
-    except OSError:  # including TimeoutError
+        return await asyncio.to_thread(_run_parser, config.bin_dir / "postgres", content)
+    except (OSError, Refused, Unavailable):
         return _ParseResult()
 
 
-async def _run_parser(config: ServerConfig, content: bytes) -> _ParseResult:
+def _run_parser(program: Path, content: bytes) -> _ParseResult:
     with tempfile.TemporaryDirectory(prefix="pgregent-check-") as folder:
         file = Path(folder) / "postgresql.conf"
         # Use a file: every user of the machine can read command-line arguments.
         file.write_bytes(content)
-        argv = (str(config.bin_dir / "postgres"), "-C", "data_directory", "-D", folder)
-        who = run_as(config.bin_dir / "postgres")
+        who = run_as(program)
         if "user" in who:
             for path in (file, folder):
                 os.chown(path, who["user"], -1)
-        process = await asyncio.create_subprocess_exec(
-            *(*argv, f"--config-file={file}"),
-            env=tool_environment(),
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.PIPE,
-            **who,
-        )
-        try:
-            async with asyncio.timeout(CHECK_S):
-                out, err = await process.communicate()
-        finally:
-            if process.returncode is None:
-                process.kill()
-                await process.wait()
-        shown = err.decode(errors="replace").replace(f' in file "{file}"', "")
-        place = os.path.realpath(out.decode(errors="replace").strip())
+        arguments = ("-C", "data_directory", "-D", folder, f"--config-file={file}")
+        done = capture(program, *arguments, timeout=CHECK_S)
+        shown = done.stderr.replace(f' in file "{file}"', "")
+        place = os.path.realpath(done.stdout.strip())
         return _ParseResult(
-            code=process.returncode or 0,
+            code=done.returncode,
             text=_one_line(shown),
             data_directory="" if place == os.path.realpath(folder) else place,
             errors=shown,

@@ -30,7 +30,7 @@ def fill_history_below(config: ServerConfig, term: int) -> int:
     reach the archive."""
     newest, history = timelines.newest_timeline(config.data_dir)
     timelines.write_history_chain(config.data_dir, newest, history, config.owner)
-    timelines.ensure_history(config.data_dir, {}, below=term, owner=config.owner)
+    timelines.write_stubs(config.data_dir, term, config.owner)
     return timelines.last_fork_lsn(config.data_dir)
 
 

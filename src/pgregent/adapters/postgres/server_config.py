@@ -12,7 +12,7 @@ from pgregent.adapters.postgres.atomic_files import Owner
 from pgregent.adapters.postgres.conf_format import HBA_CONF, IDENT_CONF, POSTGRESQL_CONF, Value
 from pgregent.adapters.postgres.postmaster import listen_address
 from pgregent.adapters.postgres.sql import Connection, Credentials, Server, session
-from pgregent.adapters.postgres.wal.control_file import ControlData
+from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod, Upstream
 
 FIXED_PARAMETERS: Mapping[str, Value] = {
@@ -270,6 +270,11 @@ class ServerConfig:
         """The PostgreSQL major version of the data directory. Raises OSError."""
         return int((self.data_dir / "PG_VERSION").read_text())
 
+    def control_data(self, data_dir: Path | None = None) -> ControlData:
+        """Run pg_controldata on this or another data directory. Blocks. Raises Refused,
+        Unavailable."""
+        return controldata(self.bin_dir, data_dir or self.data_dir)
+
     @property
     def state_dir(self) -> Path:
         """The agent's directory. It is next to the data directory, to outlive a container."""
@@ -377,22 +382,11 @@ def patroni_slot_name(member: str) -> str:
     return re.sub("[^a-z0-9]", "_", member.lower())
 
 
-def standby_minimums(control: ControlData) -> dict[str, int]:
-    """Return the primary's values, as last replayed, that a standby must at least match."""
-    return {
-        "max_connections": control.max_connections,
-        "max_worker_processes": control.max_worker_processes,
-        "max_wal_senders": control.max_wal_senders,
-        "max_prepared_transactions": control.max_prepared_xacts,
-        "max_locks_per_transaction": control.max_locks_per_xact,
-    }
-
-
 def cluster_wide_parameters(control: ControlData) -> dict[str, Value]:
     """Return the cluster-wide parameters in `control` that exceed pgregent's defaults."""
     found: dict[str, Value] = {
         name: value
-        for name, value in standby_minimums(control).items()
+        for name, value in control.standby_minimums.items()
         if value > int(CLUSTER_PARAMETERS[name])
     }
     if control.wal_level == "logical":
@@ -406,7 +400,7 @@ def raise_to_primary_values(parameters: dict[str, Value], control: ControlData) 
     """Raise parameters that are below the primary's, or PostgreSQL would not start the standby. So
     a lower value applies only after it has on the primary. Return True if any was raised."""
     raised = False
-    for name, minimum in standby_minimums(control).items():
+    for name, minimum in control.standby_minimums.items():
         given = str(parameters.get(name, 0))
         if given.isdigit() and int(given) < minimum:
             parameters[name], raised = minimum, True

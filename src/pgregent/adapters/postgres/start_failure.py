@@ -18,7 +18,6 @@ from pgregent.adapters.postgres.conf import dry_run
 from pgregent.adapters.postgres.monitor import disks
 from pgregent.adapters.postgres.monitor.server_log import LogTail
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.core.errors import Refused, Unavailable
 
 _REQUIRED_ENTRIES = re.compile(r"PG_VERSION|postgresql\.auto\.conf|base|global|pg_[a-z_]+")
@@ -60,7 +59,7 @@ def is_data_suspect(log_tail: LogTail) -> bool:
 
 def _has_control_file(config: ServerConfig) -> bool:
     try:
-        controldata(config.bin_dir, config.data_dir)
+        config.control_data()
     except Refused:
         return False
     except Unavailable:

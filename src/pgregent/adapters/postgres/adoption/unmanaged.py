@@ -26,7 +26,6 @@ from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.timelines import parse_history, read_history
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.migration.adoption import DataDir, EndedTimeline
@@ -103,10 +102,10 @@ def _address(config: ServerConfig) -> sql.Server:
 
 
 def _inspect_files(config: ServerConfig) -> DataDir:
-    control = controldata(config.bin_dir, config.data_dir)
+    control = config.control_data()
     signals = ("standby.signal", "recovery.signal")
     standby = "recovery" in control.state or any((config.data_dir / s).exists() for s in signals)
-    timeline = max(control.timeline, control.min_recovery_end_timeline)
+    timeline = control.newest_timeline
     return DataDir(
         str(control.system_identifier),
         timeline,

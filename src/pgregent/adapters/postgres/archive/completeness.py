@@ -17,7 +17,6 @@ from pgregent.adapters.postgres.process import archiver
 from pgregent.adapters.postgres.queries import archive as archive_queries
 from pgregent.adapters.postgres.queries.archive import Status
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.segment_files import extra_time
 from pgregent.adapters.postgres.wal.segments import segment_name, segment_number
 from pgregent.core.backoff import Backoff
@@ -133,7 +132,7 @@ class Archiving:
 def _archive_shutdown_checkpoint(config: ServerConfig, notes: ArchiveState) -> None:
     """Mark the last segment of a demoted site's primary .ready. PostgreSQL never archives it, so a
     site that reads only the archive would fork before the end of this server's WAL."""
-    control = controldata(config.bin_dir, config.data_dir)
+    control = config.control_data()
     # A cold backup of another cluster is also "shut down", but its timeline continues.
     if control.state == "shut down" and control.system_identifier == notes.system_id:
         size = control.wal_segment_size

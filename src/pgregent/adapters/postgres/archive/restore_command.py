@@ -18,7 +18,7 @@ from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import segments, timelines
-from pgregent.adapters.postgres.wal.control_file import backup_start, controldata
+from pgregent.adapters.postgres.wal.control_file import backup_start
 from pgregent.adapters.postgres.wal.segment_files import (
     MAX_PART,
     NewSegment,
@@ -113,7 +113,7 @@ async def download(
 def check_backup(config: ServerConfig, data_dir: Path, system_id: int) -> tuple[int, int]:
     """Return the backup's start LSN and timeline. Raises Refused if it is from another cluster."""
     start = backup_start(data_dir)
-    found = controldata(config.bin_dir, data_dir).system_identifier
+    found = config.control_data(data_dir).system_identifier
     if found != system_id:
         raise Refused(
             f"the backup is from another cluster: it has system identifier {found}, expected "

@@ -34,7 +34,7 @@ from pgregent.adapters.postgres.server_config import (
 )
 from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.adapters.postgres.wal import torn_record
-from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
+from pgregent.adapters.postgres.wal.control_file import ControlData
 from pgregent.adapters.postgres.wal.first_segment import complete_first_segments
 from pgregent.adapters.postgres.wal.timelines import remove_trailing_stubs
 from pgregent.core.errors import Refused
@@ -78,7 +78,7 @@ def prepare_start(
             make_dir(config.conf_dir, owner)
     conf_format.ensure_base_conf(config.conf_dir, data, owner)
     strip_auto_conf(config)
-    control = controldata(config.bin_dir, data) if standby else None
+    control = config.control_data(data) if standby else None
     raised = write_static(config, control)
     if why := logging_collector.collector_problem(config):
         log.warning("%s", why)

@@ -80,10 +80,8 @@ async def effective_values(config: ServerConfig, names: Iterable[str]) -> Mappin
     async with _temporary_data_dir(config) as folder:
         trial = await asyncio.to_thread(_configure, folder, config)
         for name in names:
-            arguments = ("-C", name, *trial.path_arguments)
-            code, output = await _run_postgres(trial, arguments)
-            if code == 0:
-                found[name] = output[-1] if output else ""
+            if (value := await _setting(trial, name)) is not None:
+                found[name] = value
     return found
 
 
@@ -193,9 +191,8 @@ async def _preload_options(trial: ServerConfig, libraries: Sequence[str]) -> tup
     if not libraries:
         return ()
     name = "shared_preload_libraries"
-    code, output = await _run_postgres(trial, ("-C", name, *trial.path_arguments))
     quoted = ('"' + library.replace('"', '""') + '"' for library in libraries)
-    names = filter(None, (*(() if code else output[-1:]), *quoted))
+    names = filter(None, (await _setting(trial, name), *quoted))
     return (f"--{name}={','.join(names)}",)
 
 
@@ -212,10 +209,14 @@ async def _start(
         return _summarize(output, trial.data_dir)
     if server_stopped or major < MEMORY_SIZE_SINCE:
         return ""
-    arguments = ("-C", "shared_memory_size", *trial.path_arguments, *_OPTIONS)
-    code, output = await _run_postgres(trial, arguments)
-    needed = int(output[-1]) if code == 0 and output and output[-1].isdigit() else 0
-    return _memory_problem(needed, trial.parameters)
+    needed = await _setting(trial, "shared_memory_size", *_OPTIONS) or ""
+    return _memory_problem(int(needed) if needed.isdigit() else 0, trial.parameters)
+
+
+async def _setting(trial: ServerConfig, name: str, *options: str) -> str | None:
+    """Return the value that the trial's parameter would have; None if PostgreSQL cannot tell."""
+    code, output = await _run_postgres(trial, ("-C", name, *trial.path_arguments, *options))
+    return None if code else "".join(output[-1:])
 
 
 async def _run_postgres(config: ServerConfig, args: tuple[str, ...]) -> tuple[int, tuple[str, ...]]:

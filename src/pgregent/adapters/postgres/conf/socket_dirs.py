@@ -3,15 +3,14 @@ one, which local clients use."""
 
 import contextlib
 import os
-import subprocess
 from functools import lru_cache
 from pathlib import Path
 
 from pgregent.adapters.postgres.atomic_files import Owner, set_owner
-from pgregent.adapters.postgres.process import installation
+from pgregent.adapters.postgres.capture import capture
 from pgregent.adapters.postgres.process.environment import may_write
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.core.errors import Refused
+from pgregent.core.errors import Refused, Unavailable
 
 _POSTGRES_TIMEOUT_S = 5.0
 
@@ -33,18 +32,13 @@ def _read_setting(
     bin_dir: Path, data_dir: Path, owner: Owner | None, base: Path, _mtime: int
 ) -> str:
     """Ask PostgreSQL's parser for the parameter; empty if it rejects the file."""
-    argv = [str(bin_dir / "postgres"), "-C", "unix_socket_directories"]
-    argv += ["-D", str(data_dir.absolute()), f"--config-file={base.absolute()}"]
+    paths = ("-D", str(data_dir.absolute()), f"--config-file={base.absolute()}")
+    program, name = bin_dir / "postgres", "unix_socket_directories"
     try:
-        process = installation.spawn(argv, owner)
-    except Refused:
+        done = capture(program, "-C", name, *paths, timeout=_POSTGRES_TIMEOUT_S, owner=owner)
+    except (Refused, Unavailable):
         return ""
-    try:
-        output = process.communicate(timeout=_POSTGRES_TIMEOUT_S)[0].decode("utf-8", "replace")
-    except subprocess.TimeoutExpired:
-        installation.kill(process)
-        return ""
-    return output.splitlines()[-1] if process.returncode == 0 and output else ""
+    return done.stdout.splitlines()[-1] if done.returncode == 0 and done.stdout else ""
 
 
 def _is_usable(directory: Path, config: ServerConfig) -> bool:

@@ -6,11 +6,10 @@ the server rejects, such as `ssl = on` without SSL support, remains an error.
 
 import asyncio
 import re
-import subprocess
 from pathlib import Path
 
-from pgregent.adapters.postgres.root_safety import run_as
-from pgregent.adapters.postgres.wal.control_file import tool_environment
+from pgregent.adapters.postgres.capture import capture
+from pgregent.core.errors import Refused, Unavailable
 
 _TIMEOUT_S = 5.0
 _BOOLEAN = re.compile('parameter "([^"]+)" requires a Boolean value')
@@ -27,16 +26,8 @@ async def unreadable_values(bin_dir: Path, errors: str) -> frozenset[str]:
 
 def _numbers_and_enums(bin_dir: Path) -> set[str]:
     try:
-        described = subprocess.run(
-            [bin_dir / "postgres", "--describe-config"],
-            env=tool_environment(),
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            timeout=_TIMEOUT_S,
-            check=False,
-            **run_as(bin_dir / "postgres"),
-        ).stdout.decode(errors="replace")
-    except (OSError, subprocess.TimeoutExpired):
+        described = capture(bin_dir / "postgres", "--describe-config", timeout=_TIMEOUT_S).stdout
+    except (Refused, Unavailable):
         return set()
     rows = (line.split("\t") for line in described.splitlines())
     return {row[0].lower() for row in rows if {"INTEGER", "REAL", "ENUM"} & {*row[3:4]}}

@@ -26,7 +26,6 @@ from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import upstream_host
-from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.layout import written_until
 from pgregent.adapters.postgres.wal.segments import segment_names, segment_number
 from pgregent.adapters.postgres.wal.timelines import fork_point
@@ -202,7 +201,7 @@ def _allow_group_access(fresh: Path) -> None:
 
 def _write_info(config: ServerConfig, source: Upstream) -> CloneInfo:
     fresh = new_data_dir(config)
-    control = controldata(config.bin_dir, fresh)
+    control = config.control_data(fresh)
     timeline, end_lsn = _end_of_wal(fresh, control.wal_segment_size)
     label = (fresh / BACKUP_LABEL).read_text()
     info = CloneInfo(source.name, str(control.system_identifier), timeline, end_lsn, label)

@@ -21,7 +21,7 @@ from pgregent.adapters.postgres.preflight import check_data_dir
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import segments, takeovers, timelines
-from pgregent.adapters.postgres.wal.control_file import backup_start, controldata
+from pgregent.adapters.postgres.wal.control_file import backup_start
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import BackupBootstrap
 
@@ -146,7 +146,7 @@ async def newest_written(config: ServerConfig, place: Path, known: int) -> int:
     command = config.parameters.get("archive_command", "")
     with contextlib.suppress(Refused, OSError):
         if directory := lookup.archive_directory(command):
-            system_id = controldata(config.bin_dir, place).system_identifier
+            system_id = config.control_data(place).system_identifier
             names = await asyncio.to_thread(segments.file_names, Path(directory, str(system_id)))
             numbers = (int(name[:8], 16) for name in names if re.match("[0-9A-F]{8}", name))
             return max((known, *numbers))
@@ -158,8 +158,7 @@ async def newest_written(config: ServerConfig, place: Path, known: int) -> int:
 def _backup_timeline(config: ServerConfig, work_dir: Path) -> int:
     if (work_dir / "backup_label").exists():
         return backup_start(work_dir)[1]
-    control = controldata(config.bin_dir, work_dir)
-    return max(control.timeline, control.min_recovery_end_timeline)
+    return config.control_data(work_dir).newest_timeline
 
 
 def _zoned_time(text: str) -> datetime | None:

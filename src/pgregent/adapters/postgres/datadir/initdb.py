@@ -9,7 +9,6 @@ from pgregent.adapters.postgres.datadir.clone import make_new_data_dir, new_data
 from pgregent.adapters.postgres.datadir.swap import check_replaceable, swap
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.control_file import controldata
 
 
 async def initdb(config: ServerConfig, files: FileRunner) -> tuple[str, Path | None]:
@@ -27,7 +26,7 @@ async def initdb(config: ServerConfig, files: FileRunner) -> tuple[str, Path | N
     if config.post_bootstrap:
         post_bootstrap.set_due(new_data_dir(config))
     aside = await files(swap, config)
-    control = await files(controldata, config.bin_dir, config.data_dir)
+    control = await files(config.control_data)
     return str(control.system_identifier), aside
 
 

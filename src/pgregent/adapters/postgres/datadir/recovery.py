@@ -20,7 +20,6 @@ from pgregent.adapters.postgres.conf.auto_conf import strip_auto_conf
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import segments, timelines
-from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.core.errors import Refused
 
 NO_TIMEOUT_S = 365 * 86400.0
@@ -119,7 +118,7 @@ async def recover(
     progress(f"promoted to timeline {timeline}; setting the passwords")
     more = _ENABLED + _DISABLE * recovery.disable_subscriptions
     answers = await set_passwords(config, place, output_file, more)
-    control = await asyncio.to_thread(controldata, config.bin_dir, place)
+    control = await asyncio.to_thread(config.control_data, place)
     times = [datetime.fromisoformat(time).astimezone(UTC) for time in _found(_LAST_COMMIT, output)]
     return Recovered(
         control.system_identifier,
@@ -185,7 +184,7 @@ class _Replay:
         size, newest = segments.segment_size(place), self._present[-1]
         number = segments.segment_number(newest, size)
         # The end of recovery reads prepared transactions from pg_wal.
-        if not controldata(self._restored.bin_dir, place).max_prepared_xacts:
+        if not self._restored.control_data().standby_minimums["max_prepared_transactions"]:
             oldest = segments.segment_name(0, max(0, number - KEPT_SEGMENTS), size)[8:]
             for name in (name for name in self._present if name[8:] < oldest):
                 (place / "pg_wal" / name).unlink(missing_ok=True)
@@ -215,7 +214,7 @@ def _write_config(restored: ServerConfig, recovery: Recovery, state_dir: Path) -
     conf_format.ensure_base_conf(place, place, owner)
     # Settings in postgresql.auto.conf would override all others.
     strip_auto_conf(place, owner, state_dir / conf_files.REMOVED_CONF)
-    conf_files.write_static(restored, controldata(restored.bin_dir, place))
+    conf_files.write_static(restored, restored.control_data())
     settings = {
         **recovery.settings,
         "recovery_target_timeline": str(recovery.timeline),
@@ -243,7 +242,7 @@ def _clean_up(restored: ServerConfig, timeline: int) -> int:
     """Remove the recovery's settings, and return the LSN at which `timeline` begins."""
     place, owner = restored.data_dir, restored.owner
     write_file(place / conf_format.ROLE_CONF, conf_format.role_conf(conf_format.Role()), owner)
-    if (found := controldata(restored.bin_dir, place).timeline) != timeline:
+    if (found := restored.control_data().timeline) != timeline:
         raise Refused(f"recovery ended on timeline {found}, expected {timeline}: try again")
     return timelines.correct_fork(place, timeline, owner).switch_lsn
 

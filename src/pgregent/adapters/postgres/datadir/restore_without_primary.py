@@ -10,7 +10,6 @@ from pgregent.adapters.postgres.archive import restore_command
 from pgregent.adapters.postgres.datadir import clone
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.segments import segment_names, segment_size
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import Upstream
@@ -53,7 +52,7 @@ async def _reaches_consistency(
 ) -> bool:
     """True if the backup has all WAL that is needed to reach a consistent state."""
     # Only a standby's backup has its end in the control file.
-    end = (await asyncio.to_thread(controldata, config.bin_dir, fresh)).min_recovery_end_lsn
+    end = (await asyncio.to_thread(config.control_data, fresh)).min_recovery_end_lsn
     if not end:
         timeline = lineage.timeline
         return await tools.has_backup_end(config.bin_dir, fresh, timeline, start, config.owner)

@@ -1,10 +1,12 @@
 """Rewinds a former primary with pg_rewind, so that it can follow the new one."""
 
+import asyncio
 import os
 from contextlib import ExitStack
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import FileRunner, file_errors
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.atomic_files import FileRunner, Owner, file_errors
 from pgregent.adapters.postgres.conf import tls_files
 from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
 from pgregent.adapters.postgres.datadir import clone, rewind_wal
@@ -14,6 +16,7 @@ from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import controldata
+from pgregent.adapters.postgres.wal.timelines import set_aside_above
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import Upstream
 
@@ -23,10 +26,10 @@ async def rewind(config: ServerConfig, files: FileRunner, source: Upstream) -> N
     Raises Refused, Unavailable."""
     theirs = await _checkpoint_at(config, source)
     await files(remove_stale_pid_file, config.data_dir, config.state_dir)
-    control = await files(controldata, config.bin_dir, config.data_dir)
+    control = await files(config.control_data)
     if control.shut_down and control.min_recovery_end_timeline == theirs.timeline:
         # This server reached the source's timeline before it was stopped, so there is nothing to
-        # undo. `tools.rewind` would end its recovery, which appends a record to that timeline.
+        # undo. `run_pg_rewind` would end its recovery, which appends a record to that timeline.
         return
     await files(_check_no_shared_files, config)
     # pg_rewind removes what it does not know from a tablespace's location, such as a clone's files.
@@ -36,19 +39,86 @@ async def rewind(config: ServerConfig, files: FileRunner, source: Upstream) -> N
         held = await files(rewind_wal.hold_open, config.data_dir, cleanup)
         await files(tls_files.save, config)
         await files(cleanup.enter_context, tls_files.make_writable(config.data_dir))
-        outcome = await tools.rewind(
-            config.bin_dir,
-            config.data_dir,
-            await prepare_tools_login(config, source, config.rewind_role, config.tools_passfile),
-            config_file=config.conf_file if config.config_dir else None,
-            owner=config.owner,
-        )
-        if isinstance(outcome, tools.Failed):
-            raise Refused(outcome.reason)
-        if isinstance(outcome, tools.Rewound):
+        login = await prepare_tools_login(config, source, config.rewind_role, config.tools_passfile)
+        config_file = config.conf_file if config.config_dir else None
+        if await run_pg_rewind(config.bin_dir, config.data_dir, login, config.owner, config_file):
             await files(rewind_wal.put_back, config, held, theirs.timeline, theirs.flush_lsn)
     finally:
         await files(cleanup.close)  # Frees the space of removed segments, which can be slow.
+
+
+async def run_pg_rewind(
+    bin_dir: Path,
+    data_dir: Path,
+    source: conf_format.Upstream,
+    owner: Owner | None,
+    config_file: Path | None = None,
+) -> bool:
+    """Run pg_rewind on the stopped `data_dir`. Return True if it was rewound; it then has the
+    source's configuration files. Raises Refused or Unavailable, perhaps half-way: the data
+    directory must then be cloned, never started.
+
+    Run CHECKPOINT on the source first, or pg_rewind may wrongly find no rewind required.
+    `config_file` locates a postgresql.conf outside `data_dir`, and needs PostgreSQL 15. This also
+    fails for a standby that has replayed WAL of the source's timeline, and so needs no rewind.
+    """
+    argv = [
+        str(bin_dir / "pg_rewind"),
+        f"--target-pgdata={data_dir.absolute()}",
+        f"--source-server={tools.tool_conninfo(source, 'pgregent_rewind')}",
+        "--progress",
+        *([f"--config-file={config_file}"] if config_file else []),
+    ]
+    control = await asyncio.to_thread(controldata, bin_dir, data_dir)
+    if (data_dir / "standby.signal").exists() and not control.shut_down:
+        # Recovery in single-user mode would append to a timeline that is not this server's.
+        raise Refused(
+            f"cannot rewind a standby that was not shut down cleanly ({control.state})",
+            "unclean_shutdown",
+        )
+    unfinished = control.shut_down and control.min_recovery_end_timeline > control.timeline
+    if unfinished:
+        await _finish_recovery(bin_dir, data_dir, owner, config_file)
+    ended = await tools.run(
+        argv, owner=owner, timeout=tools.LONG_TIMEOUT_S, idle=tools.IDLE_TIMEOUT_S
+    )
+    if ended.code != 0:
+        raise Refused(f"pg_rewind failed: {ended.output_tail}{tools.hint(ended)}")
+    if "no rewind required" not in ended.output_tail:
+        return True
+    if unfinished:
+        # If this server started, it would look for its next record where the source wrote another.
+        raise Refused(
+            "pg_rewind did not undo local WAL records on the source's timeline "
+            f"{control.min_recovery_end_timeline}",
+            "not_rewound",
+        )
+    if control.state == "shut down in recovery":
+        # A walreceiver starts a timeline with a new segment. If it stopped before the replay
+        # position, that segment has a hole there, and recovery would prefer it to the complete one.
+        set_aside_above(data_dir, control.newest_timeline)
+    return False
+
+
+async def _finish_recovery(
+    bin_dir: Path, data_dir: Path, owner: Owner | None, config_file: Path | None
+) -> None:
+    """End a stopped standby's recovery on its current timeline, in single-user mode.
+
+    Call this only before a rewind, which must undo the records that this appends. pg_rewind before
+    16 takes the last checkpoint's timeline as the target's, and then searches for the last common
+    checkpoint in the wrong place. Raises Refused, Unavailable.
+    """
+    conf_format.set_standby_signal(data_dir, False, owner)
+    argv = [
+        *(str(bin_dir / "postgres"), "--single", "-F", "-D", str(data_dir.absolute())),
+        f"--data_directory={data_dir.absolute()}",
+        *([f"--config_file={config_file}"] if config_file else []),
+        "template1",
+    ]
+    ended = await tools.run(argv, owner=owner, timeout=tools.LONG_TIMEOUT_S)
+    if ended.code != 0:
+        raise Refused(f"recovery of {data_dir} in single-user mode failed: {ended.output_tail}")
 
 
 def _check_no_shared_files(config: ServerConfig) -> None:

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.atomic_files import file_errors, remove_file, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.control_file import backup_start, controldata
+from pgregent.adapters.postgres.wal.control_file import backup_start
 from pgregent.adapters.postgres.wal.segment_files import NewSegment
 from pgregent.adapters.postgres.wal.segments import segment_names, segment_number, segment_size
 from pgregent.adapters.postgres.wal.timelines import parse_history, read_history, segment_in_history
@@ -97,7 +97,7 @@ def put_back(config: ServerConfig, held: Mapping[str, HeldFile], timeline: int, 
 
 def _write(config: ServerConfig, name: str, fd: int) -> None:
     """Put a file back into pg_wal. Raises Refused, also if the segment was recycled meanwhile."""
-    system_id = controldata(config.bin_dir, config.data_dir).system_identifier
+    system_id = config.control_data().system_identifier
     with NewSegment(config.data_dir / "pg_wal" / name, config.owner) as segment:
         segment.copy(fd, os.fstat(fd).st_size)
         segment.install(0, system_id)

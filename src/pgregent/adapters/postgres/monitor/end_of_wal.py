@@ -20,7 +20,6 @@ from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.installation import spawn
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import torn_record
-from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.records import end_for_recovery
 from pgregent.adapters.postgres.wal.segments import segment_name, segment_number, segment_size
 from pgregent.adapters.postgres.wal.timelines import wal_timeline_at
@@ -91,7 +90,7 @@ async def read_end_of_wal(config: ServerConfig, flushed: int = 0) -> Position:
     """Return where recovery will find the end of WAL. Reads all WAL since the last checkpoint,
     which may take minutes, or only the part after `flushed`, up to which WAL is known to be
     complete. Call this only while nothing writes WAL. Raises Refused, Unavailable."""
-    control = await asyncio.to_thread(controldata, config.bin_dir, config.data_dir)
+    control = await asyncio.to_thread(config.control_data)
     folder, size = config.state_dir / "log", control.wal_segment_size
     start = max(control.redo_lsn, (flushed - 1) // TAIL_BYTES * TAIL_BYTES)
     try:

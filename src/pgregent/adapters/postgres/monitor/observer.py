@@ -27,8 +27,8 @@ from pgregent.adapters.postgres.process import liveness
 from pgregent.adapters.postgres.process.progress import Progress
 from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import status as status_queries
-from pgregent.adapters.postgres.server_config import ServerConfig, standby_minimums
-from pgregent.adapters.postgres.wal.control_file import ControlFile, controldata
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.control_file import ControlFile
 from pgregent.adapters.postgres.wal.records import (
     recent_record_end,
 )
@@ -482,12 +482,11 @@ class Observer:
             self._settings_too_low = False
         elif not self._settings_too_low and now() - self._compared_at >= COMPARE_EVERY:
             self._compared_at = now()
-            config = self.config
             try:
-                control = await asyncio.to_thread(controldata, config.bin_dir, config.data_dir)
+                control = await asyncio.to_thread(self.config.control_data)
             except (Refused, Unavailable):
                 return  # The server itself has responded.
-            minimums = standby_minimums(control)
+            minimums = control.standby_minimums
             self._settings_too_low = await config_queries.has_lower_setting(conn, minimums)
 
     def _primary(self, status: status_queries.PgStatus) -> Postgres:

@@ -16,7 +16,7 @@ def observe_stopped(config: ServerConfig, control_file: ControlFile) -> Postgres
     control = control_file.read(config.bin_dir, config.data_dir)
     return Postgres(
         PgState.STOPPED,
-        disk_timeline=max(control.timeline, control.min_recovery_end_timeline),
+        disk_timeline=control.newest_timeline,
         clean=control.shut_down,
         was_primary=control.state in RAN_AS_PRIMARY
         and not (config.data_dir / "backup_label").exists(),

@@ -7,7 +7,6 @@ import time
 
 from pgregent.adapters.postgres.postmaster import children_titled, process_stat
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.core.errors import Refused, Unavailable
 
 COMMAND_GRACE_S = 1.0
@@ -22,7 +21,7 @@ def stop(config: ServerConfig, postmaster: int) -> None:
     and exits once a signal ends the running command. The segment stays marked as not archived.
     """
     with contextlib.suppress(Refused, Unavailable, OSError):
-        if not controldata(config.bin_dir, config.data_dir).shut_down:
+        if not config.control_data().shut_down:
             return
         for archiver in _archivers(postmaster):
             os.kill(archiver, signal.SIGTERM)

@@ -16,9 +16,9 @@ from functools import partial
 from pathlib import Path
 
 from pgregent.adapters.postgres.atomic_files import Owner, file_error
+from pgregent.adapters.postgres.capture import tool_environment
 from pgregent.adapters.postgres.process.environment import user_environment
 from pgregent.adapters.postgres.root_safety import run_as
-from pgregent.adapters.postgres.wal.control_file import tool_environment
 from pgregent.core.errors import Refused
 
 SYSTEM_ROOT = Path("/usr/lib/postgresql")

@@ -1,5 +1,5 @@
-"""Runs initdb, pg_basebackup, pg_rewind and postgres itself: as the unprivileged user if pgregent
-is root, with timeouts, and with secrets passed only in files."""
+"""Runs initdb, pg_basebackup and other programs: as the unprivileged user if pgregent is root,
+with timeouts, and with secrets passed only in files."""
 
 import asyncio
 import os
@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import IO
 
 from pgregent.adapters.postgres.atomic_files import Owner, write_file
-from pgregent.adapters.postgres.conf_format import Upstream, set_standby_signal, upstream_conninfo
+from pgregent.adapters.postgres.conf_format import Upstream, upstream_conninfo
 from pgregent.adapters.postgres.process.environment import (
     script_environment,
     server_environment,
@@ -24,9 +24,7 @@ from pgregent.adapters.postgres.process.environment import (
 )
 from pgregent.adapters.postgres.process.installation import kill, postgres_version, spawn
 from pgregent.adapters.postgres.sql import libpq_options
-from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
 from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn, segment_name
-from pgregent.adapters.postgres.wal.timelines import set_aside_above
 from pgregent.core.errors import Refused, Unavailable
 
 _PROGRESS = re.compile(r"\d+/\d+ kB ")
@@ -53,26 +51,6 @@ class CommandFailed(Refused):
 
 
 @dataclass(frozen=True, slots=True)
-class NotRequired:
-    """No rewind was needed. WAL of a timeline received but not replayed has been set aside."""
-
-
-@dataclass(frozen=True, slots=True)
-class Rewound:
-    """The data directory was rewound. It has the source's configuration files: rewrite them."""
-
-
-@dataclass(frozen=True, slots=True)
-class Failed:
-    """pg_rewind failed, perhaps half-way: the data directory must be cloned, never started."""
-
-    reason: str
-
-
-RewindOutcome = NotRequired | Rewound | Failed
-
-
-@dataclass(frozen=True, slots=True)
 class Result:
     """A program's exit code, and the last lines of its output."""
 
@@ -92,12 +70,11 @@ async def initdb(
     pwfile: Path | None,
     options: Sequence[str] = (),
     owner: Owner | None = None,
-    timeout: float = 120.0,
 ) -> None:
     """Create a cluster with UTF8, C.UTF-8 and checksums, unless `options` override them.
 
     pg_hba.conf is written later. `pwfile` (0600, readable by `owner`) holds the superuser's
-    password. Raises Refused, or Unavailable after `timeout` seconds, leaving a partial `data_dir`.
+    password. Raises Refused, or Unavailable after two minutes, leaving a partial `data_dir`.
     """
     argv = [
         str(bin_dir / "initdb"),
@@ -113,9 +90,9 @@ async def initdb(
     if postgres_version(bin_dir).major >= 15:
         argv.append("--locale-provider=libc")
     argv += options
-    ended = await run(argv, owner=owner, timeout=timeout)
+    ended = await run(argv, owner=owner, timeout=120.0)
     if ended.code != 0:
-        raise Refused(f"initdb of {data_dir} failed: {ended.output_tail}{_hint(ended)}")
+        raise Refused(f"initdb of {data_dir} failed: {ended.output_tail}{hint(ended)}")
 
 
 async def basebackup(
@@ -125,19 +102,18 @@ async def basebackup(
     *,
     options: Sequence[str] = (),
     owner: Owner | None = None,
-    timeout: float = LONG_TIMEOUT_S,
     idle_timeout: float = IDLE_TIMEOUT_S,
     on_line: OnLine | None = None,
 ) -> None:
     """Clone `source`, with its WAL, into the absent or empty `target`. `options` take precedence.
 
-    Killed after `timeout` seconds, or `idle_timeout` without output. Raises Refused (disk full, no
+    Killed after `idle_timeout` seconds without output. Raises Refused (disk full, no
     permission) or Unavailable; the caller must then remove `target`.
     """
     argv = [
         str(bin_dir / "pg_basebackup"),
         f"--pgdata={target.absolute()}",
-        f"--dbname={_tool_conninfo(source, 'pgregent_basebackup')}",
+        f"--dbname={tool_conninfo(source, 'pgregent_basebackup')}",
         "--wal-method=stream",
         "--checkpoint=fast",
         # By default pg_basebackup reports only every 10 s what WAL it has. On a busy primary its
@@ -148,99 +124,12 @@ async def basebackup(
         "--verbose",
         *options,
     ]
-    ended = await run(argv, owner=owner, timeout=timeout, idle=idle_timeout, on_line=on_line)
+    ended = await run(argv, owner=owner, timeout=LONG_TIMEOUT_S, idle=idle_timeout, on_line=on_line)
     if ended.code != 0:
         text = f"pg_basebackup from {source.host}:{source.port} failed: {ended.output_tail}"
-        if hint := _hint(ended):
-            raise Refused(text + hint)
+        if remedy := hint(ended):
+            raise Refused(text + remedy)
         raise Unavailable("postgres", text)
-
-
-async def rewind(
-    bin_dir: Path,
-    data_dir: Path,
-    source: Upstream,
-    *,
-    config_file: Path | None = None,
-    owner: Owner | None = None,
-    timeout: float = LONG_TIMEOUT_S,
-    idle_timeout: float = IDLE_TIMEOUT_S,
-) -> RewindOutcome:
-    """Run pg_rewind on the stopped `data_dir`. Returns Failed instead of raising.
-
-    Run CHECKPOINT on the source first, or pg_rewind may wrongly find no rewind required.
-    `config_file` locates a postgresql.conf outside `data_dir`, and needs PostgreSQL 15. This also
-    fails for a standby that has replayed WAL of the source's timeline, and so needs no rewind.
-    """
-    argv = [
-        str(bin_dir / "pg_rewind"),
-        f"--target-pgdata={data_dir.absolute()}",
-        f"--source-server={_tool_conninfo(source, 'pgregent_rewind')}",
-        "--progress",
-        *([f"--config-file={config_file}"] if config_file else []),
-    ]
-    try:
-        control = await asyncio.to_thread(controldata, bin_dir, data_dir)
-        if (data_dir / "standby.signal").exists() and not control.shut_down:
-            # Recovery in single-user mode would append to a timeline that is not this server's.
-            return Failed(
-                f"cannot rewind a standby that was not shut down cleanly ({control.state})"
-            )
-        unfinished = control.shut_down and control.min_recovery_end_timeline > control.timeline
-        if unfinished:
-            await finish_recovery(bin_dir, data_dir, config_file=config_file, owner=owner)
-        ended = await run(argv, owner=owner, timeout=timeout, idle=idle_timeout)
-    except (Refused, Unavailable) as error:
-        return Failed(str(error))
-    if ended.code != 0:
-        return Failed(f"pg_rewind failed: {ended.output_tail}{_hint(ended)}")
-    if "no rewind required" not in ended.output_tail:
-        return Rewound()
-    if unfinished:
-        # If this server started, it would look for its next record where the source wrote another.
-        timeline = control.min_recovery_end_timeline
-        return Failed(
-            f"pg_rewind did not undo local WAL records on the source's timeline {timeline}"
-        )
-    return _set_aside_unreplayed(data_dir, control)
-
-
-def _set_aside_unreplayed(data_dir: Path, control: ControlData) -> NotRequired | Failed:
-    """Set aside the segments of timelines that were not replayed. A walreceiver starts a timeline
-    with a new segment. If it stopped before the replay position, that segment has a hole there, and
-    recovery would prefer it to the complete one."""
-    if control.state == "shut down in recovery":
-        try:
-            set_aside_above(data_dir, max(control.timeline, control.min_recovery_end_timeline))
-        except Refused as error:
-            return Failed(str(error))
-    return NotRequired()
-
-
-async def finish_recovery(
-    bin_dir: Path,
-    data_dir: Path,
-    *,
-    config_file: Path | None = None,
-    owner: Owner | None = None,
-    timeout: float = LONG_TIMEOUT_S,
-) -> None:
-    """End a stopped standby's recovery on its current timeline, in single-user mode.
-
-    Call this only before a rewind, which must undo the records that this appends. pg_rewind before
-    16 takes the last checkpoint's timeline as the target's, and then searches for the last common
-    checkpoint in the wrong place. Raises Refused, Unavailable.
-    """
-    set_standby_signal(data_dir, False, owner)
-    argv = [
-        *(str(bin_dir / "postgres"), "--single", "-F", "-D", str(data_dir.absolute())),
-        f"--data_directory={data_dir.absolute()}",
-        *([f"--config_file={config_file}"] if config_file else []),
-        "template1",
-    ]
-    ended = await run(argv, owner=owner, timeout=timeout)
-    if ended.code != 0:
-        raise Refused(f"recovery of {data_dir} in single-user mode failed: {ended.output_tail}")
 
 
 async def has_backup_end(
@@ -258,22 +147,14 @@ async def has_backup_end(
     return start in found
 
 
-async def last_record(
-    bin_dir: Path,
-    folder: Path,
-    start: int,
-    last: int,
-    size: int,
-    *,
-    timeout: float = LONG_TIMEOUT_S,
-) -> int:
+async def last_record(bin_dir: Path, folder: Path, start: int, last: int, size: int) -> int:
     """Return the LSN of the last valid WAL record. pg_waldump, run as the current user, checks
     every record from `start` through segment number `last` of timeline 1 in `folder`. `size` is the
     segment size. Raises Refused, Unavailable."""
     segments = (segment_name(1, start // size, size), segment_name(1, last, size))
     options = ("--quiet", f"--path={folder.absolute()}", f"--start={format_lsn(start)}")
     argv = [str(bin_dir / "pg_waldump"), *options, *segments]
-    ended = await run(argv, owner=None, timeout=timeout)
+    ended = await run(argv, owner=None, timeout=LONG_TIMEOUT_S)
     found = _LAST_RECORD.search(ended.output_tail)
     if found is None:
         raise Unavailable(
@@ -336,13 +217,14 @@ async def run_postgres(
     return ended.code, ended.lines
 
 
-def _tool_conninfo(source: Upstream, application_name: str) -> str:
+def tool_conninfo(source: Upstream, application_name: str) -> str:
     # Under a member's name the WAL stream of a backup could acknowledge commits.
     options = {**source.options, "options": libpq_options()}
     return upstream_conninfo(replace(source, application_name=application_name, options=options))
 
 
-def _hint(ended: Result) -> str:
+def hint(ended: Result) -> str:
+    """Return the remedy for a failure that is this host's, to append to its message."""
     output = ended.output_tail
     if "could not create shared memory segment" in output:
         return "; the kernel has no shared memory segment left: see `ipcs -m` and kernel.shmmni"

@@ -42,16 +42,21 @@ _OTHER_ERROR = 99
 _USUAL_SEGMENT_SIZE = 16 << 20
 
 
-def call_in(command: str) -> list[str] | None:
-    """Return the program and the shared options of a plain call of pgBackRest, else None."""
+def split_call(command: str) -> tuple[list[str], list[str]] | None:
+    """Split a plain call of pgBackRest: the words up to the program, and its arguments."""
     try:
         words = [] if re.search(r"[;&|`$<>(]", command) else shlex.split(command)
     except ValueError:
         return None
     at = next((n for n, word in enumerate(words) if Path(word).name == "pgbackrest"), None)
-    if at is None:
+    return None if at is None else (words[: at + 1], words[at + 1 :])
+
+
+def call_in(command: str) -> list[str] | None:
+    """Return the program and the shared options of a plain call of pgBackRest, else None."""
+    if (words := split_call(command)) is None:
         return None
-    call, rest = words[: at + 1], iter(words[at + 1 :])
+    call, rest = words[0], iter(words[1])
     for word in filter(_SHARED_OPTION.match, rest):
         has_value = "=" in word or word.startswith("--no-")
         call.append(word if has_value else f"{word}={next(rest, '')}")

@@ -5,7 +5,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from pathlib import Path
-from typing import Any
 
 from pgregent.adapters.postgres.datadir import from_backup
 from pgregent.adapters.postgres.datadir.recovery import Progress
@@ -26,8 +25,8 @@ _ARCHIVE_NEWEST = "if the primary runs, `SELECT pg_switch_wal()` archives its ne
 
 @dataclass(frozen=True, slots=True)
 class RestorePlan:
-    """What a restore would do. `dataclasses.asdict` gives JSON, and `from_json` reads it. With a
-    bootstrap method, what is not known before its command has run is empty or 0."""
+    """What a restore would do. `dataclasses.asdict` gives JSON. With a bootstrap method, what is
+    not known before its command has run is empty or 0."""
 
     request: RestoreRequest
     source: str
@@ -46,12 +45,6 @@ class RestorePlan:
     """The time of the last commit on `timeline`, if the archive has one after the backup's start,
     and the target is a time or the end."""
     warnings: tuple[str, ...] = ()
-
-    @staticmethod
-    def from_json(found: Mapping[str, Any]) -> "RestorePlan":
-        request, warnings = RestoreRequest.from_json(found["request"]), tuple(found["warnings"])
-        given: dict[str, Any] = {**found, "request": request, "warnings": warnings}
-        return RestorePlan(**{name: given[name] for name in RestorePlan.__slots__})
 
 
 async def plan(

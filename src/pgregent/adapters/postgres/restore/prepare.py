@@ -25,11 +25,8 @@ from pgregent.adapters.postgres.restore.wal_search import WalSearch
 from pgregent.adapters.postgres.restore.workspace import Prepared, discard, prepared
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import takeovers, timelines
-from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
 from pgregent.core.errors import Refused
-
-__all__ = ["Prepared", "discard", "prepare", "prepare_undo", "prepared", "record_cut_over"]
 
 TIMELINE_MARGIN = 10
 """How many timelines the running cluster may use for failovers until the cut-over."""
@@ -83,7 +80,7 @@ async def prepare_undo(
         raise Refused(f"a server with pid {pid} runs in {set_aside}: stop it, and try again")
     check_data_dir(set_aside, config.bin_dir, "")
     await asyncio.to_thread(discard, config)
-    control = await asyncio.to_thread(controldata, config.bin_dir, set_aside)
+    control = await asyncio.to_thread(config.control_data, set_aside)
     timeline = max(control.timeline, timelines.newest_timeline(set_aside)[0])
     above = max(above_timeline + TIMELINE_MARGIN, timeline)
     above = await from_backup.newest_written(config, set_aside, above)
@@ -214,7 +211,7 @@ async def _arrange(config: ServerConfig, place: Path, wal_dir: Path | None) -> N
         await run(config, ["cp", "-Rp", f"{wal}/.", wal_dir], failure)
         await asyncio.to_thread(shutil.rmtree, wal)
         await run(config, ["ln", "-s", wal_dir, wal], failure)
-    control = await asyncio.to_thread(controldata, config.bin_dir, place)
+    control = await asyncio.to_thread(config.control_data, place)
     await own_files.carry_over(config, place, control.system_identifier)
 
 

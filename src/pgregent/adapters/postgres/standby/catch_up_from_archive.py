@@ -21,7 +21,6 @@ from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import divergence, upstream_archive, upstream_host
-from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.segments import format_lsn, segment_number
 from pgregent.adapters.postgres.wal.timelines import fork_point, read_history, wal_timeline_at
 from pgregent.core.errors import Refused, Unavailable
@@ -203,8 +202,8 @@ async def restore_during_startup(
     not accept connections yet. A standby cluster uses a newer timeline only if replay is certainly
     before its fork: otherwise its segments would hide that a rewind is needed. Elsewhere the core
     has ruled that out. Raises Refused, Unavailable."""
-    control = await files(controldata, config.bin_dir, config.data_dir)
-    timeline = max(control.timeline, control.min_recovery_end_timeline)
+    control = await files(config.control_data)
+    timeline = control.newest_timeline
     history = await files(read_history, config.data_dir, timeline)
     size = control.wal_segment_size
     lineage = restore_command.Lineage(control.system_identifier, timeline, history, size)

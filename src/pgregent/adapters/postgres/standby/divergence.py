@@ -16,7 +16,6 @@ from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import upstream_host
-from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.layout import CHECKPOINT_REDO, PAGE, written_until
 from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.adapters.postgres.wal.timelines import parse_history, read_history, segment_in_history
@@ -110,7 +109,7 @@ async def _diverged_at(
     if own and await read(start, len(own)) not in (own, b""):
         return NEEDS_CLONE
     # The walreceiver may have overwritten that segment with the upstream's, but not pg_control.
-    control = await asyncio.to_thread(controldata, config.bin_dir, config.data_dir)
+    control = await asyncio.to_thread(config.control_data)
     at, redo = control.checkpoint_lsn, control.redo_lsn
     if at + CHECKPOINT_REDO.size <= min(common, (at // PAGE + 1) * PAGE):
         record = await read(at, CHECKPOINT_REDO.size)

@@ -8,7 +8,7 @@ from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.upgrade import facts
-from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
+from pgregent.adapters.postgres.wal.control_file import ControlData
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Upgrade
@@ -36,7 +36,7 @@ async def flush(config: ServerConfig, upgrade: Upgrade, observer: Observer) -> C
     async with config.local_session() as conn:
         await wait_for_replay(conn, upgrade.checkpoint_lsn)
         await promotion.checkpoint(conn, observer)
-    control = await asyncio.to_thread(controldata, config.bin_dir, config.data_dir)
+    control = await asyncio.to_thread(config.control_data)
     is_ours = str(control.system_identifier) == upgrade.old_system_id
     if not is_ours or control.timeline != upgrade.from_term:
         raise Refused(f"this standby is not on the primary's timeline {upgrade.from_term}")

@@ -5,6 +5,7 @@ import shlex
 from pathlib import Path
 
 from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.restore.pgbackrest import split_call
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.upgrade.programs import Programs
 
@@ -14,15 +15,9 @@ _TIMEOUT_S = 300.0
 
 
 def _words(archive_command: str) -> tuple[list[str], list[str]] | None:
-    """Split a plain call of pgBackRest: the words up to the program, and its arguments."""
-    if re.search(r"[;&|`$<>(]", archive_command):
-        return None
-    try:
-        words = shlex.split(archive_command)
-    except ValueError:
-        return None
-    at = next((n for n, word in enumerate(words) if Path(word).name == "pgbackrest"), None)
-    return None if at is None or "archive-push" not in words else (words[: at + 1], words[at + 1 :])
+    """Like `split_call`, for a call of archive-push."""
+    words = split_call(archive_command)
+    return words if words is not None and "archive-push" in words[1] else None
 
 
 def is_used(archive_command: str) -> bool:

@@ -154,7 +154,7 @@ class Upgrader:
             return Upgraded(str(after.system_identifier), after.checkpoint_lsn)
 
     def _check_stopped_cluster(self, config: ServerConfig, upgrade: Upgrade) -> ControlData:
-        control, drained = controldata(config.bin_dir, config.data_dir), self._drained
+        control, drained = config.control_data(), self._drained
         if (control.state, control.checkpoint_lsn) != ("shut down", upgrade.checkpoint_lsn):
             raise Refused("PostgreSQL has been started since the agent shut it down")
         slots = slot_files.logical_slot_names(config.data_dir)
@@ -280,7 +280,7 @@ def _check_old_cluster(config: ServerConfig, before: ControlData, work_dir: Path
         (work_dir / "global").mkdir()
         shutil.copyfile(config.data_dir / "global/pg_control.old", work_dir / "global/pg_control")
         ready = filter(archive_status.is_segment, archive_status.ready_files(config))
-    if controldata(config.bin_dir, work_dir).next_xid != before.next_xid:
+    if config.control_data(work_dir).next_xid != before.next_xid:
         raise Refused("the old server ran a transaction during pg_upgrade; try again")
     size = before.wal_segment_size
     if missing := [n for n in ready if segment_number(n, size) * size + size <= before.redo_lsn]:

@@ -1,15 +1,14 @@
 """Reads pg_control, through pg_controldata, and backup_label."""
 
-import os
 import re
-import subprocess
 import sys
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import file_error, file_errors
+from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.attempts import Attempts
-from pgregent.adapters.postgres.root_safety import run_as
+from pgregent.adapters.postgres.capture import capture
 from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
@@ -31,12 +30,8 @@ class ControlData:
     min_recovery_end_timeline: int
     wal_segment_size: int
     checksum_version: int
-    wal_log_hints: bool
-    max_connections: int
-    max_worker_processes: int
-    max_wal_senders: int
-    max_prepared_xacts: int
-    max_locks_per_xact: int
+    standby_minimums: Mapping[str, int]
+    """The primary's parameters, as last replayed, that a standby must at least match."""
     wal_level: str
     track_commit_timestamp: str
     next_xid: int = 0
@@ -47,44 +42,27 @@ class ControlData:
         """True if the server was stopped cleanly, as a primary or as a standby."""
         return self.state in ("shut down", "shut down in recovery")
 
+    @property
+    def newest_timeline(self) -> int:
+        """The newest timeline that the data has reached; a standby's checkpoint may be behind."""
+        return max(self.timeline, self.min_recovery_end_timeline)
 
-def tool_environment() -> dict[str, str]:
-    """Return the environment for PostgreSQL's tools: English messages, and none of our secrets."""
-    kept = {name: os.environ[name] for name in ("PATH", "LD_LIBRARY_PATH") if name in os.environ}
-    return kept | {"LC_ALL": "C"}
 
-
-def controldata(bin_dir: Path, data_dir: Path, timeout: float = 10.0) -> ControlData:
-    """Run pg_controldata. Blocks for a few milliseconds, and at most `timeout` seconds.
+def controldata(bin_dir: Path, data_dir: Path) -> ControlData:
+    """Run pg_controldata. Blocks for a few milliseconds, and at most ten seconds.
 
     Raises Refused (no data directory, corrupt control file), Unavailable("postgres").
     """
-    argv = [str(bin_dir / "pg_controldata"), "-D", str(data_dir)]
-    env = tool_environment()
-    try:
-        done = subprocess.run(
-            argv,
-            check=False,
-            capture_output=True,
-            timeout=timeout,
-            env=env,
-            **run_as(Path(argv[0])),
-        )
-    except OSError as error:
-        raise file_error(error, f"could not run {argv[0]}") from error
-    except subprocess.TimeoutExpired as error:
-        reason = f"pg_controldata did not finish within {timeout:g} s"
-        raise Unavailable("postgres", reason) from error
-    text, stderr = done.stdout.decode("utf-8", "replace"), done.stderr.decode("utf-8", "replace")
+    done = capture(bin_dir / "pg_controldata", "-D", str(data_dir.absolute()), timeout=10.0)
     # With a wrong checksum, pg_controldata only warns (on stdout in PostgreSQL 15), prints garbage
     # and exits with 0.
-    if done.returncode != 0 or "CRC" in text + stderr:
+    if done.returncode != 0 or "CRC" in done.stdout + done.stderr:
         raise Refused(
             f"pg_controldata could not read {data_dir}: "
-            f"{stderr.strip() or 'wrong CRC checksum'}; check that it is a data directory of "
+            f"{done.stderr.strip() or 'wrong CRC checksum'}; check that it is a data directory of "
             "this PostgreSQL version"
         )
-    return parse_controldata(text)
+    return parse_controldata(done.stdout)
 
 
 class ControlFile:
@@ -143,12 +121,13 @@ def parse_controldata(text: str) -> ControlData:
             min_recovery_end_timeline=int(fields["Min recovery ending loc's timeline"]),
             wal_segment_size=int(fields["Bytes per WAL segment"]),
             checksum_version=int(fields["Data page checksum version"]),
-            wal_log_hints=fields["wal_log_hints setting"] == "on",
-            max_connections=int(fields["max_connections setting"]),
-            max_worker_processes=int(fields["max_worker_processes setting"]),
-            max_wal_senders=int(fields["max_wal_senders setting"]),
-            max_prepared_xacts=int(fields["max_prepared_xacts setting"]),
-            max_locks_per_xact=int(fields["max_locks_per_xact setting"]),
+            standby_minimums={
+                "max_connections": int(fields["max_connections setting"]),
+                "max_worker_processes": int(fields["max_worker_processes setting"]),
+                "max_wal_senders": int(fields["max_wal_senders setting"]),
+                "max_prepared_transactions": int(fields["max_prepared_xacts setting"]),
+                "max_locks_per_transaction": int(fields["max_locks_per_xact setting"]),
+            },
             wal_level=fields["wal_level setting"],
             track_commit_timestamp=fields["track_commit_timestamp setting"],
             next_xid=epoch << 32 | xid,

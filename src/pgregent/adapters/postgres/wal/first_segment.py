@@ -11,9 +11,9 @@ from pgregent.adapters.postgres.wal.timelines import forks
 _SECTOR = 512
 
 
-def complete_first_segments(data_dir: Path, end: int = 0) -> tuple[str, ...]:
+def complete_first_segments(data_dir: Path, end: int = 0) -> None:
     """Complete each timeline's first segment, up to the fork, from the newest ancestor's file of
-    that segment. Return the names of the files that changed.
+    that segment.
 
     A walreceiver starts a new timeline in a new file, at the start of the segment that contains the
     fork, and recovery prefers that file to the parent's. If the walreceiver stops before the fork,
@@ -21,7 +21,6 @@ def complete_first_segments(data_dir: Path, end: int = 0) -> tuple[str, ...]:
     end of this server's WAL: timelines that fork before it are complete. Call this only while no
     walreceiver runs. Raises Refused.
     """
-    filled: list[str] = []
     ancestors: dict[int, tuple[Path, int]] = {}  # By segment: the newest file, and its fork.
     size = segment_size(data_dir)
     for child, entry in forks(data_dir).items():
@@ -34,18 +33,16 @@ def complete_first_segments(data_dir: Path, end: int = 0) -> tuple[str, ...]:
         if entry.switch_lsn < end or number not in ancestors or not new.exists():
             continue
         with file_errors(f"could not complete {new}"):
-            if _fill(new, *ancestors[number], size):
-                filled.append(new.name)
-    return tuple(filled)
+            _fill(new, *ancestors[number], size)
 
 
-def _fill(new: Path, old: Path, fork: int, size: int) -> bool:
-    """Copy what `new` lacks before the fork from `old`. Return True if anything was missing."""
+def _fill(new: Path, old: Path, fork: int, size: int) -> None:
+    """Copy what `new` lacks before the fork from `old`."""
     changed, before = False, fork % size
     with open(new, "r+b") as target, open(old, "rb") as parent:
         page = (fork - 1) // PAGE * PAGE
         if page_header(parent, page % size).address != page:
-            return False  # `old` was never written up to the fork.
+            return  # `old` was never written up to the fork.
         parent.seek(0)
         for start in range(0, before, CHUNK):
             length = min(CHUNK, before - start)
@@ -58,7 +55,6 @@ def _fill(new: Path, old: Path, fork: int, size: int) -> bool:
         if changed:
             target.flush()
             os.fsync(target.fileno())
-    return changed
 
 
 def _merge_sectors(partial: bytes, complete: bytes) -> bytes:

@@ -1,7 +1,6 @@
 """Reads and writes the timeline history files in pg_wal."""
 
 import re
-from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -146,34 +145,13 @@ def segment_in_history(history: bytes, timeline: int, number: int, size: int) ->
     return segments.segment_name(timelines[sum(begun)], number, size)
 
 
-def ensure_history(
-    data_dir: Path, known: Mapping[int, bytes | None], *, below: int, owner: Owner | None = None
-) -> tuple[int, ...]:
-    """Give pg_wal a history file for each timeline from 2 to `below` - 1; return those written.
-
-    Real histories come from `known` (also those of `below` and above); all other files are stubs. A
-    real history replaces a stub, and is never replaced. Raises Refused if two real histories
-    differ, which means that two servers were promoted to that timeline.
-    """
+def write_stubs(data_dir: Path, below: int, owner: Owner | None = None) -> None:
+    """Write a stub for each timeline from 2 to `below` - 1 that has no history file. Raises
+    Refused."""
     existing = history_files(data_dir)
-    written: list[int] = []
-    for timeline in sorted({*range(2, below), *(n for n in known if n >= 2)}):
-        local, given = existing.get(timeline), known.get(timeline)
-        if given is None or is_stub(given):
-            if local is not None or timeline >= below:
-                continue
-            given = STUB
-        elif local is not None and not is_stub(local):
-            if (ours := parse_history(local)) != (theirs := parse_history(given)):
-                raise Refused(
-                    f"timeline {timeline} has two histories: {ours} in {data_dir} and {theirs} in "
-                    "the cluster; this server was promoted outside pgregent: reinitialize it from "
-                    "the primary"
-                )
-            continue
-        write_file(data_dir / "pg_wal" / history_name(timeline), given, owner)
-        written.append(timeline)
-    return tuple(written)
+    for timeline in range(2, below):
+        if timeline not in existing:
+            write_file(data_dir / "pg_wal" / history_name(timeline), STUB, owner)
 
 
 def ancestor_histories(history: bytes) -> dict[int, bytes]:
@@ -222,31 +200,28 @@ def correct_fork(data_dir: Path, timeline: int, owner: Owner | None = None) -> H
     return fork
 
 
-def remove_trailing_stubs(data_dir: Path) -> tuple[int, ...]:
-    """Remove the stubs above the newest real timeline, and return their timelines. Call this before
-    every start: such a stub makes a standby fail with "unexpected timeline ID". Raises Refused."""
+def remove_trailing_stubs(data_dir: Path) -> None:
+    """Remove the stubs above the newest real timeline. Call this before every start: such a stub
+    makes a standby fail with "unexpected timeline ID". Raises Refused."""
     newest = newest_timeline(data_dir)[0]
-    late = tuple(sorted(n for n in history_files(data_dir) if n > newest))
-    for timeline in late:
+    for timeline in sorted(n for n in history_files(data_dir) if n > newest):
         remove_file(data_dir / "pg_wal" / history_name(timeline))
-    return late
 
 
-def set_aside_above(data_dir: Path, timeline: int) -> tuple[str, ...]:
-    """Rename the segments of timelines above `timeline` to *.partial; return their old names.
+def set_aside_above(data_dir: Path, timeline: int) -> None:
+    """Rename the segments of timelines above `timeline` to *.partial.
 
     Recovery ignores *.partial, and PostgreSQL removes such files along with old WAL. Call this only
     before the member starts as a new incarnation: the segments may contain WAL that it has
     acknowledged. Raises Refused.
     """
     directory = data_dir / "pg_wal"
-    above = tuple(sorted(name for name in segment_names(data_dir) if int(name[:8], 16) > timeline))
+    above = sorted(name for name in segment_names(data_dir) if int(name[:8], 16) > timeline)
     with file_errors(f"could not rename WAL segments to *.partial in {directory}"):
         for name in above:
             (directory / name).replace(directory / f"{name}.partial")
         if above:
             fsync_dir(directory)
-    return above
 
 
 def newest_segments(data_dir: Path) -> dict[int, tuple[int, Path]]:
