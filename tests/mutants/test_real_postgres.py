@@ -13,6 +13,7 @@ import pytest
 from pgregent.adapters.postgres import server as adapter
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.conf import conf_files
+from pgregent.adapters.postgres.conf.conf_files import RoleSettings
 from pgregent.adapters.postgres.conf_format import BASE_CONF, ROLE_CONF
 from pgregent.adapters.postgres.postmaster import children_titled
 from pgregent.adapters.postgres.process import liveness
@@ -143,11 +144,11 @@ async def test_a_seal_needs_no_free_space(trio: Trio, tmp_path: Path) -> None:
         config = replace(n2.config, data_dir=disk / "data")
         for folder in (config.data_dir, config.state_dir):
             folder.mkdir()
-        conf_files.write_role(config, label("n2"), NOBODY, trio.upstream("n1"))
+        conf_files.write_role(config, RoleSettings(label("n2"), NOBODY, trio.upstream("n1")))
         config.passfile.unlink()
         with suppress(OSError):
             (disk / "ballast").write_bytes(bytes(1 << 20))
-        conf_files.write_role(config, "", NOBODY, None)
+        conf_files.write_role(config, RoleSettings(names=NOBODY))
         assert "primary_conninfo = ''" in (config.data_dir / ROLE_CONF).read_text()
 
 

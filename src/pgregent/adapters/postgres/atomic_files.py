@@ -4,10 +4,10 @@ import contextlib
 import errno
 import os
 import pwd
-from collections.abc import Callable, Generator
+from collections.abc import Generator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import BinaryIO, ParamSpec, Protocol, TypeVar
+from typing import BinaryIO
 
 from pgregent.core.errors import Refused
 
@@ -150,13 +150,3 @@ def remove_file(path: Path) -> None:
     with file_errors(f"could not remove {path}"):
         path.unlink(missing_ok=True)
         fsync_dir(path.parent)
-
-
-P = ParamSpec("P")
-T = TypeVar("T")
-
-
-class FileRunner(Protocol):
-    """Runs blocking file operations in the server's one file thread."""
-
-    async def __call__(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T: ...

@@ -5,11 +5,10 @@ import contextlib
 import logging
 import math
 
-from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
-from pgregent.adapters.postgres.atomic_files import FileRunner
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Job, now
 from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.monitor import end_of_wal
-from pgregent.adapters.postgres.monitor.observer import Observer, now
+from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import catch_up_from_archive, divergence, upstream_archive
 from pgregent.adapters.postgres.standby.catch_up_from_archive import ArchiveRestorer
@@ -33,11 +32,11 @@ class BackgroundTasks:
 
     def __init__(self, observer: Observer, files: FileRunner) -> None:
         self._observer, self._files = observer, files
-        self._restore_task: asyncio.Task[None] | None = None
-        self._wal_end_task: asyncio.Task[None] | None = None
+        self._restoring = Job()
+        self._wal_end_search = Job()
         self._wal_end_attempts = Attempts(end_of_wal.PAUSES)
-        self._compare_task: asyncio.Task[None] | None = None
-        self._save_task: asyncio.Task[None] | None = None
+        self._comparing = Job()
+        self._saving = Job()
         self._saved_command: str | None = None
         """The restore_command that was last saved for use in a promotion."""
         self._feeder: ArchiveRestorer | None = None
@@ -75,9 +74,9 @@ class BackgroundTasks:
             if upstream.host:
                 self.problems = ()
                 self._support_standby(config, upstream, seen)
-            elif seen.position is not None and has_ended(self._compare_task):
+            elif seen.position is not None:
                 end = Position(seen.position.timeline, seen.replay_lsn)
-                self._compare_task = asyncio.create_task(self._compare_with_archive(config, end))
+                self._comparing.start(self._compare_with_archive, config, end)
         if seen.position is not None:
             self._wal_end_attempts.reset()
         elif seen.state is PgState.STARTING:
@@ -95,20 +94,20 @@ class BackgroundTasks:
                 await self._files(upstream_archive.save_command, config)
                 self._saved_command = command
 
-        if command != self._saved_command and has_ended(self._save_task):
-            self._save_task = asyncio.create_task(write())
+        if command != self._saved_command:
+            self._saving.start(write)
 
     def _support_standby(self, config: ServerConfig, upstream: Upstream, seen: Postgres) -> None:
         """Start the tasks for a standby that may not be able to stream from its upstream."""
         stalled = not seen.streaming or self._last_comparison.wal_removed
-        if config.restore_command and stalled and has_ended(self._restore_task):
+        if config.restore_command and stalled and not self._restoring.is_running:
             self._feeder = ArchiveRestorer(config, self._files, self._observer)
-            self._restore_task = asyncio.create_task(self._feeder.run(upstream))
-        if config.upstream_cluster is not None and has_ended(self._compare_task):
+            self._restoring.start(self._feeder.run, upstream)
+        if config.upstream_cluster is not None:
             wait = Backoff(COMPARE_AFTER, COMPARE_EVERY, steady=5).pause(self._failed_comparisons)
             if seen.streaming and self._can_follow:
                 wait = COMPARE_EVERY
-            self._compare_task = asyncio.create_task(self._compare(config, upstream, wait))
+            self._comparing.start(self._compare, config, upstream, wait)
 
     async def _compare(self, config: ServerConfig, upstream: Upstream, wait: float) -> None:
         """Check whether a member of a standby cluster can stream."""
@@ -154,10 +153,8 @@ class BackgroundTasks:
     def check_for_removed_wal(self, config: ServerConfig, upstream: Upstream | None) -> None:
         """If a starting standby waits for WAL that its upstream has removed, restore that WAL from
         the archive, or record that it is gone."""
-        if upstream is None or not upstream.host:
-            return
-        if has_ended(self._restore_task):
-            self._restore_task = asyncio.create_task(self._support_starting(config, upstream))
+        if upstream is not None and upstream.host:
+            self._restoring.start(self._support_starting, config, upstream)
 
     async def _support_starting(self, config: ServerConfig, upstream: Upstream) -> None:
         await asyncio.sleep(COMPARE_AFTER)
@@ -187,21 +184,19 @@ class BackgroundTasks:
 
     def start_wal_end_search(self, config: ServerConfig) -> None:
         """Start a task that finds the end of WAL and reports it to the observer."""
-        if has_ended(self._wal_end_task):
-            search = end_of_wal.record_end_of_wal(config, self._observer, self._wal_end_attempts)
-            self._wal_end_task = asyncio.create_task(search)
+        search = end_of_wal.record_end_of_wal
+        self._wal_end_search.start(search, config, self._observer, self._wal_end_attempts)
 
     def cancel_upstream_tasks(self) -> None:
         """Stop restoring and comparing WAL, because the upstream is changed or removed."""
         self.divergence, self._can_follow = None, False
         self._feeder, self._last_comparison = None, divergence.Comparison()
         self._awaited, self.problems, self._failed_comparisons = None, (), 0
-        cancel(self._compare_task, self._restore_task)
-        self._compare_task = self._restore_task = None
+        self._comparing.cancel()
+        self._restoring.cancel()
 
     def cancel_all(self) -> None:
         """Cancel all tasks, because the server or the agent stops."""
         self.cancel_upstream_tasks()
-        cancel(self._wal_end_task)
-        self._wal_end_task = None
+        self._wal_end_search.cancel()
         self._wal_end_attempts.reset()

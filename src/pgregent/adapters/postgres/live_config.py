@@ -4,11 +4,11 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Mapping
-from functools import partial
-from typing import NamedTuple
+from dataclasses import replace
 
-from pgregent.adapters.postgres.atomic_files import FileRunner
-from pgregent.adapters.postgres.conf import conf_files
+from pgregent.adapters.postgres.asyncio_tasks import POLL_INTERVAL, FileRunner, Poll
+from pgregent.adapters.postgres.conf import access_files, conf_files
+from pgregent.adapters.postgres.conf.conf_files import RoleSettings
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -16,19 +16,10 @@ from pgregent.adapters.postgres.supervisor import Supervisor
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import FOLLOWED, Upstream
 
-POLL = 0.005
 LOGIN_RECOVERY_TIMEOUT = 1.0
 """Seconds to wait after a reload for a server that rejected the agent's login to accept it."""
 RELOAD_TIMEOUT = 5.0
 """Seconds to wait for the server to reload its configuration."""
-
-
-class RoleSettings(NamedTuple):
-    """The leading arguments of `conf_files.write_role`."""
-
-    label: str
-    names: str
-    upstream: Upstream | None
 
 
 class LiveConfig:
@@ -46,9 +37,7 @@ class LiveConfig:
         self._observer, self._supervisor, self._files = observer, supervisor, files
         self.open_to_clients: bool | None = None
         """Whether pg_hba.conf accepts clients; None if an earlier agent wrote the file."""
-        self.role = RoleSettings("", "", None)
-        self.standbys: tuple[str, ...] = ()
-        """The `standbys` argument of `conf_files.write_role`; empty on a standby."""
+        self.role = RoleSettings()
         self.changed_at = 0.0
         """Unix time of the last reload that changed parameters."""
 
@@ -59,29 +48,28 @@ class LiveConfig:
             # open or not: `admit` opens it.
             self.open_to_clients = True
         await self._files(self._rewrite)
-        if self.standbys:  # Consumers must not wait for slots that the standbys no longer use.
-            write = partial(conf_files.write_role, standbys=self.standbys)
-            await self._files(write, self._config(), *self.role)
+        if self.role.standbys:  # Consumers must not wait for slots that no standby uses any more.
+            await self._files(conf_files.write_role, self._config(), self.role)
         guard = await self._supervisor.connect()
         self.changed_at = time.time()
         await guard.signal("HUP")
         until = time.monotonic() + LOGIN_RECOVERY_TIMEOUT
         while self._observer.login_error and time.monotonic() < until:
-            await asyncio.sleep(POLL)
+            await asyncio.sleep(POLL_INTERVAL)
             await self._observer.check_login()
 
     def _rewrite(self) -> None:
         conf_files.write_static(self._config())
         if self.open_to_clients is not None:
-            conf_files.write_hba(self._config(), open_to_clients=self.open_to_clients)
+            access_files.write_hba(self._config(), open_to_clients=self.open_to_clients)
         self.rewrite_password()
 
     def rewrite_password(self) -> None:
         """Write the current replication password, and the upstream cluster's current address."""
         if self._follows_upstream_cluster():
-            self.role = self.role._replace(upstream=self._upstream_cluster())
+            self.role = replace(self.role, upstream=self._upstream_cluster())
         if self.role.upstream is not None:
-            conf_files.write_role(self._config(), *self.role)
+            conf_files.write_role(self._config(), self.role)
 
     def _follows_upstream_cluster(self) -> bool:
         is_leader = self.role.upstream is not None and self.role.upstream.name == FOLLOWED
@@ -92,41 +80,39 @@ class LiveConfig:
         if self._follows_upstream_cluster() and self.role.upstream != (
             new := self._upstream_cluster()
         ):
-            self.role = self.role._replace(upstream=new)
+            self.role = replace(self.role, upstream=new)
             with contextlib.suppress(Refused, Unavailable):
-                await self._files(conf_files.write_role, self._config(), *self.role)
+                await self._files(conf_files.write_role, self._config(), self.role)
                 await self._supervisor.reload()
 
     async def pending_restart(self) -> Mapping[str, tuple[str, str]]:
         """Wait for the last reload, and return the parameters that need a restart."""
         if self._observer.postmaster is None:
             return {}
-        until = time.monotonic() + RELOAD_TIMEOUT
-        while True:
+        async for _ in Poll(RELOAD_TIMEOUT):
             async with self._observer.connection() as conn:
-                reloaded = await config_queries.loaded_at(conn) >= self.changed_at
-                if reloaded or time.monotonic() > until:
-                    self.changed_at = 0.0
-                    return await config_queries.pending_restart(conn)
-            await asyncio.sleep(POLL)
+                if await config_queries.loaded_at(conn) >= self.changed_at:
+                    break
+        self.changed_at = 0.0
+        async with self._observer.connection() as conn:
+            return await config_queries.pending_restart(conn)
 
     async def lock_out_writers(self) -> None:
         """Close pg_hba.conf, and make superusers, whom it still accepts, read-only by default. The
         next change of the role undoes the latter."""
-        write = partial(conf_files.write_role, read_only=True, standbys=self.standbys)
-        await self._files(write, self._config(), *self.role)
+        await self._files(conf_files.write_role, self._config(), self.role, read_only=True)
         await self.set_open_to_clients(False)
 
     async def set_open_to_clients(self, is_open: bool) -> None:
         """Open or close pg_hba.conf to clients, and wait until the postmaster has reloaded it."""
         self.open_to_clients = is_open
-        await self._files(conf_files.write_hba, self._config(), open_to_clients=is_open)
-        before, until = await self._loaded_at(), time.monotonic() + RELOAD_TIMEOUT
+        await self._files(access_files.write_hba, self._config(), open_to_clients=is_open)
+        before = await self._loaded_at()
         await self._supervisor.reload()
-        while await self._loaded_at() == before:  # It may be earlier: a clock can be set back.
-            if time.monotonic() > until:
-                raise Unavailable("postgres", "timed out waiting for the reload of pg_hba.conf")
-            await asyncio.sleep(POLL)
+        async for _ in Poll(RELOAD_TIMEOUT):
+            if await self._loaded_at() != before:  # It may be earlier: a clock can be set back.
+                return
+        raise Unavailable("postgres", "timed out waiting for the reload of pg_hba.conf")
 
     async def _loaded_at(self) -> float:
         async with self._config().local_session() as conn:

@@ -6,16 +6,14 @@ pg_authid has the new one. The primary's agent alters the role once every member
 replaces a password other than the old one: somebody else has chosen that.
 """
 
-import asyncio
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
-from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
-from pgregent.adapters.postgres.atomic_files import FileRunner
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Job, now
 from pgregent.adapters.postgres.conf import saved_passwords
-from pgregent.adapters.postgres.monitor.observer import Observer, now
+from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.queries import roles as role_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Credentials
@@ -48,8 +46,7 @@ class PasswordChange:
         self._config, self._use, self._observer, self._files = config, use, observer, files
         self.find_obstacle: Callable[[str, str], Awaitable[str]] = _no_peer_client
         """Returns why this role cannot get this password yet; empty if it can."""
-        self._task: asyncio.Task[None] | None = None
-        self._checked_at = float("-inf")
+        self._job = Job()
         self._asked_at: dict[str, float] = {}
         self._saved: object = None
         self._save_error = ""
@@ -68,11 +65,11 @@ class PasswordChange:
         if seen.state is not PgState.PRIMARY or not is_changing:
             self._obstacles = {}
         has_work = is_changing or self._saved != _to_save(config)
-        if has_work and now() - self._checked_at >= CHECK_EVERY and has_ended(self._task):
-            self._checked_at, self._task = now(), asyncio.create_task(self._check(seen.state))
+        if has_work and self._job.is_due(CHECK_EVERY):
+            self._job.start(self._check, seen.state)
 
     def cancel(self) -> None:
-        cancel(self._task)
+        self._job.cancel()
 
     async def _check(self, state: PgState) -> None:
         if state in (PgState.PRIMARY, PgState.STANDBY):

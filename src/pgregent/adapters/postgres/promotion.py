@@ -1,10 +1,9 @@
 """The steps of a promotion that take time: replay, the end of recovery, and checkpoints."""
 
-import asyncio
-import time
 from collections.abc import Sequence
 
 from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.asyncio_tasks import Poll
 from pgregent.adapters.postgres.monitor.catalog_locks import is_lock_timeout
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.stalled_replay import ReplayMonitor
@@ -21,7 +20,6 @@ CHECKPOINT_TIMEOUT = 300.0
 PROMOTE_TIMEOUT = 15.0
 REPLAY_TIMEOUT = 15.0
 """Each of these timeouts is in seconds, and counts from the last progress."""
-POLL = 0.005
 
 
 def fill_history_below(config: ServerConfig, term: int) -> int:
@@ -46,13 +44,14 @@ async def finish_replay(
     """Wait until all received WAL is replayed, terminating sessions that block replay. Lowering
     max_standby_streaming_delay would not help: blocked replay does not reread it. Raises Refused
     if WAL is damaged, since a promotion would discard all that follows; Unavailable."""
-    until, replayed = time.monotonic() + REPLAY_TIMEOUT, 0
-    while time.monotonic() < until:
+    replayed = 0
+    async for poll in Poll(REPLAY_TIMEOUT):
         status = await status_queries.observe(conn)
         if not status.in_recovery or status.replay_lsn >= status.receive_lsn:
             return status
         if status.replay_lsn > replayed:
-            until, replayed = time.monotonic() + REPLAY_TIMEOUT, status.replay_lsn
+            replayed = status.replay_lsn
+            poll.extend()
             observer.record_replay_progress(status)
         if await replay.has_replayed_all(conn, status):
             return status
@@ -62,7 +61,6 @@ async def finish_replay(
             # pg_terminate_backend reads pg_authid, which the old primary may have left locked.
             if not is_lock_timeout(error):
                 raise
-        await asyncio.sleep(POLL)
     raise Unavailable("postgres", f"cannot promote: WAL replay is stuck at {format_lsn(replayed)}")
 
 

@@ -1,10 +1,7 @@
 """Finds the final end of a sealed standby's WAL, and removes a torn record behind it."""
 
-import asyncio
-import time
-
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.atomic_files import FileRunner
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Poll
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -18,7 +15,6 @@ from pgregent.ports.postgres import Upstream
 
 SEAL_TIMEOUT = 10.0
 CATCH_UP_TIMEOUT = 10.0
-POLL = 0.005
 MAX_RECORDS = 100_000
 """How many unreplayed records a vote scans for the last complete one (about 0.5 s)."""
 
@@ -43,14 +39,12 @@ class SealedWal:
         """Wait for the seal, repair the last segment, and return the end of WAL."""
         async with self._observer.connection() as conn:
             await self._wait_until_sealed(conn, config)
-            until = time.monotonic() + SEAL_TIMEOUT
-            while time.monotonic() < until:
+            async for _ in Poll(SEAL_TIMEOUT):
                 position = await self._observer.wal_end(conn, max_records=MAX_RECORDS)
                 if position is not None:
                     await self._files(complete_first_segments, config.data_dir, position.lsn)
                     await self._cut_torn_record(config, position.lsn)
                     return position
-                await asyncio.sleep(POLL)
         raise Unavailable("postgres", f"recovery is still reading WAL after {SEAL_TIMEOUT:.0f} s")
 
     async def _wait_until_sealed(self, conn: sql.Connection, config: ServerConfig) -> None:
@@ -77,12 +71,10 @@ class SealedWal:
     async def wait_for(self, lsn: int) -> None:
         """Wait until the WAL is known to reach `lsn`, for at most CATCH_UP_TIMEOUT."""
         async with self._observer.connection() as conn:
-            deadline = time.monotonic() + CATCH_UP_TIMEOUT
-            while time.monotonic() < deadline:
+            async for _ in Poll(CATCH_UP_TIMEOUT):
                 end = await self._observer.wal_end(conn)
                 if end is not None and end.lsn >= lsn:
                     return
-                await asyncio.sleep(POLL)
 
     async def streams_from(self, config: ServerConfig, upstream: Upstream) -> bool:
         """True if the server already streams from `upstream` (perhaps set up by an earlier agent)

@@ -5,21 +5,21 @@ import contextlib
 import logging
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import MappingProxyType
-from typing import ParamSpec, TypeVar
 
 from pgregent.adapters.postgres import incidents, promotion, slot_files, sql
 from pgregent.adapters.postgres.adoption import unmanaged
 from pgregent.adapters.postgres.archive.completeness import Archiving
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Poll
 from pgregent.adapters.postgres.background import BackgroundTasks
 from pgregent.adapters.postgres.conf import conf_files, post_bootstrap
+from pgregent.adapters.postgres.conf.conf_files import RoleSettings
 from pgregent.adapters.postgres.datadir import diverged_wal, rewind, roles, source_version
 from pgregent.adapters.postgres.datadir.replacement import Replacement
-from pgregent.adapters.postgres.live_config import POLL, RELOAD_TIMEOUT, LiveConfig, RoleSettings
+from pgregent.adapters.postgres.live_config import RELOAD_TIMEOUT, LiveConfig
 from pgregent.adapters.postgres.monitor import disks, end_of_wal, server_log
 from pgregent.adapters.postgres.monitor.locales import LocaleMonitor
 from pgregent.adapters.postgres.monitor.observer import Observer
@@ -68,8 +68,6 @@ OTHER_PASSWORD_AFTER = 2.0
 """Seconds between a standby's attempts to stream with its old and its new password."""
 
 FetchWal = Callable[[str, int, int, int], Awaitable[tuple[int, bytes]]]
-P = ParamSpec("P")
-T = TypeVar("T")
 
 log = logging.getLogger("pgregent")
 
@@ -93,6 +91,7 @@ class LocalServer:
         """Called before each start, with True for a standby's. It may change `config`."""
         self.fetch_wal: FetchWal = _no_peer_client
         """Fetches WAL from another agent, given its URL, a segment number, and a byte range."""
+        self._files = FileRunner("files")
         self._observer = Observer(config)
         self._supervisor = Supervisor(self._config, self._observer, lease, self._use_start_config)
         self._live = LiveConfig(
@@ -116,15 +115,8 @@ class LocalServer:
         """Called with the reason when the running standby needs a restart."""
         self.slots = MemberSlots(self._observer, self._files)
         self.upgrade = Upgrader(self._config, self._observer, self._live, self.use_bin_dir)
-        self._thread = ThreadPoolExecutor(1, "files")
         self._password_tried_at = float("-inf")
         self._corrected_timeline = 1
-
-    async def _files(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """Run `work` in the single file thread, so that a cancelled effect cannot write after the
-        effect that replaced it."""
-        loop = asyncio.get_running_loop()
-        return await loop.run_in_executor(self._thread, partial(work, *args, **kwargs))
 
     async def open(self, on_exit: OnExit) -> None:
         self._supervisor.on_exit = on_exit
@@ -241,17 +233,15 @@ class LocalServer:
             self.config, config_dir=self._config_dir, running_address=None, custom_conf=custom
         )
         self._use_start_config(config)
-        self._live.open_to_clients, self._live.role = standby, RoleSettings(label, names, upstream)
-        self._live.standbys = standbys
+        role = self._live.role = RoleSettings(label, names, upstream, standbys)
+        self._live.open_to_clients = standby
         self._replay.reset()
         self._background.cancel_all()
         self._archiving.stop()
         await self._files(self._archiving.before_start, config, upstream)
         if upstream is not None:
             await self.slots.logical_copies.install(config, self._publisher(upstream))
-        raised = await self._files(
-            conf_files.prepare_start, config, label, names, upstream, standby, standbys=standbys
-        )
+        raised = await self._files(conf_files.prepare_start, config, role, standby)
         mark = await self._files(server_log.mark, config, time.time())
         self._wal.needs_restart, self._wal.checked = False, upstream is None
         await self._supervisor.start(
@@ -360,38 +350,29 @@ class LocalServer:
 
     # --- a running standby ---------------------------------------------------------------------
 
-    async def _apply_role(
-        self,
-        label: str,
-        names: str,
-        upstream: Upstream | None,
-        *,
-        no_apply_delay: bool = False,
-        read_only: bool = False,
-        standbys: tuple[str, ...] = (),
-    ) -> None:
-        self._live.role, self._live.standbys = RoleSettings(label, names, upstream), standbys
+    async def _apply_role(self, role: RoleSettings, **options: bool) -> None:
+        """`options` are those of `conf_files.write_role`."""
+        self._live.role = role
         self._background.cancel_upstream_tasks()
-        if upstream is not None:
+        if role.upstream is not None:
             self._observer.starting_wal_end, self._wal.checked = None, False
-        write = partial(conf_files.write_role, no_apply_delay=no_apply_delay, read_only=read_only)
-        await self._files(write, self.config, label, names, upstream, standbys=standbys)
+        await self._files(conf_files.write_role, self.config, role, **options)
         await self._supervisor.reload()
 
     async def follow(self, label: str, names: str, upstream: Upstream) -> None:
         # A server without an upstream had its WAL checked before it was started.
         checked = self._wal.checked or self._observer.starting_wal_end is not None
         if not checked and not await self._wal.streams_from(self.config, upstream):
-            await self._apply_role("", names, None)
+            await self._apply_role(RoleSettings(names=names))
             await self._wal.cut_after_replay(self.config)
         if self._wal.needs_restart:
             await self.stop(immediate=True)
             await self.start(label, names, upstream, True, None)
         else:
-            await self._apply_role(label, names, upstream)
+            await self._apply_role(RoleSettings(label, names, upstream))
 
     async def seal(self, round_: int, names: str, read_archive: bool = False) -> Sealed:
-        await self._apply_role("", names, None)
+        await self._apply_role(RoleSettings(names=names))
         archived = 0
         if read_archive:
             async with self._observer.connection() as conn:
@@ -404,9 +385,8 @@ class LocalServer:
         """Stream from `source`, a standby that keeps no slot for this member, then seal."""
         await self._wal.keep_last_segment(self.config)
         self._wal.expect_more()
-        await self._files(
-            conf_files.write_role, self.config, CATCH_UP_NAME, names, source, slot=False
-        )
+        role = RoleSettings(CATCH_UP_NAME, names, replace(source, slot=""))
+        await self._files(conf_files.write_role, self.config, role)
         await self._supervisor.reload()
         await self._wal.wait_for(until)
         return await self.seal(round_, names)
@@ -456,7 +436,8 @@ class LocalServer:
             noted = slot_files.Promotion(term, max(sent, self._observer.upstream_lsn), accepts_loss)
             await self._files(slot_files.save_promotion, config, noted)
         if has_consumers or not await self._has_promotion_settings(names):
-            await self._apply_role("", names, None, no_apply_delay=True, read_only=has_consumers)
+            role = RoleSettings(names=names)
+            await self._apply_role(role, no_apply_delay=True, read_only=has_consumers)
         async with self._observer.connection() as conn:
             status = await promotion.finish_replay(conn, self._observer, self._replay)
             if has_consumers:
@@ -480,7 +461,7 @@ class LocalServer:
 
     async def _has_promotion_settings(self, names: str) -> bool:
         """True if the seal has left the settings that a promotion needs, which spares a reload."""
-        if self._live.role != RoleSettings("", names, None):
+        if self._live.role != RoleSettings(names=names):
             return False
         async with self._observer.connection() as conn:
             return await promotion_queries.has_promotion_settings(conn, names)
@@ -495,25 +476,22 @@ class LocalServer:
         standbys: tuple[str, ...] = (),
     ) -> None:
         await self.slots.logical.finish_promotion(self.config)  # An earlier agent may have died.
-        await self._apply_role("", names, None, standbys=standbys)
-        until = time.monotonic() + RELOAD_TIMEOUT
+        await self._apply_role(RoleSettings(names=names, standbys=standbys))
         # Only a new connection shows that the postmaster has signalled all its children. If nothing
         # here relies on that, the barrier's connection is enough. Strict sets have no barrier.
         needs_login = checkpoint or all_walsenders or names == placeholder_names()
         connection = self.config.local_session if needs_login else self._observer.connection
-        while True:
+        current = ""
+        async for _ in Poll(RELOAD_TIMEOUT):
             async with connection() as conn:
-                status = await status_queries.observe(conn)
-                if status.synchronous_standby_names == names:
+                current = (await status_queries.observe(conn)).synchronous_standby_names
+                if current == names:
                     if checkpoint:
                         await promotion.checkpoint(conn, self._observer)
                     if all_walsenders:
                         await config_queries.wait_for_walsender_reload(conn)
                     return
-            if time.monotonic() > until:
-                current = status.synchronous_standby_names
-                raise Refused(f"synchronous_standby_names is still {current!r}, expected {names!r}")
-            await asyncio.sleep(POLL)
+        raise Refused(f"synchronous_standby_names is still {current!r}, expected {names!r}")
 
     async def admit(self) -> None:
         await self._live.set_open_to_clients(True)

@@ -6,8 +6,9 @@ from collections.abc import Callable
 
 from pgregent.adapters.postgres import slot_files, start_failure
 from pgregent.adapters.postgres.adoption import unmanaged
+from pgregent.adapters.postgres.asyncio_tasks import now
 from pgregent.adapters.postgres.monitor import server_log
-from pgregent.adapters.postgres.monitor.observer import Observer, now
+from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.postmaster import save_pid_file
 from pgregent.adapters.postgres.process.environment import server_environment
 from pgregent.adapters.postgres.process.guard_client import (

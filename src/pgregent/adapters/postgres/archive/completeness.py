@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import math
 import time
 from dataclasses import replace
 
@@ -9,8 +10,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.archive import archive_status, backlog, saved_state, standby_slot
 from pgregent.adapters.postgres.archive.old_timelines import OldTimelineArchiver
 from pgregent.adapters.postgres.archive.saved_state import ArchiveState
-from pgregent.adapters.postgres.asyncio_tasks import cancel
-from pgregent.adapters.postgres.atomic_files import FileRunner
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Job
 from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.process import archiver
@@ -66,8 +66,8 @@ class Archiving:
     def __init__(self, observer: Observer, files: FileRunner) -> None:
         self._observer, self._files = observer, files
         self._loop: _ArchiveLoop | None = None
-        self._task: asyncio.Task[None] | None = None
-        self._backlog_task: asyncio.Task[None] | None = None
+        self._job = Job()
+        self._backlog = Job()
         self._backlog_attempts = Attempts(backlog.PAUSES)
         self._standby = False
 
@@ -108,24 +108,25 @@ class Archiving:
             return
         if self._loop is None:
             self._loop = _ArchiveLoop(self._observer, self._files, config)
-            self._task = asyncio.create_task(self._loop.run())
+            self._job.start(self._loop.run)
         self._loop.config, self._loop.upstream = config, upstream
         self._standby = seen.state is PgState.STANDBY
         is_leader = upstream is not None and upstream.name == FOLLOWED
         # The other site may need these files before it can be promoted and followed.
         may_swap_sites = is_leader and bool(config.restore_command) and not diverged_at(seen)
-        if self._standby and (in_lineage or may_swap_sites) and self._backlog_task is None:
-            work = backlog.archive(config, self._observer.connection, self._backlog_attempts)
-            self._backlog_task = asyncio.create_task(work)
-        elif self._backlog_task is not None and diverged_at(seen):
-            self._backlog_task.cancel()
-            self._backlog_task = None
+        # Once for each start of the server, or end of a divergence.
+        if self._standby and (in_lineage or may_swap_sites) and self._backlog.is_due(math.inf):
+            connection = self._observer.connection
+            self._backlog.start(backlog.archive, config, connection, self._backlog_attempts)
+        elif diverged_at(seen):
+            self._backlog.cancel()
             self._backlog_attempts.reset()
 
     def stop(self) -> None:
         """Cancel all work, because the server stops or starts, or the agent shuts down."""
-        cancel(self._task, self._backlog_task)
-        self._loop = self._task = self._backlog_task = None
+        self._job.cancel()
+        self._backlog.cancel()
+        self._loop = None
         self._backlog_attempts.reset()
 
 

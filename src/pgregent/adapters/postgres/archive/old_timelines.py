@@ -14,7 +14,7 @@ from itertools import compress
 from pgregent.adapters.postgres import incidents
 from pgregent.adapters.postgres.archive import archive_status, lookup
 from pgregent.adapters.postgres.archive.saved_state import ArchiveState
-from pgregent.adapters.postgres.atomic_files import FileRunner
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner
 from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.queries.archive import Status
 from pgregent.adapters.postgres.server_config import ServerConfig

@@ -2,6 +2,7 @@
 
 import logging
 from collections.abc import Mapping
+from dataclasses import dataclass
 
 from pgregent.adapters.postgres import conf_format, slot_files, sql
 from pgregent.adapters.postgres.atomic_files import (
@@ -23,7 +24,6 @@ from pgregent.adapters.postgres.conf import (
     tls_files,
     wal_sizes,
 )
-from pgregent.adapters.postgres.conf.access_files import write_hba
 from pgregent.adapters.postgres.conf.passfile import pass_entries
 from pgregent.adapters.postgres.postmaster import remove_stale_pid_file
 from pgregent.adapters.postgres.server_config import (
@@ -56,15 +56,20 @@ _ENVIRONMENT_OVERRIDES = {
 because the walreceiver must not be able to log in without its password file."""
 
 
-def prepare_start(
-    config: ServerConfig,
-    label: str,
-    names: str,
-    upstream: Upstream | None,
-    standby: bool,
-    *,
-    standbys: tuple[str, ...] = (),
-) -> bool:
+@dataclass(frozen=True, slots=True)
+class RoleSettings:
+    """What a server's role consists of. A primary or a sealed standby has no `upstream`."""
+
+    label: str = ""
+    """The application_name."""
+    names: str = ""
+    """synchronous_standby_names."""
+    upstream: Upstream | None = None
+    standbys: tuple[str, ...] = ()
+    """The members that must have a commit before logical consumers get it; none on a standby."""
+
+
+def prepare_start(config: ServerConfig, role: RoleSettings, standby: bool) -> bool:
     """Prepare the data directory for a start, as a standby or as a primary that is closed to
     clients. Return True if a standby's parameters were raised to its primary's values."""
     owner, data = config.owner, config.data_dir
@@ -83,8 +88,8 @@ def prepare_start(
     if why := logging_collector.collector_problem(config):
         log.warning("%s", why)
     socket_dirs.prepare(config, _socket_directories(config))
-    write_hba(config, open_to_clients=standby)
-    write_role(config, label, names, upstream, standbys=standbys)
+    access_files.write_hba(config, open_to_clients=standby)
+    write_role(config, role)
     slot_files.set_flags(config)
     remove_trailing_stubs(data)
     if control is not None:
@@ -181,21 +186,14 @@ def _make_socket_dir(config: ServerConfig) -> None:
 
 def write_role(
     config: ServerConfig,
-    label: str,
-    names: str,
-    upstream: Upstream | None,
+    given: RoleSettings,
     *,
-    slot: bool = True,
     no_apply_delay: bool = False,
     read_only: bool = False,
-    standbys: tuple[str, ...] = (),
 ) -> None:
     """Write the settings that change while the server runs: its upstream and synchronous standbys.
-
-    `label` is the application_name, `names` is synchronous_standby_names. `slot`: stream through
-    this member's slot. `standbys`: the members that must have a commit before logical consumers get
-    it. See conf_format.Role for `no_apply_delay` and `read_only`.
-    """
+    See conf_format.Role for `no_apply_delay` and `read_only`."""
+    upstream = given.upstream
     strip_auto_conf(config, *(["recovery_min_apply_delay"] if no_apply_delay else []))
     if upstream is None or config.nostream or not upstream.host:
         config.passfile.unlink(missing_ok=True)
@@ -204,11 +202,11 @@ def write_role(
         restore = config.restore_command if upstream is not None and not upstream.host else ""
         role = conf_format.Role(
             restore_command=restore,
-            synchronous_standby_names=names,
+            synchronous_standby_names=given.names,
             from_archive=upstream is not None,
             no_apply_delay=no_apply_delay,
             read_only=read_only,
-            synchronized_slots=_synchronized_slots(config, standbys),
+            synchronized_slots=_synchronized_slots(config, given.standbys),
         )
     else:
         entries = conf_format.pass_file(pass_entries(upstream, config.replication))
@@ -217,13 +215,13 @@ def write_role(
         user, selection = config.replication.user, _host_selection_options(upstream)
         options = {**_ENVIRONMENT_OVERRIDES, **config.replication.options, **selection}
         source = conf_format.Upstream(
-            upstream.host, upstream.port, user, config.passfile, label, options
+            upstream.host, upstream.port, user, config.passfile, given.label, options
         )
-        own_slot = config.slot_of(config.name) if slot and config.use_slots else ""
+        own_slot = config.slot_of(config.name) if config.use_slots else ""
         role = conf_format.Role(
             upstream=source,
             slot=own_slot if upstream.slot is None else upstream.slot,
-            synchronous_standby_names=names,
+            synchronous_standby_names=given.names,
         )
     text = conf_format.role_conf(role)
     try:

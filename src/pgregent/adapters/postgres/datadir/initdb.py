@@ -2,7 +2,8 @@
 
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import FileRunner, remove_file, write_file
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner
+from pgregent.adapters.postgres.atomic_files import remove_file, write_file
 from pgregent.adapters.postgres.conf import access_files, post_bootstrap
 from pgregent.adapters.postgres.datadir import dynamic_copy, from_backup, roles
 from pgregent.adapters.postgres.datadir.clone import make_new_data_dir, new_data_dir

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.atomic_files import FileRunner
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner
 from pgregent.adapters.postgres.datadir import (
     clone,
     initdb,

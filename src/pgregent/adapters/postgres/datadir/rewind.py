@@ -6,7 +6,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import FileRunner, Owner, file_errors
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner
+from pgregent.adapters.postgres.atomic_files import Owner, file_errors
 from pgregent.adapters.postgres.conf import tls_files
 from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
 from pgregent.adapters.postgres.datadir import clone, rewind_wal

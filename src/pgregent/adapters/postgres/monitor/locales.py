@@ -13,8 +13,8 @@ from typing import LiteralString
 from psycopg import errors
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
-from pgregent.adapters.postgres.monitor.observer import Observer, now
+from pgregent.adapters.postgres.asyncio_tasks import Job, now
+from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import LOCALE_MISSING
@@ -41,7 +41,7 @@ class LocaleMonitor:
 
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
-        self._task: asyncio.Task[None] | None = None
+        self._job = Job()
         self._tested_at = float("-inf")
         self._is_missing: dict[str, bool] = {}
         self.problems: tuple[Problem, ...] = ()
@@ -50,13 +50,13 @@ class LocaleMonitor:
         """Start the next check, unless one is waiting or running."""
         if seen.state not in (PgState.PRIMARY, PgState.STANDBY):
             self.cancel()
-        elif has_ended(self._task):
-            self._task = asyncio.create_task(self._check())
+        else:
+            self._job.start(self._check)
 
     def cancel(self) -> None:
         """Cancel the check, because the server or the agent stops."""
-        cancel(self._task)
-        self._task, self._tested_at = None, float("-inf")
+        self._job.cancel()
+        self._tested_at = float("-inf")
 
     async def _check(self) -> None:
         await asyncio.sleep(LIST_EVERY)

@@ -9,13 +9,12 @@ saturated, or it waits for a lock.
 import asyncio
 import contextlib
 import math
-import time
 from collections.abc import AsyncGenerator
 from dataclasses import replace
 from typing import Any
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
+from pgregent.adapters.postgres.asyncio_tasks import Job, now
 from pgregent.adapters.postgres.monitor import catalog_locks
 from pgregent.adapters.postgres.monitor.cpu_limit import CpuLimit, make_server_nicer
 from pgregent.adapters.postgres.monitor.login_probe import probe_login
@@ -53,11 +52,6 @@ RECOVERY_POLLS_WITHIN = 0.1
 UNKNOWN_AFTER = 4.0
 """Seconds without a response after which the server's state is unknown. Until then the agent
 reports its last observation and its age, so the other members can start an election earlier."""
-
-
-def now() -> float:
-    """Return CLOCK_BOOTTIME in seconds, which keeps running while the machine is suspended."""
-    return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 class Observer:
@@ -114,7 +108,7 @@ class Observer:
         self._complete_lsn = 0
         self._login_unanswered = False
         """True if the last login check got no response."""
-        self._login: asyncio.Task[bool] | None = None
+        self._login = Job()
         self._replayed_at = float("-inf")
         """When a promotion, which occupies the monitoring connection, last made progress."""
         self._pending_query: tuple[float, asyncio.Task[Postgres | None]] | None = None
@@ -188,7 +182,7 @@ class Observer:
 
     async def close(self) -> None:
         self.clear_observation()
-        cancel(self._login)
+        self._login.cancel()
         self._drop_connection()
 
     async def check_login(self, timeout: float = BUSY_LIMIT) -> bool:
@@ -329,7 +323,7 @@ class Observer:
 
     def _start_login_check(self) -> None:
         """Start a login check, if one is due."""
-        if self._conn is None or not has_ended(self._login):
+        if self._conn is None or self._login.is_running:
             return
         flush_hangs = self._pending_flush_lsn > 0 and now() - self._flushed_at >= RESPONSE_TIMEOUT
         state = self._postmaster_status()
@@ -338,7 +332,7 @@ class Observer:
             return
         doubtful = self._login_unanswered or self._session_error or flush_hangs or state != "ready"
         if now() - self._login_checked_at >= (RESPONSE_TIMEOUT if doubtful else LOGIN_EVERY):
-            self._login = asyncio.create_task(self.check_login())
+            self._login.start(self.check_login)
 
     def _check_postmaster(self) -> bool:
         """Record and return whether the postmaster can run."""
@@ -348,18 +342,18 @@ class Observer:
 
     def _time_login(self, seconds: float) -> None:
         """Count these seconds, in which the server answered queries, against a pending login."""
-        if (has_ended(self._login) and not self._login_timed_out) or self._lock_wait.is_recent:
+        if (not self._login.is_running and not self._login_timed_out) or self._lock_wait.is_recent:
             self._login_late_for = 0.0
         elif not self._is_busy():
             before = self._login_late_for
             self._login_late_for += min(seconds, RESPONSE_TIMEOUT)
             if before < LOGIN_HANGS_AFTER <= self._login_late_for:
-                cancel(self._login)  # Perhaps only that one session hangs.
-                self._login = asyncio.create_task(self.check_login())
+                self._login.cancel()  # Perhaps only that one session hangs.
+                self._login.start(self.check_login)
 
     def _is_unresponsive(self) -> bool:
         """True if new clients get no response."""
-        waits = not has_ended(self._login) and not self._is_busy()
+        waits = self._login.is_running and not self._is_busy()
         late = waits and now() - max(self._login_checked_at, self._busy_at) >= RESPONSE_TIMEOUT
         return late or self._login_unanswered or now() - self._ran_at >= RESPONSE_TIMEOUT
 
@@ -445,7 +439,7 @@ class Observer:
 
     async def _status(self) -> tuple[status_queries.PgStatus, Position | None]:
         async with self.connection() as conn:
-            if not has_ended(self._login) and now() - self._login_checked_at >= RESPONSE_TIMEOUT:
+            if self._login.is_running and now() - self._login_checked_at >= RESPONSE_TIMEOUT:
                 await self._lock_wait.check(conn, timeout=BUSY_LIMIT)
             status = await status_queries.observe(conn, timeout=BUSY_LIMIT)
             await self._compare_settings(conn, status)

@@ -9,12 +9,11 @@ from collections.abc import Awaitable, Callable
 from typing import LiteralString
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
-from pgregent.adapters.postgres.atomic_files import FileRunner
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Job
 from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.conf import conf_files
 from pgregent.adapters.postgres.conf.auto_conf import read_owned_settings
-from pgregent.adapters.postgres.monitor.observer import Observer, now
+from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
@@ -54,9 +53,9 @@ class SettingsMonitor:
         self, observer: Observer, files: FileRunner, reload: Callable[[], Awaitable[None]]
     ) -> None:
         self._observer, self._files, self._reload = observer, files, reload
-        self._revert_task: asyncio.Task[None] | None = None
-        self._check_task: asyncio.Task[None] | None = None
-        self._loaded_at, self._checked_at = 0.0, float("-inf")
+        self._revert_job = Job()
+        self._check_job = Job()
+        self._loaded_at = 0.0
         self._reverts = Attempts(REVERT_PAUSES)
         self._found: tuple[Problem, ...] = ()
 
@@ -72,18 +71,16 @@ class SettingsMonitor:
         reloaded = self._observer.loaded_at != self._loaded_at
         # The core handles changed synchronous_standby_names: it reapplies them, undoing the change.
         names_differ = seen.state is PgState.PRIMARY and seen.standby_names != names
-        if reloaded and has_ended(self._revert_task):
-            self._loaded_at, self._checked_at = self._observer.loaded_at, float("-inf")
-            self._revert_task = asyncio.create_task(self._revert(leave_names=names_differ))
-        if now() - self._checked_at >= CHECK_EVERY and has_ended(self._check_task):
-            self._checked_at = now()
-            check = self._check(synchronous=bool(seen.standby_names))
-            self._check_task = asyncio.create_task(check)
+        if reloaded and not self._revert_job.is_running:
+            self._loaded_at, self._check_job.started_at = self._observer.loaded_at, float("-inf")
+            self._revert_job.start(self._revert, leave_names=names_differ)
+        if self._check_job.is_due(CHECK_EVERY):
+            self._check_job.start(self._check, synchronous=bool(seen.standby_names))
 
     def cancel_all(self) -> None:
         """Cancel all tasks, because the server or the agent stops."""
-        cancel(self._revert_task, self._check_task)
-        self._revert_task = self._check_task = None
+        self._revert_job.cancel()
+        self._check_job.cancel()
         self._loaded_at, self._found = 0.0, ()
         self._reverts.reset()
 

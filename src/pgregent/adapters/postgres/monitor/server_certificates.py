@@ -7,8 +7,8 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 
-from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
-from pgregent.adapters.postgres.monitor.observer import Observer, now
+from pgregent.adapters.postgres.asyncio_tasks import Job, now
+from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import fetch
 from pgregent.adapters.tls_reload import Stamp, stamp
@@ -33,8 +33,7 @@ class ServerCertificates:
 
     def __init__(self, observer: Observer, reload: Callable[[], Awaitable[None]]) -> None:
         self._observer, self._reload = observer, reload
-        self._task: asyncio.Task[None] | None = None
-        self._checked_at = float("-inf")
+        self._job = Job()
         self._settings_of = 0.0
         """The time of the reload after which `_settings` were read."""
         self._settings: Mapping[str, str] = {}
@@ -53,12 +52,12 @@ class ServerCertificates:
         """Start a comparison, if one is due."""
         is_up = seen.state in (PgState.PRIMARY, PgState.STANDBY) or self._observer.login_error
         if self._observer.postmaster is None or not is_up:
-            self._checked_at = now()  # Nothing here may delay a start.
-        elif now() - self._checked_at >= CHECK_EVERY and has_ended(self._task):
-            self._checked_at, self._task = now(), asyncio.create_task(self._check(config))
+            self._job.started_at = now()  # Nothing here may delay a start.
+        elif self._job.is_due(CHECK_EVERY):
+            self._job.start(self._check, config)
 
     def cancel(self) -> None:
-        cancel(self._task)
+        self._job.cancel()
 
     async def _check(self, config: ServerConfig) -> None:
         loaded_at = self._observer.loaded_at

@@ -13,8 +13,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
-from pgregent.adapters.postgres.monitor.observer import BUSY_LIMIT, Observer, now
+from pgregent.adapters.postgres.asyncio_tasks import Job, now
+from pgregent.adapters.postgres.monitor.observer import BUSY_LIMIT, Observer
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal.intact_records import intact_record
 from pgregent.adapters.postgres.wal.records import WalFiles, has_complete_record
@@ -41,8 +41,8 @@ class ReplayMonitor:
 
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
-        self._task: asyncio.Task[None] | None = None
-        self._checked_at = self._suspected_at = float("-inf")
+        self._job = Job()
+        self._suspected_at = float("-inf")
         self._suspected_sleeps = 0
         self._blocked: tuple[int, int] | None = None
         """The replay LSN and the number of sleeps of a startup process that cannot run."""
@@ -52,7 +52,7 @@ class ReplayMonitor:
 
     def reset(self) -> None:
         """Forget all findings, because the server starts or the agent ends."""
-        cancel(self._task)
+        self._job.cancel()
         self._observed_lsn = self._suspected_lsn = self._damaged_lsn = self._delayed_lsn = -1
         self._frozen_lsn = -1
 
@@ -65,9 +65,8 @@ class ReplayMonitor:
         self._observed_lsn = lsn
         behind = seen.position is None or seen.position.lsn > lsn
         every = DAMAGED_AFTER if seen.streaming else CHECK_EVERY
-        due = has_ended(self._task) and now() - self._checked_at >= every
-        if behind and lsn == before and due:
-            self._checked_at, self._task = now(), asyncio.create_task(self._check())
+        if behind and lsn == before and self._job.is_due(every):
+            self._job.start(self._check)
         if behind and lsn == self._damaged_lsn:
             return replace(seen, damaged_wal=True, problems=(*seen.problems, damage_problem(lsn)))
         if behind and lsn == self._frozen_lsn:

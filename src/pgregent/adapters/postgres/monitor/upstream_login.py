@@ -7,7 +7,7 @@ the same kind of connection itself.
 import asyncio
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
+from pgregent.adapters.postgres.asyncio_tasks import Job
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
@@ -23,7 +23,7 @@ class UpstreamLogin:
     """`error` is why the last login failed. It is empty while the standby streams."""
 
     def __init__(self) -> None:
-        self._task: asyncio.Task[None] | None = None
+        self._job = Job()
         self._server: sql.Server | None = None
         self._logins = 0
         self.error = ""
@@ -40,15 +40,12 @@ class UpstreamLogin:
         if (server := sql.Server(upstream.host, upstream.port)) != self._server:
             self.cancel()
             self._server = server
-        if has_ended(self._task):
-            self._task = asyncio.create_task(
-                self._try(server, config.replication.for_replication())
-            )
+        self._job.start(self._try, server, config.replication.for_replication())
 
     def cancel(self) -> None:
         """Cancel the login, and forget the last one."""
-        cancel(self._task)
-        self._task, self._server, self._logins, self.error = None, None, 0, ""
+        self._job.cancel()
+        self._server, self._logins, self.error = None, 0, ""
 
     async def _try(self, server: sql.Server, role: sql.Credentials) -> None:
         self._logins += 1

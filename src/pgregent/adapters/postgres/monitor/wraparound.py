@@ -4,8 +4,8 @@ same ages."""
 import asyncio
 import contextlib
 
-from pgregent.adapters.postgres.asyncio_tasks import cancel, has_ended
-from pgregent.adapters.postgres.monitor.observer import Observer, now
+from pgregent.adapters.postgres.asyncio_tasks import Job
+from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.queries.wraparound import oldest_ids
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
@@ -24,21 +24,20 @@ class WraparoundMonitor:
 
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
-        self._task: asyncio.Task[None] | None = None
-        self._checked_at = float("-inf")
+        self._job = Job()
         self.problems: tuple[Problem, ...] = ()
 
     def start_due_task(self, seen: Postgres) -> None:
         """Start a check, if one is due."""
         if seen.state is not PgState.PRIMARY:
             self.cancel()
-        elif now() - self._checked_at >= CHECK_EVERY and has_ended(self._task):
-            self._checked_at, self._task = now(), asyncio.create_task(self._check())
+        elif self._job.is_due(CHECK_EVERY):
+            self._job.start(self._check)
 
     def cancel(self) -> None:
         """Cancel the check, because the server is no primary, or the agent stops."""
-        cancel(self._task)
-        self._task, self._checked_at, self.problems = None, float("-inf"), ()
+        self._job.cancel()
+        self.problems = ()
 
     async def _check(self) -> None:
         await asyncio.sleep(CHECK_AFTER)

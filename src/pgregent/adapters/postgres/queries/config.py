@@ -5,10 +5,9 @@ import json
 from collections.abc import Mapping
 from typing import LiteralString
 
+from pgregent.adapters.postgres.asyncio_tasks import POLL_INTERVAL
 from pgregent.adapters.postgres.sql import PREFIX, Connection, fetch, value
 from pgregent.core.errors import Unavailable
-
-_POLL_S = 0.005
 
 
 async def loaded_at(conn: Connection) -> float:
@@ -63,7 +62,7 @@ async def wait_for_walsender_reload(
             # Repeat it: a walsender that cannot send survives the first SIGTERM.
             await fetch(conn, _TERMINATE, (list(stale),))
             until = loop.time() + terminate_after
-        await asyncio.sleep(_POLL_S)
+        await asyncio.sleep(POLL_INTERVAL)
 
 
 # A walsender in another state releases no commits, nor does one of a member whose application_name

@@ -5,11 +5,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import LiteralString
 
+from pgregent.adapters.postgres.asyncio_tasks import POLL_INTERVAL
 from pgregent.adapters.postgres.queries.slots import create_slot
 from pgregent.adapters.postgres.sql import APPLICATION_NAME, Connection, fetch, value
 from pgregent.core.errors import Refused
-
-_PROMOTE_POLL_S = 0.005
 
 
 async def terminate_sessions_blocking_replay(conn: Connection) -> int:
@@ -57,7 +56,7 @@ async def promote(conn: Connection, *, timeout: float, slots: Sequence[str] = ()
     while (left := deadline - loop.time()) > 0:
         if timeline := await value(conn, _TIMELINE, timeout=left):
             return timeline
-        await asyncio.sleep(_PROMOTE_POLL_S)
+        await asyncio.sleep(POLL_INTERVAL)
     raise TimeoutError
 
 

@@ -9,7 +9,8 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 
 from pgregent.adapters.postgres import incidents, slot_files, sql
-from pgregent.adapters.postgres.atomic_files import FileRunner, remove_file
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner
+from pgregent.adapters.postgres.atomic_files import remove_file
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries.slots import LogicalSlot

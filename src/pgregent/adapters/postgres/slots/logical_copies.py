@@ -16,13 +16,8 @@ from dataclasses import dataclass
 
 from pgregent.adapters.postgres import incidents, slot_files, sql
 from pgregent.adapters.postgres.archive import restore_command
-from pgregent.adapters.postgres.atomic_files import (
-    FileRunner,
-    file_errors,
-    fsync_dir,
-    set_owner,
-    write_file,
-)
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner
+from pgregent.adapters.postgres.atomic_files import file_errors, fsync_dir, set_owner, write_file
 from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries

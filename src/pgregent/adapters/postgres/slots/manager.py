@@ -4,7 +4,7 @@ import logging
 import time
 from dataclasses import replace
 
-from pgregent.adapters.postgres.atomic_files import FileRunner
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.slots import physical, physical_copies

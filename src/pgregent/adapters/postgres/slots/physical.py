@@ -6,7 +6,7 @@ from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, field
 
 from pgregent.adapters.postgres import slot_files, sql
-from pgregent.adapters.postgres.atomic_files import FileRunner
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig

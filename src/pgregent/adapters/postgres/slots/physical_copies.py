@@ -5,7 +5,8 @@ import time
 from contextlib import suppress
 
 from pgregent.adapters.postgres import slot_files, sql
-from pgregent.adapters.postgres.atomic_files import FileRunner, write_file
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner
+from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig

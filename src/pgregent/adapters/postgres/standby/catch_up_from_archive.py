@@ -14,8 +14,8 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import incidents, sql
 from pgregent.adapters.postgres.archive import restore_command
-from pgregent.adapters.postgres.atomic_files import FileRunner
-from pgregent.adapters.postgres.monitor.observer import RECOVERY_POLLS_WITHIN, Observer, now
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Poll, now
+from pgregent.adapters.postgres.monitor.observer import RECOVERY_POLLS_WITHIN, Observer
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries import wal as wal_queries
@@ -30,7 +30,6 @@ from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
 
 RETRY_S = 1.0
-POLL = 0.02
 REPLAY_TIMEOUT = 15.0
 """Seconds without progress after which replay counts as stuck."""
 TERMINATE_QUERIES_AFTER = 2.0
@@ -171,18 +170,18 @@ class ArchiveRestorer:
     async def wait_for_replay(self) -> status_queries.PgStatus:
         """Wait until recovery needs more WAL, and return the standby's status. Raises Unavailable,
         also if replay is stuck."""
-        replayed, moved_at = 0, now()
-        while now() - moved_at < REPLAY_TIMEOUT:
+        replayed = 0
+        async for poll in Poll(REPLAY_TIMEOUT, interval=0.02):
             async with self._observer.connection() as conn:
                 waits = await status_queries.is_waiting_for_wal(conn)
                 status = await status_queries.observe(conn)
                 if waits:
                     return status
                 if status.replay_lsn != replayed:
-                    replayed, moved_at = status.replay_lsn, now()
-                elif self._promoting and now() - moved_at >= TERMINATE_QUERIES_AFTER:
+                    replayed = status.replay_lsn
+                    poll.extend()
+                elif self._promoting and poll.waited >= TERMINATE_QUERIES_AFTER:
                     await promotion_queries.terminate_sessions_blocking_replay(conn)
-            await asyncio.sleep(POLL)
         raise Unavailable("postgres", f"replay is stuck at {format_lsn(replayed)}")
 
 

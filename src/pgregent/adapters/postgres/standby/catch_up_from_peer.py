@@ -6,7 +6,8 @@ Recovery polls pg_wal for new WAL. A segment is installed only once it has been 
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import FileRunner, file_errors
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner
+from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.layout import PAGE
 from pgregent.adapters.postgres.wal.segment_files import MAX_PART, NewSegment

@@ -6,7 +6,6 @@ from collections.abc import AsyncGenerator
 from dataclasses import replace
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import cancel
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Unavailable
@@ -41,7 +40,8 @@ async def choose(config: ServerConfig, source: Upstream) -> Upstream:
             else:
                 return one
     finally:
-        cancel(*queries)
+        for query in queries:
+            query.cancel()
     if not standbys:
         raise Unavailable("postgres", reason)
     return max(standbys, key=lambda found: (found[1].timeline, found[1].end_lsn))[0]

@@ -11,7 +11,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import BinaryIO
 
-from pgregent.adapters.postgres.atomic_files import FileRunner, file_errors
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner
+from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.intact_records import Read, repairs

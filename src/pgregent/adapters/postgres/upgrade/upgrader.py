@@ -5,13 +5,11 @@ import contextlib
 import logging
 import shutil
 from collections.abc import Awaitable, Callable
-from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from pathlib import Path
-from typing import ParamSpec, TypeVar
 
 from pgregent.adapters.postgres import conf_format, slot_files
 from pgregent.adapters.postgres.archive import archive_status
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner
 from pgregent.adapters.postgres.atomic_files import (
     file_errors,
     file_mode,
@@ -56,8 +54,6 @@ _REPLACED_FILES = (
 FetchBundle = Callable[[str, int, int], Awaitable[bytes | None]]
 """Fetches a chunk from an agent, given its URL, the upgrade's id and an offset. Returns None if
 there is no bundle yet, and no bytes at its end."""
-P = ParamSpec("P")
-T = TypeVar("T")
 
 log = logging.getLogger("pgregent")
 
@@ -83,17 +79,12 @@ class Upgrader:
         """What the running step has last done, for people."""
         self._lock = asyncio.Lock()
         """A step begins only after the one that it replaces has stopped its programs."""
-        self._thread = ThreadPoolExecutor(1, "upgrade")
+        self._files = FileRunner("upgrade")
         self._cluster: facts.Cluster | None = None
         self._drained = consumers.Drained()
         self._conclusion = conclusion.Conclusion(0)
         self._bundle_of = 0
         self._bundle_written = asyncio.Event()
-
-    async def _files(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """Run `work` in one thread, so that a cancelled step cannot write after the next one."""
-        loop = asyncio.get_running_loop()
-        return await loop.run_in_executor(self._thread, partial(work, *args, **kwargs))
 
     def _report(self, step: str) -> None:
         self.step = step
