@@ -107,7 +107,7 @@ async def test_slow_replay_is_waited_for_and_paused_replay_is_named(
     pair: list[PlainServer], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     primary, standby = pair
-    monkeypatch.setattr(last_checkpoint, "REPLAY_TIMEOUT_S", 0.1)
+    monkeypatch.setattr(last_checkpoint, "REPLAY_IDLE_S", 0.1)
 
     def write() -> int:
         ((lsn,),) = _run(primary, "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint")

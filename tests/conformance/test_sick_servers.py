@@ -307,7 +307,7 @@ def test_a_saturated_cpu_limit_is_noticed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, membership: str, limited: str
 ) -> None:
     monkeypatch.setattr(cpu_limit, "SAMPLE_EVERY", 0.0)
-    monkeypatch.setattr(cpu_limit, "REMEMBERED_FOR", 1e-6)
+    monkeypatch.setattr(cpu_limit, "SATURATED_FOR", 1e-6)
     (tmp_path / "7").mkdir()
     (tmp_path / "7" / "cgroup").write_text(membership)
     (group := tmp_path / "cgroup" / limited).mkdir(parents=True)

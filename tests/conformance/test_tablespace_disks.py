@@ -22,7 +22,7 @@ async def test_a_hanging_tablespace_is_only_reported(
     members: Members, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tablespace_disks, "CHECK_EVERY", 0.0)
-    monkeypatch.setattr(tablespace_disks, "STALLED_AFTER", 0.5)
+    monkeypatch.setattr(tablespace_disks, "WRITE_TIMEOUT", 0.5)
     written: list[str] = []
     write = tablespace_disks._test_write  # pyright: ignore[reportPrivateUsage]
 

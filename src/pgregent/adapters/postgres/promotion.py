@@ -16,7 +16,7 @@ from pgregent.adapters.postgres.wal import timelines
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Unavailable
 
-CHECKPOINT_TIMEOUT = 300.0
+CHECKPOINT_IDLE_TIMEOUT = 300.0
 PROMOTE_TIMEOUT = 15.0
 REPLAY_TIMEOUT = 15.0
 """Each of these timeouts is in seconds, and counts from the last progress."""
@@ -86,6 +86,6 @@ async def checkpoint(conn: sql.Connection, observer: Observer) -> None:
     """Run CHECKPOINT, and wait for as long as it makes progress."""
     work = promotion_queries.checkpoint(conn, timeout=NO_LIMIT)
     try:
-        await wait_while_progressing(work, observer.postmaster, CHECKPOINT_TIMEOUT)
+        await wait_while_progressing(work, observer.postmaster, CHECKPOINT_IDLE_TIMEOUT)
     except TimeoutError:
         raise Unavailable("postgres", "timed out waiting for CHECKPOINT: no progress") from None

@@ -32,7 +32,7 @@ _EXTERNAL_CAUSE = re.compile(
 )
 """Matches causes that recloning would not fix. PostgreSQL names its data by relative paths."""
 _REJECTED_MODE = 0o027
-STALE_AFTER = 1.0
+LOCK_STALE_AFTER = 1.0
 """Seconds after which an empty lock file is stale, and not still being written."""
 
 log = logging.getLogger("pgregent")
@@ -97,7 +97,7 @@ def correct_mode(data_dir: Path) -> bool:
 
 def _remove_if_blank(lock: Path) -> bool:
     with contextlib.suppress(OSError):
-        is_stale = abs(time.time() - lock.lstat().st_mtime) > STALE_AFTER
+        is_stale = abs(time.time() - lock.lstat().st_mtime) > LOCK_STALE_AFTER
         if is_stale and not lock.is_symlink() and not lock.read_bytes().strip(b"\0\n "):
             lock.unlink()
             log.warning("removed the empty lock file %s", lock)

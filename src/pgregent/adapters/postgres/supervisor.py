@@ -20,7 +20,7 @@ from pgregent.adapters.postgres.process.guard_client import (
     GuardLost,
     Started,
 )
-from pgregent.adapters.postgres.process.shutdown import CONSUMER_TIMEOUT, stop_fast
+from pgregent.adapters.postgres.process.shutdown import WALSENDER_TIMEOUT, stop_fast
 from pgregent.adapters.postgres.process.watchdog import Watchdog
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -208,7 +208,7 @@ class Supervisor:
         """Return the pids of the logical walsenders, if the server responds quickly."""
         if slot_files.logical_slot_names(self._config().data_dir):
             with contextlib.suppress(Refused, Unavailable, TimeoutError):
-                async with asyncio.timeout(CONSUMER_TIMEOUT), self._observer.connection() as conn:
+                async with asyncio.timeout(WALSENDER_TIMEOUT), self._observer.connection() as conn:
                     return await slot_queries.consumer_pids(conn)
         return frozenset()
 

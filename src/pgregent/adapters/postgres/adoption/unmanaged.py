@@ -34,9 +34,8 @@ _STANDBYS = (
     "SELECT pid FROM pg_stat_replication WHERE state = 'streaming' AND replay_lsn IS NOT NULL"
 )
 """Excludes pg_receivewal, which replays nothing."""
-POLL_S = 0.01
+SHUTDOWN_POLL_S = 0.01
 ARCHIVER_TIMEOUT_S = 0.5
-CHECKPOINT_TIMEOUT_S = 3600.0
 POSTGRES_TIMEOUT_S = 10.0
 
 log = logging.getLogger("pgregent")
@@ -130,7 +129,7 @@ async def shut_down(config: ServerConfig) -> None:
     log.info("shutting down PostgreSQL (process %d), which runs without a guard", postmaster)
     with contextlib.suppress(Unavailable, Refused):
         async with session(config, timeout=2.0) as conn:
-            await promotion_queries.checkpoint(conn, timeout=CHECKPOINT_TIMEOUT_S)
+            await promotion_queries.checkpoint(conn, timeout=tools.IDLE_TIMEOUT_S)
     await _fast_shutdown(config, postmaster)
 
 
@@ -161,7 +160,7 @@ async def _fast_shutdown(config: ServerConfig, postmaster: int) -> None:
             return
         if waited > ARCHIVER_TIMEOUT_S:
             await asyncio.to_thread(archiver.stop, config, postmaster)
-        await asyncio.sleep(POLL_S)
+        await asyncio.sleep(SHUTDOWN_POLL_S)
 
 
 def foreign_postmaster(data_dir: Path, state_dir: Path) -> int | None:

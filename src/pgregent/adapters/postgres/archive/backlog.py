@@ -12,6 +12,7 @@ from contextlib import AbstractAsyncContextManager
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.archive import archive_status, lookup
+from pgregent.adapters.postgres.archive.restore_command import COMMAND_S
 from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries import archive as archive_queries
@@ -23,7 +24,6 @@ PAUSES = Backoff(5.0, 60.0, steady=6)
 """After a round with a failure."""
 MAX_FAILURES = 3
 """Failures after which a round ends: the archive may be down."""
-COMMAND_S = 300.0
 
 Connection = Callable[[], AbstractAsyncContextManager[sql.Connection]]
 

@@ -4,16 +4,16 @@ import asyncio
 import time
 from collections.abc import Callable
 
-from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.archive import archive_status
+from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries import archive as archive_queries
+from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.segment_files import extra_time
 
 FAILING_AFTER = 5.0
-STALLED_AFTER = 30.0
+FLUSH_STALLED_AFTER = 30.0
 """Seconds without progress after which archiving counts as broken: with failures, and without."""
-CHECKPOINT_TIMEOUT = 3600.0
 IS_OFF = "archive_mode is off"
 
 
@@ -25,7 +25,7 @@ async def archive_all(
     async with config.local_session() as conn:
         if checkpoint:
             progress("running a checkpoint to shorten the shutdown")
-            await sql.fetch(conn, "CHECKPOINT", timeout=CHECKPOINT_TIMEOUT)
+            await promotion_queries.checkpoint(conn, timeout=tools.IDLE_TIMEOUT_S)
         status = await archive_queries.status(conn)
         if status.mode == "off":
             return IS_OFF
@@ -40,7 +40,7 @@ async def archive_all(
             waited, status = time.monotonic() - progress_at, await archive_queries.status(conn)
             if status.failing_on and waited > FAILING_AFTER:
                 return f"archive_command fails for {status.failing_on}; see the PostgreSQL log"
-            if waited > STALLED_AFTER + extra_time(status.segment_size):
+            if waited > FLUSH_STALLED_AFTER + extra_time(status.segment_size):
                 return "archive_command hangs, is not found or is not set; see the PostgreSQL log"
             await asyncio.sleep(0.1)
     return ""

@@ -13,7 +13,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.layout import common_length, used_length
 from pgregent.core.errors import Refused, Unavailable
 
-COMMAND_S = 30.0
+LOOKUP_TIMEOUT_S = 30.0
 _PATH = r"""["']?(?:[^\s"']*/)?%p["']?"""
 _COPY = re.compile(rf"(?:^|&&)\s*(?:/usr)?(?:/bin/)?cp\s+{_PATH}\s+([^\s;&|]*%f[^\s;&|]*)\s*$")
 _WAL_ARCHIVE = re.compile(r"""\bwal-archive\s.*--archive[=\s]+("/[^"]*"|'/[^']*'|/[^\s;&|]*)""")
@@ -66,7 +66,7 @@ async def _temporary_copy(
             tools.data_dir_environment(config.data_dir),
             config.owner,
             output_file=config.state_dir / "archive_probe.out",
-            timeout=COMMAND_S + extra_time_for(config.data_dir, name),
+            timeout=LOOKUP_TIMEOUT_S + extra_time_for(config.data_dir, name),
         )
         yield path
     finally:

@@ -27,7 +27,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 
 TIMEOUT_S = 10.0
-STALE_AFTER_S = 600.0
+TRIAL_TTL_S = 600.0
 """The age at which a trial's directory counts as left behind by a killed process."""
 MEMORY_SIZE_SINCE = 15
 """The first major version that reports shared_memory_size."""
@@ -122,7 +122,7 @@ async def _temporary_data_dir(config: ServerConfig) -> AsyncGenerator[Path]:
 def _remove_stale(parent: Path, prefix: str) -> None:
     for path in parent.iterdir():
         with contextlib.suppress(FileNotFoundError):  # Another trial has just ended.
-            if path.name.startswith(prefix) and time.time() - path.stat().st_mtime > STALE_AFTER_S:
+            if path.name.startswith(prefix) and time.time() - path.stat().st_mtime > TRIAL_TTL_S:
                 shutil.rmtree(path, ignore_errors=True)
 
 

@@ -12,7 +12,7 @@ from pgregent.adapters.postgres.process.environment import may_write
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 
-_POSTGRES_TIMEOUT_S = 5.0
+_PARSER_TIMEOUT_S = 5.0
 
 
 def default_directories(config: ServerConfig, base: Path) -> str:
@@ -35,7 +35,7 @@ def _read_setting(
     paths = ("-D", str(data_dir.absolute()), f"--config-file={base.absolute()}")
     program, name = bin_dir / "postgres", "unix_socket_directories"
     try:
-        done = capture(program, "-C", name, *paths, timeout=_POSTGRES_TIMEOUT_S, owner=owner)
+        done = capture(program, "-C", name, *paths, timeout=_PARSER_TIMEOUT_S, owner=owner)
     except (Refused, Unavailable):
         return ""
     return done.stdout.splitlines()[-1] if done.returncode == 0 and done.stdout else ""

@@ -20,8 +20,6 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import ReplicaMethod, Upstream
 
-TIMEOUT_S = 7 * 86400.0
-
 
 async def create_replica(
     config: ServerConfig,
@@ -71,7 +69,7 @@ async def run(
         {**(environ or {}), **tools.data_dir_environment(fresh)},
         config.owner,
         output_file=config.state_dir / output_file,
-        timeout=TIMEOUT_S,
+        timeout=tools.LONG_TIMEOUT_S,
     )
     if not _is_empty_dir(config.data_dir) and may_write(fresh.parent, config.owner):
         fresh.rmdir()  # As in Patroni, the command creates the directory.

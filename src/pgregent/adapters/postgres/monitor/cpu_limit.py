@@ -13,7 +13,7 @@ from pgregent.adapters.postgres.postmaster import children_titled
 SAMPLE_EVERY = 1.0
 SATURATED = 0.5
 """The part of the scheduler's periods in which a saturated group is throttled."""
-REMEMBERED_FOR = 5.0
+SATURATED_FOR = 5.0
 """Seconds for which a group still counts as saturated."""
 SERVER_NICENESS = 10
 """By how much PostgreSQL is nicer than an agent that shares a CPU limit with it."""
@@ -32,7 +32,7 @@ class CpuLimit:
     def is_saturated(self) -> bool:
         """True if a quota has held the process back in most periods. Only a sample ends that: an
         agent in the same group may not run for seconds."""
-        return self._sampled_at < self._saturated_at + REMEMBERED_FOR
+        return self._sampled_at < self._saturated_at + SATURATED_FOR
 
     @property
     def message(self) -> str:

@@ -45,7 +45,7 @@ LOGIN_HANGS_AFTER = 4.0
 """Seconds after which a login that is late for no known reason is tried again, and is a fault."""
 BUSY_LIMIT = 30.0
 """Seconds after which a server counts as unresponsive, however busy its machine is."""
-COMPARE_EVERY = 1.0
+COMPARE_SETTINGS_EVERY = 1.0
 """Seconds between checks whether replay has paused for insufficient parameter settings."""
 RECOVERY_POLLS_WITHIN = 0.1
 """Seconds within which waiting recovery rechecks pg_wal: several wal_retrieve_retry_intervals."""
@@ -474,7 +474,7 @@ class Observer:
         By then the control file has the primary's new values."""
         if not status.replay_paused:
             self._settings_too_low = False
-        elif not self._settings_too_low and now() - self._compared_at >= COMPARE_EVERY:
+        elif not self._settings_too_low and now() - self._compared_at >= COMPARE_SETTINGS_EVERY:
             self._compared_at = now()
             try:
                 control = await asyncio.to_thread(self.config.control_data)

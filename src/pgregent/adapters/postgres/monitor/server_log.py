@@ -10,7 +10,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.server_config import ServerConfig
 
-TAIL_BYTES = 1 << 18
+LOG_TAIL_BYTES = 1 << 18
 MAX_MESSAGE_LENGTH = 300
 _SEVERE = re.compile(r"\b(?:FATAL|PANIC)\s?: +(?:[0-9A-Z]{5}: )?(.*)")
 _SESSION_MESSAGES = re.compile(
@@ -66,8 +66,8 @@ def _tail(path: Path, start: int) -> str:
         # An agent may be root, and PostgreSQL's user can put a link or a pipe there.
         with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
             size = file.seek(0, os.SEEK_END)
-            file.seek(max(start if start <= size else 0, size - TAIL_BYTES))
-            return file.read(TAIL_BYTES).decode(errors="replace")
+            file.seek(max(start if start <= size else 0, size - LOG_TAIL_BYTES))
+            return file.read(LOG_TAIL_BYTES).decode(errors="replace")
     except OSError:
         return ""
 

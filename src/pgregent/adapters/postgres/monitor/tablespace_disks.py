@@ -16,7 +16,7 @@ from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import TABLESPACE_STALLED
 
 CHECK_EVERY = 10.0
-STALLED_AFTER = 30.0
+WRITE_TIMEOUT = 30.0
 """Seconds for which one test write may take."""
 _NO_ANSWER = "no response"
 _DISK_ERRORS = (errno.EIO, errno.EROFS, errno.ESTALE)
@@ -52,7 +52,7 @@ class TablespaceDisks:
     def problems(self) -> tuple[Problem, ...]:
         """The file systems that fail or hang, each with one tablespace's location on it."""
         errors, waits_for = dict(self._errors), self._waits_for
-        if waits_for is not None and time.monotonic() - waits_for[1] >= STALLED_AFTER:
+        if waits_for is not None and time.monotonic() - waits_for[1] >= WRITE_TIMEOUT:
             errors[waits_for[0]] = _NO_ANSWER
         return tuple(
             Problem(

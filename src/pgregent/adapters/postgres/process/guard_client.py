@@ -28,7 +28,7 @@ GUARD_ENV = ("PATH", "LD_LIBRARY_PATH", "LANG")  # the rest may hold passwords
 GUARD_SCRIPT = Path(__file__).with_name("guard.py")
 LINE_LIMIT_BYTES = 1 << 20
 CALL_TIMEOUT_S = 5.0
-RETRY_S = 0.02
+CONNECT_RETRY_S = 0.02
 REAP_S = 0.5
 QUIT_TIMEOUT_S = 2.0
 
@@ -203,7 +203,7 @@ class Guard:
                     os.close(lock)
             if time.monotonic() >= deadline:
                 raise Unavailable("guard", f"{_lock_holder(state_dir)} does not respond: {problem}")
-            await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(CONNECT_RETRY_S)
 
     async def status(self) -> GuardStatus:
         """Return what is running, and how the last server exited."""

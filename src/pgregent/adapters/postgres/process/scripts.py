@@ -10,7 +10,7 @@ from pathlib import Path
 from pgregent.adapters.postgres.process.environment import callback_environment
 from pgregent.adapters.postgres.process.installation import die_with_parent
 
-KILL_TIMEOUT_S = 0.5
+SCRIPT_KILL_TIMEOUT_S = 0.5
 
 
 async def run_script(argv: tuple[str, ...], *, ends_with_agent: bool = False) -> str:
@@ -37,6 +37,6 @@ async def run_script(argv: tuple[str, ...], *, ends_with_agent: bool = False) ->
                 os.killpg(process.pid, signal.SIGKILL)
             # A process that is blocked on disk I/O dies only when the I/O completes.
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(KILL_TIMEOUT_S):
+                async with asyncio.timeout(SCRIPT_KILL_TIMEOUT_S):
                     await process.wait()
     return f"{argv[0]} exited with code {code}" if code else ""

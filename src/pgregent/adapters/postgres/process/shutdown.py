@@ -15,7 +15,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 
 ARCHIVER_POLL = 0.2
 """Seconds between attempts to stop the archiver during a fast shutdown."""
-CONSUMER_TIMEOUT = 1.0
+WALSENDER_TIMEOUT = 1.0
 """Seconds that a fast shutdown waits for logical consumers. They resume on the next primary."""
 NO_LIMIT = 86400.0
 """The longest timeout that a guard accepts, in seconds."""
@@ -39,7 +39,7 @@ async def stop_fast(
 async def _stop(
     guard: Guard, config: ServerConfig, postmaster: int | None, consumers: frozenset[int]
 ) -> None:
-    until = time.monotonic() + CONSUMER_TIMEOUT
+    until = time.monotonic() + WALSENDER_TIMEOUT
     stopping = asyncio.ensure_future(guard.stop("fast", config.stop_limit or NO_LIMIT))
     try:
         while not (await asyncio.wait({stopping}, timeout=ARCHIVER_POLL))[0]:

@@ -24,7 +24,7 @@ from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_UNPROTECTED
 
 _TABLE_SYNC_SLOT = re.compile(r"pg_\d+_sync_\d+_\d+")
 """The short-lived slots that a subscription uses for the initial copy of its tables."""
-REPLAY_TIMEOUT = 5.0
+COPIES_REPLAY_TIMEOUT = 5.0
 UNREPORTED_BYTES = 16 << 20
 """Bytes of WAL that an old primary may have sent to consumers without reporting it."""
 
@@ -194,7 +194,7 @@ class LogicalSlots:
 async def drop_copies_beyond_wal(conn: sql.Connection, config: ServerConfig) -> None:
     """Drop a sealed standby's slot copies that start after its end of WAL. After the promotion they
     would look like slots whose consumers had read that far. Raises Refused, Unavailable."""
-    until = time.monotonic() + REPLAY_TIMEOUT
+    until = time.monotonic() + COPIES_REPLAY_TIMEOUT
     while True:
         ended = await status_queries.is_waiting_for_wal(conn) or time.monotonic() > until
         end = (await status_queries.observe(conn)).replay_lsn

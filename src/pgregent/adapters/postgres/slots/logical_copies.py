@@ -46,7 +46,7 @@ FEEDBACK_HOPS = 3
 its own upstream and the standby leader, which may stream from a standby of the first site."""
 INSTALL_TIMEOUT = 10.0
 """Seconds. Short, because an election may need this standby's vote."""
-POLL = 0.2
+FEEDBACK_POLL = 0.2
 
 log = logging.getLogger("pgregent")
 
@@ -376,7 +376,7 @@ async def _wait_for_feedback(config: ServerConfig, primary: sql.Connection) -> N
             return
         if until == float("inf") and (interval := await _feedback_interval(config)):
             until = time.monotonic() + FEEDBACK_HOPS * interval
-        await asyncio.sleep(POLL)
+        await asyncio.sleep(FEEDBACK_POLL)
 
 
 async def _feedback_interval(config: ServerConfig) -> float:

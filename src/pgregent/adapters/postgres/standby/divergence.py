@@ -25,7 +25,7 @@ from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
 
 CHECKS = 5
-CHECK_INTERVAL = 0.1
+AWAITED_CHECK_INTERVAL = 0.1
 """Check several times: between two segments, recovery that is reading has none open either."""
 END_OF_TIME = 1 << 64
 """The end of the newest timeline: greater than any LSN."""
@@ -141,7 +141,7 @@ async def awaited_removed_segment(
         if postmaster is None:
             return None
         awaited.add(await asyncio.to_thread(end_of_wal.awaited_segment, config, postmaster))
-        await asyncio.sleep(CHECK_INTERVAL)
+        await asyncio.sleep(AWAITED_CHECK_INTERVAL)
     number = awaited.pop()
     if awaited or number is None or postmaster != observer.postmaster or not observer.is_starting():
         return None

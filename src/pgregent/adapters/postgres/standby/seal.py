@@ -18,7 +18,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Unavailable
 
 TIMEOUT = 10.0
-POLL = 0.002
+SEAL_POLL = 0.002
 
 _IDLE = "RecoveryRetrieveRetryInterval"
 """Before this wait, recovery has withdrawn its request for a walreceiver. After it, recovery
@@ -53,7 +53,7 @@ async def wait_until_sealed(conn: sql.Connection, config: ServerConfig) -> None:
                 # Recovery stops it only after replaying all WAL, which a delay or query can block.
                 for row in await sql.fetch(conn, _WALRECEIVER):
                     _send_signal(row["pid"], signal.SIGTERM)
-                await asyncio.sleep(POLL)
+                await asyncio.sleep(SEAL_POLL)
     except OSError:
         raise Unavailable("postgres", f"walreceiver did not stop within {TIMEOUT:.0f} s") from None
 
@@ -83,7 +83,7 @@ async def _until_no_request_follows(conn: sql.Connection, config: ServerConfig) 
             # answers has served any earlier request.
             await read_first_message(config.local, config.superuser.user, timeout=TIMEOUT)
             return
-        await asyncio.sleep(POLL)
+        await asyncio.sleep(SEAL_POLL)
 
 
 def _send_signal(pid: int, number: signal.Signals) -> None:

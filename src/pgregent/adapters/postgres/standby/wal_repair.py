@@ -24,7 +24,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
 
-MAX_BYTES = 32 << 20
+MAX_REPAIR_BYTES = 32 << 20
 """How much WAL one repair compares."""
 KEPT_FILES = 4
 TIMEOUT = 5.0
@@ -39,7 +39,11 @@ async def repair(
     `until.timeline` and has replayed the same WAL up to `until.lsn`. Raises Refused,
     Unavailable."""
     size = await files(segment_size, config.data_dir)
-    first, end, fetched = start // PAGE * PAGE, min(until.lsn, start + MAX_BYTES), bytearray()
+    first, end, fetched = (
+        start // PAGE * PAGE,
+        min(until.lsn, start + MAX_REPAIR_BYTES),
+        bytearray(),
+    )
 
     def theirs(lsn: int, length: int) -> bytes:
         return bytes(fetched[lsn - first : lsn - first + length]) if lsn >= first else b""

@@ -5,13 +5,13 @@ from collections.abc import Callable
 from psycopg.sql import SQL, Identifier
 
 from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.process.tools import LONG_TIMEOUT_S
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.upgrade import facts, pgbackrest
 from pgregent.core.errors import Bug, Refused, Unavailable
 
 KEEPS_STATISTICS_SINCE = ANALYZE_ONLY_SINCE = 18
 _NAMED_FAILURES = 5
-_TIMEOUT_S = 7 * 86400.0
 _TABLES = """
 SELECT c.oid, nspname, relname, relkind, ARRAY(SELECT relid::oid FROM pg_partition_ancestors(c.oid))
        AS ancestors
@@ -84,7 +84,9 @@ async def _analyze(
                 continue
             if oid not in errors or row["relkind"] != "p":
                 try:
-                    await sql.fetch(conn, statement.format(Identifier(*table)), timeout=_TIMEOUT_S)
+                    await sql.fetch(
+                        conn, statement.format(Identifier(*table)), timeout=LONG_TIMEOUT_S
+                    )
                     errors[oid] = ""
                 except (Refused, Unavailable, Bug) as error:
                     if conn.closed:

@@ -17,7 +17,7 @@ from pgregent.core.errors import Refused
 CONFIRM_TIMEOUT_S = 15.0
 """pg_recvlogical, for one, confirms every 10 s."""
 KEPT_BY_PG_UPGRADE_SINCE = 17
-_POLL_S = 0.02
+_CONFIRM_POLL_S = 0.02
 _END_SESSIONS = (
     "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
     " WHERE backend_type = 'client backend' AND application_name <> %s"
@@ -58,8 +58,8 @@ async def drain(conn: sql.Connection) -> Drained:
             if not behind:
                 return Drained(slots, mark["xid"] + 1)
             why = f"no confirmation came through {', '.join(behind)}"
-            await asyncio.sleep(_POLL_S)
-        await asyncio.sleep(_POLL_S)
+            await asyncio.sleep(_CONFIRM_POLL_S)
+        await asyncio.sleep(_CONFIRM_POLL_S)
     raise Refused(
         f"the consumers of logical slots did not get all commits within {CONFIRM_TIMEOUT_S:g} s: "
         f"{why}; try again when they have caught up, or drop their slots"

@@ -13,7 +13,7 @@ from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Upgrade
 
-REPLAY_TIMEOUT_S = 2.0
+REPLAY_IDLE_S = 2.0
 """Seconds without replay after which a standby gives up, unless replay is merely slow."""
 _END_BLOCKERS = (
     "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
@@ -51,7 +51,7 @@ async def wait_for_replay(conn: sql.Connection, record_lsn: int) -> None:
     while (lsn := (await status_queries.observe(conn)).replay_lsn) <= record_lsn:
         ended = await facts.rows(conn, _END_BLOCKERS, sql.APPLICATION_NAME)
         if lsn > replayed or ended or await facts.rows(conn, _WILL_ARRIVE, record_lsn):
-            replayed, until = lsn, time.monotonic() + REPLAY_TIMEOUT_S
+            replayed, until = lsn, time.monotonic() + REPLAY_IDLE_S
         if time.monotonic() > until:
             raise Refused(f"replay has stopped at {format_lsn(lsn)}, before the end of WAL")
         await asyncio.sleep(0.02)
