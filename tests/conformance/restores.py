@@ -77,10 +77,10 @@ class Site:
     async def plan(self, **request: Any) -> RestorePlan:
         return await plan(self.config, RestoreRequest(**{**self.source, **request}))
 
-    async def refusal(self, **request: Any) -> str:
+    async def refusal(self, **request: Any) -> Refused:
         with pytest.raises(Refused) as refused:
             await self.plan(**request)
-        return str(refused.value)
+        return refused.value
 
     async def prepare(self, above: int = 0, **request: Any) -> Prepared:
         planned = await self.plan(**request)

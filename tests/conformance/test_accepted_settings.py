@@ -14,6 +14,7 @@ from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 from tests.conformance import pg
+from tests.conformance.refusals import refused
 from tests.ports import free_port
 
 pytestmark = pytest.mark.postgresql(15, 18)
@@ -70,7 +71,7 @@ async def test_a_parameter_that_postgresql_does_not_know(config: ServerConfig) -
     """It is ignored at startup, as in Patroni, but rejected in a configuration change."""
     unknown = replace(config, parameters={"stats_temp_dir": "/nowhere", "work_mem": "5MB"})
     await check_configuration(unknown)
-    with pytest.raises(Refused, match='unrecognized configuration parameter "stats_temp_dir"'):
+    with refused("would_not_start", "stats_temp_dir"):
         await check_configuration(unknown, config)
     await check_configuration(replace(unknown, parameters={"stats_temp_dir": "/x"}), unknown)
 

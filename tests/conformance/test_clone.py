@@ -15,9 +15,9 @@ from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.datadir import clone
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.errors import Refused
 from pgregent.core.synchronous_standbys import placeholder_names
 from tests.conformance import pg
+from tests.conformance.refusals import refused
 from tests.conformance.trio import RealTrio, label, real_trio
 
 pytestmark = pytest.mark.postgresql(14)
@@ -209,7 +209,7 @@ async def test_cloning_leaves_the_old_tablespace_intact(
     await conn.execute("CREATE TABLE old TABLESPACE cold AS SELECT 1 AS i")
     await sql.close(conn)
     content = sorted(there.rglob("*"))
-    with pytest.raises(Refused, match=r"members on one machine cannot share a tablespace"):
+    with refused("shared_tablespace"):
         await n3.prepare_clone(trio.upstream("n1"))
     assert sorted(there.rglob("*")) == content
 

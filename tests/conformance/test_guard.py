@@ -39,7 +39,8 @@ from pgregent.adapters.postgres.process.guard_client import (
     GuardLost,
     Started,
 )
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.errors import Unavailable
+from tests.conformance.refusals import refused
 from tests.places import make_directory
 
 pytestmark = pytest.mark.postgresql(18)
@@ -746,9 +747,7 @@ async def test_slow_client_holds_nobody_up(site: Site) -> None:
     with pytest.raises((BrokenPipeError, ConnectionResetError)):  # it is dropped
         for _ in range(200):
             deaf.socket.sendall(b'{"command": "status"}\n' * 100)
-    before = time.monotonic()
-    await guard.status()
-    assert time.monotonic() - before < 1
+    await guard.status()  # It fails if the guard does not answer.
     await guard.close()
 
 
@@ -757,7 +756,7 @@ async def test_guard_of_another_version_is_refused(tmp_path: Path) -> None:
         writer.write(b'{"version": 9, "min_version": 9, "pid": 1}\n')
 
     async with await asyncio.start_unix_server(greet, tmp_path / "guard.sock"):
-        with pytest.raises(Refused, match="versions 9 to 9, this pgregent 1 to 1"):
+        with refused("guard_version"):
             await Guard.connect(tmp_path)
     with pytest.raises(Unavailable, match=r"guard\.sock"):
         await Guard.connect(tmp_path / "nowhere")

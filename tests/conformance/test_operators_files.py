@@ -21,6 +21,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from tests.config.test_load import MINIMAL
 from tests.conformance import pg
+from tests.conformance.refusals import refused
 from tests.conformance.test_settings import (
     NOBODY,
     SMALL,
@@ -170,7 +171,7 @@ async def test_the_logging_collector_writes_where_it_can(
     wanted = {"logging_collector": "on", "log_destination": "csvlog", "log_directory": str(logs)}
     server = await members.add("n1", postgresql={"parameters": SMALL | wanted})
     await members.start_primary(server)
-    assert f"PostgreSQL cannot write to {logs}" in caplog.text
+    assert "log_directory" in caplog.text and str(logs) in caplog.text
     await server.stop(immediate=True)
     logs.parent.mkdir()
     logs.parent.chmod(0o777)
@@ -232,7 +233,7 @@ async def test_a_failed_clone_leaves_no_task(members: Members) -> None:  # noqa:
     n1, n2 = await members.add("n1"), await members.add("n2", postgresql=method)
     await members.start_primary(n1)
     before = asyncio.all_tasks()
-    with pytest.raises(Refused, match="did not restore a data directory"):
+    with refused("nothing_restored"):
         await n2.clone(upstream(n1))
     assert not asyncio.all_tasks() - before
 

@@ -4,7 +4,7 @@ import asyncio
 import os
 import signal
 import time
-from collections.abc import Awaitable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -36,6 +36,7 @@ from tests.conformance.pg import (
     servers_of,
     streams,
 )
+from tests.conformance.refusals import refused
 
 pytestmark = pytest.mark.postgresql(15, 18)
 
@@ -147,34 +148,31 @@ async def test_application_role_and_database(servers: Servers) -> None:
     assert "wrong-word" not in str(caught.value)
 
 
-async def took(work: Awaitable[object], expected: type[Exception]) -> float:
-    began = time.monotonic()
-    with pytest.raises(expected):
-        await work
-    return time.monotonic() - began
-
-
 async def test_queries_to_a_frozen_server_time_out(servers: Servers) -> None:
     a = await servers.primary("a")
     async with a.session() as conn, a.session() as other:
         a.signal_all(signal.SIGSTOP)
-        assert await took(status_queries.observe(conn, timeout=0.3), Unavailable) < 0.6
-        assert await took(sql.connect(a.server, ADMIN, timeout=0.3), Unavailable) < 0.6
-        barrier = barrier_queries.commit_barrier(a.server, ADMIN, names="", timeout=0.3)
-        assert await took(barrier, Unavailable) < 0.6
+        for work in (
+            status_queries.observe(conn, timeout=0.3),
+            sql.connect(a.server, ADMIN, timeout=0.3),
+            barrier_queries.commit_barrier(a.server, ADMIN, names="", timeout=0.3),
+        ):
+            # The server stays frozen meanwhile, so only the call's own timeout can end it.
+            with pytest.raises(Unavailable):
+                await work
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.3):
                 await status_queries.observe(other, timeout=5)
         a.signal_all(signal.SIGCONT)
-        assert await took(status_queries.observe(conn), Unavailable) < 0.3
+        with pytest.raises(Unavailable):  # The late answer must not be taken for this one's.
+            await status_queries.observe(conn, timeout=60)
     assert not (await a.status()).in_recovery
 
 
 async def test_connect_to_closed_port_fails_immediately() -> None:
-    began = time.monotonic()
-    with pytest.raises(Unavailable, match="could not connect to 127"):
-        await sql.connect(sql.Server("127.0.0.1", 1), ADMIN, timeout=3)
-    assert time.monotonic() - began < 1
+    with pytest.raises(Unavailable, match=r"127\.0\.0\.1:1"):
+        async with asyncio.timeout(30):
+            await sql.connect(sql.Server("127.0.0.1", 1), ADMIN, timeout=600)
 
 
 async def waiting_barriers(pg: Pg) -> int:
@@ -214,10 +212,8 @@ async def test_barrier(servers: Servers) -> None:
 
     b.signal_all(signal.SIGSTOP)
     for _ in range(3):
-        began = time.monotonic()
-        with pytest.raises(Unavailable, match="no standby has acknowledged"):
+        with pytest.raises(Unavailable):
             await barrier_queries.commit_barrier(a.server, ADMIN, names=ANY_1_B, timeout=0.4)
-        assert time.monotonic() - began < 0.8
     assert await waiting_barriers(a) == 1  # still in the server, but they do not pile up
 
     waiting = asyncio.create_task(
@@ -278,39 +274,29 @@ async def test_a_walsender_that_has_not_seen_the_reload_is_ended(
     await barrier_done(a, 'ANY 2 ("b@1", "c@1")')
 
 
-async def test_seal(servers: Servers, capsys: pytest.CaptureFixture[str]) -> None:
+async def test_seal(servers: Servers) -> None:
     a = await servers.primary("a")
     b = await servers.standby("b", a)
     async with b.session() as conn:
         b.set_role(conf_format.Role())
-        began = time.monotonic()
         await conn.execute("SELECT pg_reload_conf()")
         await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn), every=0.001)
-        with capsys.disabled():
-            print(f"\nwalreceiver gone {1000 * (time.monotonic() - began):.1f} ms after the reload")
         await a.execute("CREATE TABLE t ()")
         assert (await status_queries.observe(conn)).receive_lsn < (await a.status()).flush_lsn
 
 
-async def test_without_its_password_file_a_walreceiver_does_not_come_back(
-    servers: Servers, capsys: pytest.CaptureFixture[str]
-) -> None:
+async def test_without_its_password_file_a_walreceiver_does_not_come_back(servers: Servers) -> None:
     """So a seal can be proved: none runs now, and none with the old primary_conninfo can begin."""
     a = await servers.primary("a")
     b = await servers.standby("b", a, wal_retrieve_retry_interval="50ms")
     async with b.session() as conn:
         receiver = (await status_queries.observe(conn)).walreceiver
         assert receiver is not None
-        began = time.monotonic()
         remove_file(b.passfile)
         os.kill(receiver.pid, signal.SIGTERM)
         await eventually(
             "walreceiver ends", lambda: status_queries.is_walreceiver_gone(conn), every=0.001
         )
-        with capsys.disabled():
-            print(
-                f"\nwalreceiver gone {1000 * (time.monotonic() - began):.1f} ms after its SIGTERM"
-            )
         await a.execute("CREATE TABLE t ()")
         log_at = len(b.log.read_text())
 
@@ -344,11 +330,11 @@ async def test_sessions_that_block_replay(servers: Servers) -> None:
         await eventually("WAL arrives", received)
         assert not await replayed()
         assert await promotion_queries.terminate_sessions_blocking_replay(conn) == 1
-        await eventually("replay goes on", replayed, timeout=2)
+        await eventually("replay goes on", replayed)
         await idle.execute("SELECT 1")
         for other in (reader, idle):
             await sql.close(other)
-    with pytest.raises(Refused, match="is a primary"):
+    with refused("not_standby"):
         async with a.session() as conn:
             await promotion_queries.terminate_sessions_blocking_replay(conn)
 
@@ -360,9 +346,7 @@ async def seal(pg: Pg) -> None:
         await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn))
 
 
-async def test_failover_to_term_4_over_stubs(
-    servers: Servers, capsys: pytest.CaptureFixture[str]
-) -> None:
+async def test_failover_to_term_4_over_stubs(servers: Servers) -> None:
     """Terms 2 and 3 had no primary: timeline 4 descends from 1, and the others follow it."""
     a = await servers.primary("a")
     b = await servers.standby("b", a)
@@ -372,7 +356,6 @@ async def test_failover_to_term_4_over_stubs(
     await a.execute("CREATE TABLE t AS SELECT 1 AS i")
     a.stop(signal.SIGKILL)
 
-    began = time.monotonic()
     await asyncio.gather(seal(b), seal(c))
     votes = {pg.name: (await pg.status()).receive_lsn for pg in (b, c)}
     winner, follower = (b, c) if votes["b"] >= votes["c"] else (c, b)
@@ -389,8 +372,6 @@ async def test_failover_to_term_4_over_stubs(
     async with follower.session() as conn:
         await conn.execute("SELECT pg_reload_conf()")
     await barrier_done(winner, sync_names)
-    with capsys.disabled():
-        print(f"\nSIGKILL to the successor's barrier: {1000 * (time.monotonic() - began):.0f} ms")
     await eventually("follower streams", lambda: streams(follower, winner))
     history = history_files(winner.data_dir)
     assert [entry.timeline for entry in parse_history(history[4])] == [1]

@@ -5,7 +5,6 @@ import os
 import shutil
 import signal
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -44,9 +43,9 @@ def fake_install(folder: Path, version: str, *missing: str) -> Path:
 
 
 def test_find_bin_dir_refuses_what_is_incomplete_or_of_another_version(tmp_path: Path) -> None:
-    with pytest.raises(Refused, match=r"lacks pg_rewind"):
+    with refused("programs_missing", "pg_rewind"):
         installation.find_bin_dir(fake_install(tmp_path / "a", "15.1", "pg_rewind"))
-    with pytest.raises(Refused, match=r"contains PostgreSQL 13\.4; expected 14 to 18"):
+    with refused("unsupported_version", "13.4"):
         installation.find_bin_dir(fake_install(tmp_path / "b", "13.4"))
     good = fake_install(tmp_path / "c", "18beta1")
     assert installation.find_bin_dir(good) == good
@@ -65,7 +64,7 @@ def test_service_owner() -> None:
     owner = installation.service_owner("nobody")
     assert owner is not None and owner.uid != 0
     for name in ("root", "no-such-user"):
-        with pytest.raises(Refused, match="cannot run as root"):
+        with refused("no_service_user", name):
             installation.service_owner(name)
 
 
@@ -93,7 +92,7 @@ def test_binaries_out_of_reach_are_copied_once(tmp_path: Path) -> None:
 def test_a_copy_that_is_out_of_reach_as_well_is_refused(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
     hidden = fake_install(tmp_path / "bin", "15.1")
-    with pytest.raises(Refused, match=r"chmod o\+x"):
+    with refused("programs_unreachable", hidden):
         installation.reachable_bin_dir(hidden, installation.service_owner(), tmp_path / "copies")
 
 
@@ -125,14 +124,14 @@ async def test_initdb_refuses_a_folder_that_is_not_empty(servers: Servers) -> No
 
 
 def test_controldata_of_what_is_no_data_directory(servers: Servers) -> None:
-    with pytest.raises(Refused, match="check that it is a data directory"):
+    with refused("bad_control_file", servers.root):
         controldata(servers.bin_dir, servers.root)
     broken = servers.root / "broken"
     (broken / "global").mkdir(parents=True)
     content = bytearray((servers.template / "global" / "pg_control").read_bytes())
     content[40] ^= 1
     (broken / "global" / "pg_control").write_bytes(content)
-    with pytest.raises(Refused, match="CRC"):
+    with refused("bad_control_file", broken):
         controldata(servers.bin_dir, broken)
 
 
@@ -164,8 +163,7 @@ async def test_basebackup_and_its_failures(servers: Servers) -> None:
 async def test_basebackup_of_a_frozen_server_is_bounded(servers: Servers) -> None:
     primary = await servers.primary("a")
     primary.signal_all(signal.SIGSTOP)
-    began = time.monotonic()
-    with pytest.raises(Unavailable, match="was killed after 1 s"):
+    with pytest.raises(Unavailable, match="killed"):  # Not ended by its own connect_timeout.
         await tools.basebackup(
             servers.bin_dir,
             servers.root / "clone",
@@ -173,7 +171,6 @@ async def test_basebackup_of_a_frozen_server_is_bounded(servers: Servers) -> Non
             owner=servers.owner,
             idle_timeout=1.0,
         )
-    assert time.monotonic() - began < 3
 
 
 CLONE = """

@@ -23,6 +23,7 @@ from pgregent.adapters.postgres.wal.timelines import (
     write_stubs,
 )
 from pgregent.core.errors import Bug, Refused
+from tests.conformance.refusals import refused
 from tests.conformance.segments import SEGMENT_SIZE, fake_data_dir
 
 MB16 = SEGMENT_SIZE
@@ -90,7 +91,7 @@ def test_history_lineage_and_fork_point() -> None:
     assert fork_point(content, 2) is None
     assert is_stub(STUB) and not is_stub(content)
     for bad in (b"nonsense\n", b"4\t0/1\tx\n1\t0/2\ty\n"):
-        with pytest.raises(Refused, match="corrupt"):
+        with refused("bad_history"):
             parse_history(bad)
 
 
@@ -114,7 +115,7 @@ def test_stubs_above_the_newest_real_timeline_are_removed(data_dir: Path) -> Non
 
 
 def test_invalid_controldata_output_is_rejected() -> None:
-    with pytest.raises(Refused, match="could not parse pg_controldata output"):
+    with refused("bad_control_file"):
         parse_controldata("pg_control version number: 1300\n")
 
 

@@ -22,6 +22,7 @@ from pgregent.adapters.postgres.wal.timelines import STUB
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from tests.conformance import pg
+from tests.conformance.refusals import refused
 from tests.conformance.restores import ROWS, Site
 from tests.conformance.test_from_backup import servers
 from tests.conformance.test_wal_archive import write_program
@@ -131,7 +132,7 @@ async def test_restores_follow_failovers_earlier_restores_and_an_undo(cluster: C
         ({"lsn": "1/0"}, "after the end"),
         ({"name": "seven"}, "no restore point"),
     ):
-        assert why in await cluster.refusal(**target)
+        assert why in str(await cluster.refusal(**target))
     assert (await cluster.plan(time=after_5)).backup == f"{root}/backups/plain"
     assert (await cluster.plan(lsn=before_8)).backup == f"{root}/backups/tar"
     assert not cluster.leftovers()
@@ -219,7 +220,7 @@ async def test_recovery_never_ends_early_without_a_word(
         assert workspace.prepared(config) is None
 
     content = second.rename(root / "lost").read_bytes()
-    up_to_gap = (await cluster.refusal()).rpartition("--lsn ")[2]
+    up_to_gap = str(await cluster.refusal()).rpartition("--lsn ")[2]
     await assert_both_fail("gap|missing")
     assert await cluster.restored_rows(lsn=up_to_gap) == "1"
     second.mkdir()
@@ -258,18 +259,18 @@ async def test_a_restore_harms_nothing_on_the_member(
     cluster.insert(2)
     cluster.sql(f"CREATE TABLESPACE later LOCATION '{root}/space'")
     await cluster.archive_all()
-    assert "would overwrite" in await cluster.refusal()
+    assert (await cluster.refusal()).code == "tablespace_in_use"
     assert await cluster.plan(time=before)
     cluster.server.stop()
     config.data_dir.rename(root / "lost")
-    with pytest.raises(Refused, match="already had files"):
+    with refused("tablespace_in_use"):
         await cluster.prepare()
 
     free = shutil.disk_usage(root)._replace(free=1 << 20)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: free)
-    assert "make room" in await cluster.refusal()
+    assert (await cluster.refusal()).code == "no_space"
     monkeypatch.setattr(plan, "postgres_version", lambda *_: SimpleNamespace(major=17))
-    assert "PostgreSQL 18" in await cluster.refusal()
+    assert (await cluster.refusal()).code == "wrong_major_version"
 
     pid_file = root / "pid"
     hanging = ReplicaMethod("mine", ("sh", "-c", f"sleep 60 & echo $! > {pid_file}; wait"), False)

@@ -5,15 +5,13 @@ import os
 from pathlib import Path
 from typing import LiteralString
 
-import pytest
-
 from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.errors import Refused
 from pgregent.core.types.register import Position
 from tests.conformance import pg
+from tests.conformance.refusals import refused
 from tests.conformance.test_settings import NOBODY, SMALL, Members, members, shown, upstream
 from tests.conformance.trio import any_of, label
 
@@ -224,11 +222,11 @@ async def test_without_a_primary_an_unusable_backup_is_rejected(members: Members
     await tools.basebackup(members.bin_dir, backup, source, options=none, owner=members.owner)
     copy = {"command": f"sh -c 'cp -aT {backup} $PGDATA'", "no_params": True, "no_leader": True}
     n2 = await add(members, "n2", "false", create_replica_methods=["copy"], copy=copy)
-    for cluster, newest, why in (
-        ("7", 1, "from another cluster"),
-        (system_id, 0, "is on timeline 1"),
-        (system_id, 1, "restore_command did not find all WAL"),
+    for cluster, newest, code in (
+        ("7", 1, "other_cluster"),
+        (system_id, 0, "backup_too_new"),
+        (system_id, 1, "wal_missing"),
     ):
-        with pytest.raises(Refused, match=why):
+        with refused(code):
             await n2.restore_backup(cluster, newest)
         assert not (n2.config.data_dir / "PG_VERSION").exists()

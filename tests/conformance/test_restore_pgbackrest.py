@@ -40,7 +40,7 @@ async def test_pgbackrest_restores_and_then_finds_the_new_timeline(members: Memb
     file.chmod(0o644)
     await members.start_primary(server)
     await server.admit()
-    assert "missing stanza" in await site.refusal()
+    assert "missing stanza" in str(await site.refusal())
     await site.run("mkdir", root / "space")
     site.sql(f"CREATE TABLESPACE s LOCATION '{root}/space'", "CREATE TABLE t (t int) TABLESPACE s")
     await site.run(*call, "stanza-create")

@@ -40,6 +40,7 @@ from pgregent.adapters.postgres.wal.timelines import (
 from pgregent.core.errors import Refused
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING, ARCHIVE_GAP
 from tests.conformance import pg
+from tests.conformance.refusals import refused
 from tests.conformance.segments import fake_data_dir
 from tests.conformance.test_archiving import promote, switch_wal
 from tests.conformance.test_clone import NOBODY, configure, directory, follow, member, session
@@ -66,7 +67,7 @@ def test_names_of_segments(tmp_path: Path, size: int, name: str) -> None:
 def test_a_size_is_never_guessed(tmp_path: Path) -> None:
     with pytest.raises(Refused, match="could not read"):
         segment_size(tmp_path)
-    with pytest.raises(Refused, match="no WAL segment size"):
+    with refused("bad_control_file"):
         segment_size(fake_data_dir(tmp_path, 3 * MB))
 
 
@@ -105,7 +106,7 @@ def test_a_record_that_continues_in_a_missing_segment_is_erased(tmp_path: Path, 
 def test_a_file_that_is_not_the_segment_is_not_installed(tmp_path: Path) -> None:
     path = fake_data_dir(tmp_path, MB) / "pg_wal" / segment_name(1, 3, MB)
     path.write_bytes(b"old")
-    with pytest.raises(Refused, match="header of a WAL segment"), NewSegment(path, None) as new:
+    with refused("bad_segment"), NewSegment(path, None) as new:
         new.install(MB, None, archived=True)
     assert [*path.parent.iterdir()] == [path] and path.read_bytes() == b"old"
 

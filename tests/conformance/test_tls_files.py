@@ -3,11 +3,9 @@
 import os
 import stat
 
-import pytest
-
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.atomic_files import write_file
-from pgregent.core.errors import Refused
+from tests.conformance.refusals import refused
 from tests.conformance.test_liveness import primary, run
 from tests.conformance.test_settings import NOBODY, Members, members, upstream
 
@@ -49,5 +47,5 @@ async def test_clone_rejects_a_tablespace_inside_the_data_directory(
     inside.mkdir(mode=0o700)
     os.chown(inside, inside.parent.stat().st_uid, -1)
     await run(n1, f"CREATE TABLESPACE space LOCATION '{inside}'")
-    with pytest.raises(Refused, match="inside the data directory"):
+    with refused("inside_data_dir"):
         await n2.prepare_clone(upstream(n1))

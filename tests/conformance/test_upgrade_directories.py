@@ -12,6 +12,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Credentials
 from pgregent.adapters.postgres.upgrade import bundle, directories
 from pgregent.core.errors import Refused
+from tests.conformance.refusals import refused
 
 
 class KilledError(BaseException):
@@ -158,7 +159,7 @@ def test_a_standby_links_its_own_forks_on_its_own_disks(tmp_path: Path) -> None:
 
 
 def test_a_standby_without_a_table_is_not_upgraded(tmp_path: Path) -> None:
-    with pytest.raises(Refused, match="PG_15_1/5/7 is missing on this standby"):
+    with refused("relation_missing", "PG_15_1/5/7"):
         _unpacked(tmp_path, {"7_vm": "own"})
 
 

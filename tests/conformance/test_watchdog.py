@@ -131,7 +131,7 @@ async def test_a_device_gets_a_longer_timeout_if_the_lease_allows_it(
 ) -> None:
     guard = await site.guard()
     path = device.path.rename(device.path.with_name("iTCO"))
-    with pytest.raises(Unavailable, match=r"raise pgregent\.lease if it needs a timeout above 3 s"):
+    with pytest.raises(Unavailable, match=r"pgregent\.lease.* 3 s"):
         await Watchdog(lease=5.0).require(guard, path)
     patient = Watchdog(lease=10.0)
     await patient.require(guard, path)

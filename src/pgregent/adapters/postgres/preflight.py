@@ -76,7 +76,8 @@ def check_data_dir(data_dir: Path, bin_dir: Path, system_id: str) -> None:
     if system_id and (identifier := str(control.system_identifier)) != system_id:
         raise Refused(
             f"data_dir {data_dir}: found system identifier {identifier}, expected {system_id}: "
-            "the directory belongs to another cluster; correct data_dir, or move it away"
+            "the directory belongs to another cluster; correct data_dir, or move it away",
+            "other_cluster",
         )
 
 
@@ -196,13 +197,17 @@ async def check_values(config: ServerConfig) -> None:
     if result.code:
         # The line numbers are those of a temporary file.
         shown = re.sub(r" line \d+(, near [^;]*)?", "", result.text)
-        raise Refused(f"postgresql.parameters: PostgreSQL would not start: {shown}")
+        raise Refused(
+            f"postgresql.parameters: PostgreSQL would not start: {shown}", "would_not_start"
+        )
 
 
 async def check_start(config: ServerConfig) -> None:
     """Raise Refused if a trial start in a temporary data directory fails."""
     if found := await dry_run.find_start_error(config):
-        raise Refused(f"PostgreSQL would not start with this configuration: {found}")
+        raise Refused(
+            f"PostgreSQL would not start with this configuration: {found}", "would_not_start"
+        )
 
 
 def _startup_inputs(config: ServerConfig) -> tuple[object, ...]:
@@ -227,7 +232,9 @@ async def check_files(config: ServerConfig) -> None:
     if result.code:
         # PostgreSQL quotes the text near an error, which may be a secret.
         shown = re.sub(r", near [^;]*", "", result.text)
-        raise Refused(f"postgresql.custom_conf: PostgreSQL would not start: {shown}")
+        raise Refused(
+            f"postgresql.custom_conf: PostgreSQL would not start: {shown}", "would_not_start"
+        )
     # pg_rewind would run recovery in the directory that this parameter names.
     if result.data_directory not in ("", os.path.realpath(config.data_dir)):
         raise Refused(
@@ -254,7 +261,8 @@ def check_own_login(config: ServerConfig) -> None:
             raise Refused(
                 f"pg_hba: found no line `local all {user} {'…' if has_secret else 'peer'}`, "
                 "expected one, because postgresql.use_unix_socket is true: the agent could not "
-                "log in; add it"
+                "log in; add it",
+                "hba_rejects",
             )
         return
     host = config.tcp_host
@@ -269,7 +277,8 @@ def check_own_login(config: ServerConfig) -> None:
         qualifier = "" if has_secret else " without a password"
         raise Refused(
             f"pg_hba: no line allows the agent to connect to its own server at {host} as "
-            f"{user}{qualifier}: add the line `{line}`, before any reject line"
+            f"{user}{qualifier}: add the line `{line}`, before any reject line",
+            "hba_rejects",
         )
 
 
@@ -307,7 +316,8 @@ def check_members_login(config: ServerConfig) -> None:
             raise Refused(
                 f"pg_hba: {user} cannot connect from other hosts, so {why}: add the line "
                 f"`host {name} {user} ADDRESS scram-sha-256` with the members' network as ADDRESS, "
-                "before any reject line"
+                "before any reject line",
+                "hba_rejects",
             )
 
 

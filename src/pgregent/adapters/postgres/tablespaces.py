@@ -132,7 +132,8 @@ def _clone_wal_dir(config: ServerConfig) -> Path | None:
     ):
         raise Refused(
             f"basebackup: waldir {place} is inside the data directory that a clone replaces: "
-            "choose another directory"
+            "choose another directory",
+            "inside_data_dir",
         )
     if not place.parent.is_dir():
         raise Refused(f"basebackup: waldir: {place.parent} does not exist; mount or create it")
@@ -158,7 +159,8 @@ async def _map_tablespace(
         raise Refused(
             f"{upstream.name} has the tablespace {space.name} in {upstream_dir}, and this member "
             "would write to the same directory: members on one machine cannot share a "
-            "tablespace; give each member its own machine or mount, or drop the tablespace"
+            "tablespace; give each member its own machine or mount, or drop the tablespace",
+            "shared_tablespace",
         )
     # The name is short because pg_basebackup fails on a location of over 99 characters.
     return TablespaceMapping(space.location, local_dir / f"{CLONE_MARKER}{uuid.uuid4().hex[:8]}")
@@ -174,7 +176,8 @@ def _create_probe(
     if local_dir.resolve().is_relative_to(real_data_dir(config).resolve()):
         raise Refused(
             f"the tablespace {space.name} is in {local_dir}, inside the data directory that a "
-            "clone replaces: move its tables to a tablespace elsewhere, and drop it"
+            "clone replaces: move its tables to a tablespace elsewhere, and drop it",
+            "inside_data_dir",
         )
     if not local_dir.is_dir():
         raise Refused(

@@ -117,7 +117,8 @@ def check_backup(config: ServerConfig, data_dir: Path, system_id: int) -> tuple[
     if found != system_id:
         raise Refused(
             f"the backup is from another cluster: it has system identifier {found}, expected "
-            f"{system_id}"
+            f"{system_id}",
+            "other_cluster",
         )
     return start
 

@@ -84,7 +84,8 @@ async def run(
     if not (fresh / "PG_VERSION").exists():
         raise Refused(
             f"the command exited with code 0, but did not restore a data directory into {fresh}, "
-            "the path given in --datadir and $PGDATA"
+            "the path given in --datadir and $PGDATA",
+            "nothing_restored",
         )
     if fresh.stat().st_mode & 0o027:
         fresh.chmod(0o700)  # PostgreSQL would not start.

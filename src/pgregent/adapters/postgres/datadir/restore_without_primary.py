@@ -29,7 +29,8 @@ async def restore(config: ServerConfig, system_id: str, max_timeline: int) -> No
     )
     if timeline > max_timeline:
         raise Refused(
-            f"the backup is on timeline {timeline}, but the cluster is only on {max_timeline}"
+            f"the backup is on timeline {timeline}, but the cluster is only on {max_timeline}",
+            "backup_too_new",
         )
     size = segment_size(fresh)
     lineage = restore_command.Lineage(int(system_id), timeline, b"", size)
@@ -44,7 +45,10 @@ async def restore(config: ServerConfig, system_id: str, max_timeline: int) -> No
                 path = await restore_command.fetch(config, fresh, name)
                 await asyncio.to_thread(restore_command.install, config, path, name, lineage)
     if not await _reaches_consistency(config, fresh, lineage, start):
-        raise Refused("recovery_conf.restore_command did not find all WAL that the backup needs")
+        raise Refused(
+            "recovery_conf.restore_command did not find all WAL that the backup needs",
+            "wal_missing",
+        )
 
 
 async def _reaches_consistency(

@@ -30,12 +30,18 @@ def _choose(config: ServerConfig, source: str, major: int) -> Path | None:
         return None
     differs = f"{source} runs PostgreSQL {major}, but {config.bin_dir} has version {own}"
     if config.configured_bin_dir is not None:
-        raise Refused(f"{differs}: correct postgresql.bin_dir, and restart the agent")
+        raise Refused(
+            f"{differs}: correct postgresql.bin_dir, and restart the agent", "wrong_major_version"
+        )
     if (config.data_dir / "PG_VERSION").exists():
-        raise Refused(f"{differs}, like this member's data: move {config.data_dir} away")
+        raise Refused(
+            f"{differs}, like this member's data: move {config.data_dir} away",
+            "wrong_major_version",
+        )
     if (found := installation.find_major(major)) is None:
         raise Refused(
             f"{differs}: install PostgreSQL {major} and run `pgregent reload`, or set "
-            "postgresql.bin_dir and restart the agent"
+            "postgresql.bin_dir and restart the agent",
+            "wrong_major_version",
         )
     return found

@@ -294,7 +294,8 @@ class Guard:
             raise Refused(
                 f"the guard (pid {theirs['pid']}) supports protocol versions {oldest} to {newest}, "
                 f"this pgregent {MIN_VERSION} to {VERSION}: stop the server with the pgregent that "
-                "started it"
+                "started it",
+                "guard_version",
             )
         self.pid, self.can_suspend = theirs["pid"], theirs.get("can_suspend") is True
 

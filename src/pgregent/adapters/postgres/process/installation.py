@@ -63,7 +63,8 @@ def service_owner(user: str | None = None) -> Owner | None:
     if found is None or found.pw_uid == 0:
         raise Refused(
             f"PostgreSQL cannot run as root, and there is no other user {' or '.join(names)}; "
-            "specify an existing unprivileged user"
+            "specify an existing unprivileged user",
+            "no_service_user",
         )
     return Owner(found.pw_uid, found.pw_gid)
 
@@ -140,19 +141,22 @@ def _check_bin_dir(bin_dir: Path) -> None:
     if missing:
         raise Refused(
             f"{bin_dir} lacks {', '.join(missing)}; install the PostgreSQL server package, or "
-            "specify another bin directory."
+            "specify another bin directory.",
+            "programs_missing",
         )
     version = postgres_version(bin_dir)
     if not MAJOR_MIN <= version.major <= MAJOR_MAX:
         raise Refused(
             f"{bin_dir} contains PostgreSQL {version}; expected {MAJOR_MIN} to {MAJOR_MAX}: "
-            "install one of these or specify another bin directory."
+            "install one of these or specify another bin directory.",
+            "unsupported_version",
         )
     if version.minor < MINOR_MIN.get(version.major, 0):
         raise Refused(
             f"{bin_dir} contains PostgreSQL {version}; expected {version.major}."
             f"{MINOR_MIN[version.major]} or newer, since older ones can acknowledge a commit "
-            "without any standby just after a start: upgrade the server package."
+            "without any standby just after a start: upgrade the server package.",
+            "unsupported_version",
         )
 
 
@@ -177,7 +181,10 @@ def check_new_bin_dir(bin_dir: Path, owner: Owner | None) -> Version:
                 )
     _check_bin_dir(bin_dir)
     if owner is not None and not _can_run_as(bin_dir, owner):
-        raise Refused(f"user id {owner.uid} cannot run the programs in {bin_dir}; see their modes")
+        raise Refused(
+            f"user id {owner.uid} cannot run the programs in {bin_dir}; see their modes",
+            "programs_unreachable",
+        )
     return postgres_version(bin_dir)
 
 
@@ -213,7 +220,8 @@ def reachable_bin_dir(bin_dir: Path, owner: Owner | None, copy_to: Path) -> Path
     if not _can_run_as(copied, owner):
         raise Refused(
             f"user id {owner.uid} can run neither {bin_dir} nor its copy {copied}: allow others "
-            f"to enter the directories above {copy_to} (chmod o+x), or remove a broken copy"
+            f"to enter the directories above {copy_to} (chmod o+x), or remove a broken copy",
+            "programs_unreachable",
         )
     return copied
 

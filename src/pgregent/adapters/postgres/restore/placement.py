@@ -66,7 +66,8 @@ def check_space(
         if (free := shutil.disk_usage(place).free) < (size := needed[place.stat().st_dev]):
             raise Refused(
                 f"the restore needs {size_text(size)} on the disk of {place}, next to the present "
-                f"data, and {size_text(free)} are free: make room, or choose another member"
+                f"data, and {size_text(free)} are free: make room, or choose another member",
+                "no_space",
             )
 
 
@@ -81,7 +82,8 @@ def only_empty_new_tablespaces(place: Path) -> Generator[None]:
         if link.is_symlink() and link.stat().st_mtime < began:
             raise Refused(
                 f"recovery created a tablespace in {link.resolve()}, which already had files, "
-                "perhaps of an earlier attempt: move them away, and repeat the restore"
+                "perhaps of an earlier attempt: move them away, and repeat the restore",
+                "tablespace_in_use",
             )
 
 

@@ -100,7 +100,8 @@ async def _newest(
     if earlier[-1].major != major:
         raise Refused(
             f"the backup {earlier[-1].label} is of PostgreSQL {earlier[-1].major}, but "
-            f"{config.name} runs {major}: restore it in a cluster of that version"
+            f"{config.name} runs {major}: restore it in a cluster of that version",
+            "wrong_major_version",
         )
     return earlier[-1]
 
@@ -265,5 +266,6 @@ class _Planner:
                     f"a tablespace was created in {location} after the backup {backup.label}, and "
                     f"recovery would overwrite the files that {self.config.name} has there: "
                     "restore on a member that has none, or to a target before "
-                    f"--lsn {format_lsn(created)}"
+                    f"--lsn {format_lsn(created)}",
+                    "tablespace_in_use",
                 )

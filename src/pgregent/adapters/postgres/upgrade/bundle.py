@@ -119,7 +119,9 @@ def unpack(
                     for suffix in own[old_name]:
                         os.link(f"{old}/{old_name}{suffix}", f"{_inside(new, name)}{suffix}")
                 case ["link", _, str(old_name)]:
-                    raise Refused(f"{old / old_name} is missing on this standby")
+                    raise Refused(
+                        f"{old / old_name} is missing on this standby", "relation_missing"
+                    )
                 case ["file", str(name), int(size)] if _is_wanted(name, slots):
                     with create_file(_inside(new, name), config.owner, mode) as file:
                         _copy(bundle, file, size)

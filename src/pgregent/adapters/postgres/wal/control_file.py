@@ -60,7 +60,8 @@ def controldata(bin_dir: Path, data_dir: Path) -> ControlData:
         raise Refused(
             f"pg_controldata could not read {data_dir}: "
             f"{done.stderr.strip() or 'wrong CRC checksum'}; check that it is a data directory of "
-            "this PostgreSQL version"
+            "this PostgreSQL version",
+            "bad_control_file",
         )
     return parse_controldata(done.stdout)
 
@@ -134,7 +135,7 @@ def parse_controldata(text: str) -> ControlData:
         )
     except (KeyError, ValueError) as error:
         reason = f"could not parse pg_controldata output at {error}; expected PostgreSQL 14 to 18"
-        raise Refused(reason) from error
+        raise Refused(reason, "bad_control_file") from error
 
 
 def backup_start(data_dir: Path) -> tuple[int, int]:

@@ -104,12 +104,14 @@ def check_segment(file: BinaryIO, name: str, system_id: int | None) -> PageHeade
     if length >= LONG_HEADER and (size not in SEGMENT_SIZES or not header.system_id):
         raise Refused(
             f"{file.name} does not begin with the header of a WAL segment; check whether it is "
-            "compressed, overwritten, or from a machine with another byte order"
+            "compressed, overwritten, or from a machine with another byte order",
+            "bad_segment",
         )
     if length >= LONG_HEADER and system_id not in (None, header.system_id):
         raise Refused(
             f"{file.name} belongs to another cluster: it has system identifier {header.system_id}, "
-            f"expected {system_id}; find out what put it there"
+            f"expected {system_id}; find out what put it there",
+            "other_cluster",
         )
     if length < LONG_HEADER or length != size:
         raise Refused(

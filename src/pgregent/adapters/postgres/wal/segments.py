@@ -26,7 +26,8 @@ def segment_size(data_dir: Path) -> int:
     size: int = _SIZES.unpack_from(sizes)[0] if len(sizes) >= _SIZES.size else 0
     if size not in SEGMENT_SIZES:
         raise Refused(
-            f"{path} has no WAL segment size: it is damaged or not of PostgreSQL 14 to 18"
+            f"{path} has no WAL segment size: it is damaged or not of PostgreSQL 14 to 18",
+            "bad_control_file",
         )
     return size
 

@@ -72,7 +72,10 @@ def parse_history(content: bytes) -> tuple[HistoryEntry, ...]:
             continue
         found = _ENTRY.fullmatch(line)
         if found is None or (entries and int(found[1]) <= entries[-1].timeline):
-            raise Refused(f"corrupt timeline history line {line!r}; copy the file from a member")
+            raise Refused(
+                f"corrupt timeline history line {line!r}; copy the file from a member",
+                "bad_history",
+            )
         entries.append(HistoryEntry(int(found[1]), segments.parse_lsn(found[2])))
     return tuple(entries)
 
