@@ -20,15 +20,13 @@ from pgregent.adapters.postgres.conf.conf_files import RoleSettings
 from pgregent.adapters.postgres.datadir import diverged_wal, rewind, roles, source_version
 from pgregent.adapters.postgres.datadir.replacement import Replacement
 from pgregent.adapters.postgres.live_config import RELOAD_TIMEOUT, LiveConfig
-from pgregent.adapters.postgres.monitor import disks, end_of_wal, server_log
-from pgregent.adapters.postgres.monitor.locales import LocaleMonitor
+from pgregent.adapters.postgres.monitor import end_of_wal, server_log
+from pgregent.adapters.postgres.monitor.health import HealthChecks
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.probe import probe
-from pgregent.adapters.postgres.monitor.safety_settings import SettingsMonitor
 from pgregent.adapters.postgres.monitor.server_certificates import ServerCertificates
 from pgregent.adapters.postgres.monitor.stalled_replay import ReplayMonitor
 from pgregent.adapters.postgres.monitor.upstream_login import UpstreamLogin
-from pgregent.adapters.postgres.monitor.wraparound import WraparoundMonitor
 from pgregent.adapters.postgres.passwords import PasswordChange
 from pgregent.adapters.postgres.preflight import (
     current_custom_conf,
@@ -54,8 +52,7 @@ from pgregent.core.divergence import diverged_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Promoted, Sealed
 from pgregent.core.synchronous_standbys import placeholder_names
-from pgregent.core.types.observation import PgState, Postgres, Problem
-from pgregent.core.types.problem_kinds import MEMBER_UNFIT
+from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import Position, Restore
 from pgregent.ports.postgres import FOLLOWED, Answer, Donor, OnExit, Upstream
 
@@ -102,13 +99,10 @@ class LocalServer:
         self._replacement = Replacement(self._files, on_set_aside)
         self._background = BackgroundTasks(self._observer, self._files)
         self._archiving = Archiving(self._observer, self._files)
-        self._settings = SettingsMonitor(self._observer, self._files, self._supervisor.reload)
-        self._locales = LocaleMonitor(self._observer)
-        self._wraparound = WraparoundMonitor(self._observer)
+        self._health = HealthChecks(self._observer, self._files, self._supervisor.reload)
         self.certificates = ServerCertificates(self._observer, self._supervisor.reload)
         self.passwords = PasswordChange(self._config, self._use_role, self._observer, self._files)
         self._upstream_login = UpstreamLogin()
-        self._disks = disks.DiskMonitor()
         self._primary: Upstream | None = None
         """The primary, as of the last `keep_slots` call."""
         self.request_restart: Callable[[str], None] = lambda why: None
@@ -141,9 +135,7 @@ class LocalServer:
         observed = await self._observer.observe()
         if observed.state is PgState.PRIMARY and observed.position is not None:
             await self._correct_history(observed.position.timeline)
-        self._settings.start_due_tasks(observed, self._live.role.names)
-        self._locales.start_due_task(observed)
-        self._wraparound.start_due_task(observed)
+        self._health.start_due_tasks(observed, self._live.role.names)
         self.certificates.start_due_task(self.config, observed)
         self.passwords.start_due_task(observed)
         self._upstream_login.start_due_task(self.config, observed, self._live.role.upstream)
@@ -181,18 +173,10 @@ class LocalServer:
         present = (*self._archiving.problems, *self._background.problems, *observed.problems)
         present += (*self._observer.problems, *self._background.failing_work)
         present += self.passwords.problems
-        data, fault = self.config.data_dir, None
-        unfit = self._supervisor.watchdog.attempts.report or disks.full_disk_message(
-            data, data / "pg_wal"
-        )
-        present += (*self._settings.problems, *([Problem(MEMBER_UNFIT, unfit)] if unfit else []))
-        if observed.state in (PgState.PRIMARY, PgState.STANDBY) and not self._supervisor.closing:
-            fault = self._observer.session_fault or self._disks.check(self.config, observed)
-            fault = fault or self._observer.login_hang
-        else:
-            self._disks.close()
-        monitored = (*self._locales.problems, *self._wraparound.problems, *self._disks.problems)
-        return replace(observed, problems=(*present, *monitored, *past), fault=fault)
+        observed, supervisor = replace(observed, problems=present), self._supervisor
+        watchdog_error = supervisor.watchdog.attempts.report
+        observed = self._health.with_findings(observed, watchdog_error, closing=supervisor.closing)
+        return replace(observed, problems=(*observed.problems, *past))
 
     def _root_upstream(self) -> Upstream | None:
         """Return the primary, even for a cascading standby; in a standby cluster, the upstream."""
@@ -288,13 +272,10 @@ class LocalServer:
         self._background.cancel_all()
         self._archiving.stop()
         self._replay.reset()
-        self._settings.cancel_all()
-        self._locales.cancel()
-        self._wraparound.cancel()
+        self._health.close()
         self.certificates.cancel()
         self.passwords.cancel()
         self._upstream_login.cancel()
-        self._disks.close()
         await self._observer.close()
         await self.slots.logical_copies.close()
         await self._replacement.close()

@@ -1,0 +1,53 @@
+"""Runs the checks of a server that only lead to problems and faults in its observation."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+
+from pgregent.adapters.postgres.asyncio_tasks import FileRunner
+from pgregent.adapters.postgres.monitor import disks
+from pgregent.adapters.postgres.monitor.locales import LocaleMonitor
+from pgregent.adapters.postgres.monitor.observer import Observer
+from pgregent.adapters.postgres.monitor.safety_settings import SettingsMonitor
+from pgregent.adapters.postgres.monitor.wraparound import WraparoundMonitor
+from pgregent.core.types.observation import PgState, Postgres, Problem
+from pgregent.core.types.problem_kinds import MEMBER_UNFIT
+
+
+class HealthChecks:
+    """Checks the settings, locales, transaction IDs and disks. `reload` reloads the server."""
+
+    def __init__(
+        self, observer: Observer, files: FileRunner, reload: Callable[[], Awaitable[None]]
+    ) -> None:
+        self._observer = observer
+        self._settings = SettingsMonitor(observer, files, reload)
+        self._locales = LocaleMonitor(observer)
+        self._wraparound = WraparoundMonitor(observer)
+        self._disks = disks.DiskMonitor()
+
+    def start_due_tasks(self, seen: Postgres, names: str) -> None:
+        """`names` is the synchronous_standby_names last written."""
+        self._settings.start_due_tasks(seen, names)
+        self._locales.start_due_task(seen)
+        self._wraparound.start_due_task(seen)
+
+    def with_findings(self, seen: Postgres, watchdog_error: str, *, closing: bool) -> Postgres:
+        """Return `seen` with its fault, and with further problems. Blocks."""
+        observer, config, fault = self._observer, self._observer.config, None
+        unfit = watchdog_error or disks.full_disk_message(
+            config.data_dir, config.data_dir / "pg_wal"
+        )
+        found = (*self._settings.problems, *([Problem(MEMBER_UNFIT, unfit)] if unfit else []))
+        if seen.state in (PgState.PRIMARY, PgState.STANDBY) and not closing:
+            fault = observer.session_fault or self._disks.check(config, seen) or observer.login_hang
+        else:
+            self._disks.close()
+        found += (*self._locales.problems, *self._wraparound.problems, *self._disks.problems)
+        return replace(seen, problems=(*seen.problems, *found), fault=fault)
+
+    def close(self) -> None:
+        """Stop all checks, because the agent stops."""
+        self._settings.cancel_all()
+        self._locales.cancel()
+        self._wraparound.cancel()
+        self._disks.close()
