@@ -13,12 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.adapters.postgres import sql, state_files, tablespaces
-from pgregent.adapters.postgres.atomic_files import (
-    fsync_dir,
-    make_dir,
-    remove_file,
-    write_file,
-)
+from pgregent.adapters.postgres.atomic_files import fsync_dir, make_dir, remove_file, write_file
 from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
 from pgregent.adapters.postgres.datadir import replica_method
 from pgregent.adapters.postgres.process import tools

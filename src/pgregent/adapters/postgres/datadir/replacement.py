@@ -10,12 +10,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.asyncio_tasks import FileRunner
-from pgregent.adapters.postgres.datadir import (
-    clone,
-    initdb,
-    restore_without_primary,
-    swap,
-)
+from pgregent.adapters.postgres.datadir import clone, initdb, restore_without_primary, swap
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.ports.postgres import Donor, Upstream
 

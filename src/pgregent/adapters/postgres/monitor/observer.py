@@ -28,9 +28,7 @@ from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import ControlFile
-from pgregent.adapters.postgres.wal.records import (
-    recent_record_end,
-)
+from pgregent.adapters.postgres.wal.records import recent_record_end
 from pgregent.adapters.postgres.wal.timelines import newest_history
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Fault, PgState, Postgres, Problem

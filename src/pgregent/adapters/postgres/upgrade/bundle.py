@@ -16,11 +16,7 @@ from collections.abc import Container, Iterator
 from pathlib import Path, PurePosixPath
 from typing import IO
 
-from pgregent.adapters.postgres.atomic_files import (
-    create_file,
-    file_errors,
-    file_mode,
-)
+from pgregent.adapters.postgres.atomic_files import create_file, file_errors, file_mode
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.upgrade import directories
 from pgregent.core.errors import Refused
