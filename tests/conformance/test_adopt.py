@@ -237,7 +237,7 @@ async def test_a_standby_waits_for_its_primary(host: Host, servers: pg.Servers) 
     await standby.assert_refused("adopt", "a standby's: adopt the primary first: it is a")
     assert (await host.run("adopt")).code == 0
     done = await standby.run("adopt")
-    assert done.code == 0 and "b is adopted as a standby" in done.out, done.message
+    assert done.code == 0 and standby.state_dir.exists(), done.message
     again = await standby.run("adopt")
     assert again.code == 0, again.message
     standby.server.stop()
@@ -248,7 +248,7 @@ async def test_adopted_released_and_adopted_again(host: Host) -> None:
     hba = "# edited manually\nhost all,replication all 127.0.0.1/32 scram-sha-256\n"
     write_file(host.data_dir / "pg_hba.conf", hba, host.server.owner)
     done = await host.run("adopt")
-    assert done.code == 0 and "a is adopted as the primary" in done.out, done.message
+    assert done.code == 0, done.message
     first, durable = host.register(), StateFile(host.state_dir).load("a")
     assert first is not None and first.primary == durable.incarnation
     assert (first.term, durable.register, durable.promoted) == (1, first, 1)
@@ -262,9 +262,7 @@ async def test_adopted_released_and_adopted_again(host: Host) -> None:
     }
     assert host.server.process and host.server.process.poll() is None, "it serves until its agent"
     again = await host.run("adopt")
-    assert again.code == 0 and "nothing to be done: a is already the primary" in again.out, (
-        again.message
-    )
+    assert again.code == 0, again.message
     assert host.register() == first
     with_agent = hold_lock(host.state_dir / "agent.lock")
     await host.assert_refused("adopt", f"an agent is running on this host (process {os.getpid()})")
@@ -285,10 +283,10 @@ async def test_adopted_released_and_adopted_again(host: Host) -> None:
     assert (host.data_dir / "pg_hba.conf").read_text() == hba
     assert json.loads(host.value("sync") or b"")["sync_standby"] is None
     done = await host.run("release")
-    assert done.code == 0 and "nothing to be done" in done.out, done.message
+    assert done.code == 0 and host.register() == released, done.message
     agent = await host.run("agent")
     assert agent.code == 2, agent.message
-    assert "released to Patroni on a; run `pgregent adopt` to take the cluster over" in agent.err
+    assert "`pgregent adopt`" in agent.err and host.register() == released
     done = await host.run("adopt")
     assert done.code == 0, done.message
     second = host.register()

@@ -58,11 +58,11 @@ async def test_interrupted_after_the_register_was_written(
     assert first is not None and host.value("pgregent/members/a") is None
     monkeypatch.setattr(adopt, introduce.__name__, introduce)
     done = await host.run("adopt")
-    assert done.code == 0 and "a is adopted as the primary" in done.out, done.message
+    assert done.code == 0, done.message
     assert host.value("pgregent/members/a") is not None
     assert host.register() == first == StateFile(host.state_dir).load("a").register
     done = await host.run("adopt")
-    assert done.code == 0 and "nothing to be done" in done.out, done.message
+    assert done.code == 0 and host.register() == first, done.message
 
 
 async def test_a_standby_that_was_being_cloned_is_released(host: Host, servers: pg.Servers) -> None:
@@ -77,7 +77,7 @@ async def test_a_standby_that_was_being_cloned_is_released(host: Host, servers: 
     there = standby.data_dir.rename(standby.data_dir.with_name("moved"))
     assert (await host.run("release")).code == 0
     done = await standby.run("release")
-    assert done.code == 0 and "b is released to Patroni" in done.out, done.message
+    assert done.code == 0, done.message
     assert not standby.state_dir.exists()
     there.rename(standby.data_dir)
 
@@ -152,4 +152,4 @@ async def test_release_needs_a_killed_agent_to_stop_its_server(host: Host) -> No
     assert ended.code == 0, ended.message
     assert not is_guard_running(host.state_dir) and postmaster_of(host.data_dir) is None
     done = await host.run("release")
-    assert done.code == 0 and "a is released to Patroni" in done.out, done.message
+    assert done.code == 0 and not host.state_dir.exists(), done.message

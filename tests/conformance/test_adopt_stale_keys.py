@@ -25,7 +25,7 @@ async def test_adopted_once_all_patronis_are_stopped(host: Host) -> None:
         host.put(leader="a", members__a=key(free_port()), members__b=key(port))
         await host.assert_refused("adopt", "Patroni still runs in this scope: found the keys of b;")
     done = await host.run("adopt")
-    assert done.code == 0 and "a is adopted as the primary" in done.out, done.message
+    assert done.code == 0 and host.register() is not None, done.message
     assert [host.value(k) for k in ("leader", "members/a", "members/b")] == [None] * 3
 
 

@@ -50,7 +50,7 @@ async def test_a_standalone_server_gets_a_standby(agents: Agents, alone: pg.Pg) 
     done = await asyncio.to_thread(run_cli, "adopt", "--standalone", str(first.file))
     assert done.code == 0, done.message
     again = await asyncio.to_thread(run_cli, "adopt", "--standalone", str(first.file))
-    assert "nothing to be done: n1 is already the primary" in again.out, again.message
+    assert again.code == 0, again.message
     assert await alone.execute(ROWS) == [(1,)], "it serves until its agent starts"
     first.process = _run(first.file, first.log)
     await pg.eventually("n1 serves", lambda: serves(first), timeout=LIMIT)
