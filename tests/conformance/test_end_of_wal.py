@@ -62,13 +62,13 @@ async def test_vote_includes_wal_replayed_between_two_polls(
     assert seen.position is None and 0 < seen.replay_lsn < end.lsn
     waits = status_queries.is_waiting_for_wal
 
-    async def goes_on_first(conn: sql.Connection, *, timeout: float = 1.0) -> bool:
+    async def goes_on_first(conn: sql.Connection) -> bool:
         base = n2.config.data_dir / BASE_CONF
         base.write_text(base.read_text().replace(DELAY, ""))
         await conn.execute("SELECT pg_reload_conf()")
 
         async def done() -> bool:
-            return await waits(conn, timeout=timeout)
+            return await waits(conn)
 
         return await trio.eventually("recovery has read all", done)
 

@@ -565,9 +565,7 @@ def overwrite_tail(path: Path) -> None:
 
 async def promote_manually(pg: Pg, timeline: int) -> None:
     async with pg.session() as conn:
-        assert await promotion_queries.promote(conn, timeout=10) == promotion_queries.Promoted(
-            timeline
-        )
+        assert await promotion_queries.promote(conn, timeout=10) == timeline
 
 
 def plain(folder: Path, copy: str = "cp %p {}") -> str:
