@@ -32,7 +32,7 @@ def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("COMPARE_AFTER", "COMPARE_EVERY"):
         monkeypatch.setattr(background, name, 0.1)
     monkeypatch.setattr(catch_up_from_archive, "RETRY_S", 0.1)
-    monkeypatch.setattr("pgregent.core.divergence.ARCHIVE_TIMEOUT", 0.5)
+    monkeypatch.setattr("pgregent.core.divergence.LONG_WAIT", 0.5)
 
 
 async def first_site(members: Members) -> LocalServer:
