@@ -356,6 +356,7 @@ async def test_a_superuser_without_a_password_logs_in_only_on_its_own_host(
     await primary.initdb()
     await primary.start("", "", None, False, members.deadline)
     await primary.ensure_roles()
+    await primary.keep_slots(("n2",))
     await members.start_standby(standby, primary)
     await standby.stop(immediate=False)
     await standby.rewind(upstream(primary))
@@ -375,6 +376,7 @@ async def test_sockets_and_modes_are_as_postgresql_has_them(members: Members) ->
     await primary.ensure_roles()
     assert await shown(primary, "SHOW unix_socket_directories") == [(own,)]
     await sql.close(await sql.connect(sql.Server(own, port), pg.ADMIN, timeout=5))
+    await primary.keep_slots(("n2",))
     await members.start_standby(standby, primary)
     for server in (primary, standby):
         folder = server.config.data_dir
