@@ -39,7 +39,7 @@ def test_a_member_is_removed_and_rejoins(pair: Pair) -> None:
     refused = pair.cli_of(primary, "remove", gone, "--force")
     assert refused.code == 2 and "stop" in refused.err, refused.message
     refused = pair.cli_of(primary, "remove", primary, "--force")
-    assert refused.code == 2 and f"{primary} is the primary" in refused.err, refused.message
+    assert refused.code == 2 and "[is_primary]" in refused.err, refused.message
 
     pair.stop_agents([gone])
     done = [refused]
@@ -63,7 +63,7 @@ def test_failover_with_accepted_loss(pair: Pair) -> None:
     (new,) = pair.standbys()
     execute(pair, old, "CREATE TABLE kept (n int)")
     refused = pair.cli_of(new, "failover", "--candidate", new, "--accept-loss", "--force")
-    assert refused.code == 2 and f"the agent of {old} is running" in refused.err, refused.message
+    assert refused.code == 2 and "[better_candidate]" in refused.err, refused.message
 
     kill_node(pair, new)
     # It returns when the primary has gone on alone.

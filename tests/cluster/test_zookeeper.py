@@ -142,7 +142,7 @@ def test_zookeeper_stopped_while_clients_write(trials: Trials[Pair]) -> None:
             alone = "no standby could take over"
             wait_for("it is noticed", lambda: alone in explained(pair), timeout=30, every=0.5)
             refused = pair.cli("switchover", "--force")
-            assert (refused.code, "the DCS is unavailable" in refused.err) == (2, True)
+            assert (refused.code, "[dcs_unavailable]" in refused.err) == (2, True)
             # The fault is this long: not a wait for anything.
             time.sleep(max(0.0, stopped + ZOOKEEPER_OUTAGE - time.monotonic()))
             pair.zookeeper.start()

@@ -10,6 +10,7 @@ from pgregent.core.operations.accepted_loss import (
     unsatisfied_sync_sets,
     why_no_loss,
 )
+from pgregent.core.reasons import code_of
 from pgregent.core.state import State
 from pgregent.core.types.register import Position
 
@@ -20,7 +21,8 @@ def estimate_loss(state: State) -> dict[str, Any] | None:
     if register is None or register.term == 0:
         return None
     return {
-        "refusal": why_no_loss(state),
+        "refusal": (refusal := why_no_loss(state)),
+        "refusal_code": code_of(refusal),
         "under_way": state.operations.accepted_loss is not None,
         "given_up": state.operations.last.accepted_loss_failure,
         **_position(own),

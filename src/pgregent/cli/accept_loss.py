@@ -34,7 +34,7 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
             f"{candidate} has not joined a cluster, or its pgregent version lacks --accept-loss"
         )
     if loss["refusal"]:
-        raise Refused(f"{candidate}: {loss['refusal']}")
+        raise Refused(f"{candidate}: {loss['refusal']}", loss.get("refusal_code", ""))
     _print_possible_loss(candidate, loss)
     missing = [str(member["name"]) for member in loss["missing"]]
     names = " and ".join(missing)

@@ -28,7 +28,10 @@ def command(target: Target, name: str, *, force: bool) -> None:
     statuses = poll_agents_or_fail(target)
     primary = statuses.primary
     if primary is None and statuses.standby_leader is not None:
-        raise Refused(f"cannot remove members from a standby cluster; just stop {name}'s agent")
+        raise Refused(
+            f"cannot remove members from a standby cluster; just stop {name}'s agent",
+            "standby_cluster",
+        )
     status = statuses.by_node.get(primary) if primary is not None else None
     if primary is None or status is None:
         raise Unavailable("primary", "no answer, and only the primary can remove members")

@@ -20,6 +20,7 @@ from pgregent.api.signed.route import require_fields, signed_route
 from pgregent.api.status import require_same_run
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import AbortUpgrade, Event, FinishUpgrade, RollBackUpgrade, StartUpgrade
+from pgregent.core.reasons import not_possible
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING
 from pgregent.core.upgrade.primary import upgrade_refusal
 from pgregent.core.upgrade.rollback import rollback_refusal
@@ -137,7 +138,7 @@ class SignedUpgrade:
         config, bin_dir, state = self._server.config, Path(body["bin_dir"]), self._node.state
         require_same_run(state, body["started_at"])
         if not state.running or (state.register and state.register.pending_upgrade):
-            raise Refused(f"not possible in this state: {state.why}")
+            raise Refused(not_possible(state.why))
         version = await asyncio.to_thread(check_new_bin_dir, bin_dir, config.owner)
         if version.major != config.major:
             raise Refused(
