@@ -12,7 +12,10 @@ from pgregent.api.node import Node
 from pgregent.core.effects import Clone, Stop
 from pgregent.core.events import Switchover
 from pgregent.core.state import State
-from pgregent.core.state.operations import SwitchingOver
+from pgregent.core.state.agent import Heartbeats
+from pgregent.core.state.dcs import DcsView
+from pgregent.core.state.operations import Operations, SwitchingOver
+from pgregent.core.state.rejoining import CannotFollow, Rejoining
 from pgregent.core.state.server import ServerRun
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import Position
@@ -43,6 +46,7 @@ IN_QUORUM = UP | {"/replica", "/read-only", "/quorum", "/read-only-quorum", "/re
 IN_SYNC = UP | {"/replica", "/read-only", "/sync", "/synchronous", "/readiness"}
 IN_SYNC |= {"/read-only-sync", "/read-only-synchronous"}
 ASYNC = UP | {"/replica", "/read-only", "/async", "/asynchronous", "/readiness"}
+HOLDING = SwitchingOver(0.0, holding=True, request=Switchover(3))
 
 
 def changed(made: State, **changes: Any) -> State:
@@ -55,21 +59,22 @@ SITUATIONS: dict[str, tuple[Callable[[], Node], set[str]]] = {
     "primary serves": (lambda: node(primary()), SERVES),
     "primary serves without the DCS, by grants": (
         lambda: node(
-            with_granted(changed(primary(), read_at=NOW - 60, dcs_ok=False)),
+            with_granted(changed(primary(), dcs=DcsView(read_at=NOW - 60))),
         ),
         SERVES,
     ),
     "primary: an election": (lambda: node(with_register(primary(), electing=True)), UP),
-    "primary: no lease": (lambda: node(changed(primary(), read_at=NOW - 6)), UP),
+    "primary: no lease": (
+        lambda: node(changed(primary(), dcs=DcsView(reads=True, read_at=NOW - 6))),
+        UP,
+    ),
     "primary: lease expired since the last event": (
-        lambda: node(changed(primary(), read_at=NOW - 4), late=2.0),
+        lambda: node(changed(primary(), dcs=DcsView(reads=True, read_at=NOW - 4)), late=2.0),
         UP,
     ),
     "primary: not opened yet": (lambda: node(changed(primary(), server=ServerRun())), UP),
     "primary: held for a switchover": (
-        lambda: node(
-            changed(primary(), switchover=SwitchingOver(0.0, holding=True, request=Switchover(3)))
-        ),
+        lambda: node(changed(primary(), operations=Operations(switchover=HOLDING))),
         UP,
     ),
     "primary: killed": (
@@ -114,7 +119,7 @@ SITUATIONS: dict[str, tuple[Callable[[], Node], set[str]]] = {
         IN_QUORUM - {"/readiness"},
     ),
     "standby: the primary has heard only its previous agent": (
-        lambda: node(changed(standby(), sent_at={9000: 0.0})),
+        lambda: node(changed(standby(), heartbeats=Heartbeats(sent_at={9000: 0.0}))),
         IN_QUORUM - {"/readiness"},
     ),
     "standby never heard of the primary": (
@@ -129,7 +134,10 @@ SITUATIONS: dict[str, tuple[Callable[[], Node], set[str]]] = {
         lambda: node(with_register(standby(), electing=True)),
         IN_QUORUM,
     ),
-    "standby has to be rewound": (lambda: node(changed(standby(), needs_rewind=3)), UP),
+    "standby has to be rewound": (
+        lambda: node(changed(standby(), rejoining=Rejoining(CannotFollow(3)))),
+        UP,
+    ),
     "standby of another cluster": (
         lambda: node(standby(postgres=replace(STANDBY, system_id="1"))),
         UP,
@@ -144,7 +152,7 @@ SITUATIONS: dict[str, tuple[Callable[[], Node], set[str]]] = {
     ),
     "standby: the agent's loop has stopped": (lambda: node(standby(), late=4.0), set()),
     "nothing is known yet": (
-        lambda: node(changed(state(N1, Postgres()), read_at=float("-inf"))),
+        lambda: node(changed(state(N1, Postgres()), dcs=DcsView(reads=True))),
         {"/liveness"},
     ),
 }
