@@ -6,7 +6,6 @@ import socket
 import subprocess
 from collections.abc import Iterable
 
-from pgregent.adapters import dns
 from pgregent.adapters.faults import FREEZE_S
 from pgregent.core.errors import Refused
 
@@ -40,12 +39,24 @@ def addresses(hosts: Iterable[str]) -> list[str]:
         except OSError as error:
             raise Refused(f"could not resolve host {host}: {error.strerror}") from error
         found += [str(info[4][0]) for info in infos]
-    if here := [a for a in found if dns.is_this_host(a)]:
+    if here := [a for a in found if _is_own(a)]:
         raise Refused(
             f"cannot partition the network: another member is on this machine ({here[0]})",
             "same_host",
         )
     return sorted(set(found))
+
+
+def _is_own(address: str) -> bool:
+    """Unlike `dns.is_this_host`, this also recognises a secondary address of an interface."""
+    found = ipaddress.ip_address(address)
+    family = socket.AF_INET if found.version == 4 else socket.AF_INET6
+    with socket.socket(family, socket.SOCK_STREAM) as own:
+        try:
+            own.bind((address, 0))
+        except OSError:
+            return found.is_loopback
+    return True
 
 
 def cut_off(addresses: Iterable[str], *, dry_run: bool = False) -> None:

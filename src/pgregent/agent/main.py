@@ -4,7 +4,7 @@ import logging
 import os
 import resource
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import uvloop
@@ -56,7 +56,8 @@ def run_agent(loaded: Loaded, load_config: Callable[[], Loaded]) -> int:
         log.error("%s", watchdog_problem)
     # Idle REST connections must not use up all descriptors.
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    with suppress(ValueError, OSError):  # The hard limit may be above fs.nr_open.
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     bin_dir = upgraded_bin_dir.find(config.postgresql.bin_dir, config.postgresql.data_dir)
     state_dir = config.postgresql.data_dir.with_name(f"{config.postgresql.data_dir.name}.pgregent")
     make_dir(state_dir)
