@@ -64,7 +64,7 @@ def take_over(file: str, user: str | None, update: Update) -> Iterator[Step]:
         else:
             text += f"; postgres could edit it, so first check `diff {update.base} {update.path}`"
     owner, _ = access(file, user)
-    yield Step(text, partial(write_file, path, update.text, owner, group_access=True))
+    yield Step(text, partial(write_file, path, update.text, owner, mode=0o640))
 
 
 def as_postgres(*command: str | Path) -> subprocess.CompletedProcess[str]:
