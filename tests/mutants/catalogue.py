@@ -378,7 +378,7 @@ names = {h.name for h in holders}
         seal_and_vote(state, register)
         try_elect_winner(state, register)
         if state.server.vote is not None and state.now - state.server.voted_at > 5.0:
-            _follow(state, register)
+            follow(state, role, register)
         return
     state.server.vote = None""",
         why="The member confirms newer commits while its vote still counts.",
