@@ -639,7 +639,7 @@ state.dcs.read_at = state.now
     elif state.server.closed_to_clients:
         request(state, AdmitClients())
     elif not state.server.opened:
-        _open(state, register)
+        _open(state, role, register)
     elif state.server.applied != sync_set:
 """,
         why="Clients read commits that a crash made visible and that are lost later.",
