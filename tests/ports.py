@@ -1,7 +1,11 @@
 """Ports for servers of tests."""
 
+import fcntl
+import os
 import random
 import socket
+import tempfile
+from functools import cache
 
 SERVERS = range(12_000, 32_000)
 """Below the ports that Linux gives to clients: a client could take one before its server does."""
@@ -9,13 +13,13 @@ _taken: set[int] = set()
 
 
 def free_ports(count: int) -> list[int]:
-    """As many ports that no process uses, by IPv4 nor by IPv6. A process gets each port once, and
-    two processes seldom the same."""
+    """As many ports that no process uses, by IPv4 nor by IPv6. Each stays reserved until this
+    process ends, so no other test takes it while its server is down."""
     found: list[int] = []
     chance = random.SystemRandom()
     while len(found) < count:
         port = chance.choice(SERVERS)
-        if port not in _taken and _is_free(port):
+        if port not in _taken and _reserve(port) and _is_free(port):
             _taken.add(port)
             found.append(port)
     return found
@@ -23,6 +27,22 @@ def free_ports(count: int) -> list[int]:
 
 def free_port() -> int:
     return free_ports(1)[0]
+
+
+@cache
+def _reservations() -> int:
+    """An empty file that this user's processes share. A lock on byte N reserves port N."""
+    path = os.path.join(tempfile.gettempdir(), f"pgregent-test-ports-{os.geteuid()}")
+    return os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+
+
+def _reserve(port: int) -> bool:
+    descriptor = _reservations()
+    try:
+        fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
+    except BlockingIOError:
+        return False
+    return True
 
 
 def _is_free(port: int) -> bool:
