@@ -89,10 +89,14 @@ class _Search:
         )
 
     def fewer_choices(self) -> None:
-        """Omitted choices take their mildest value."""
+        """Omitted choices take their mildest value. The theme stays: its faults need its kind of
+        cluster."""
+        theme = {name: value for name, value in self.best.choices.items() if name == "theme"}
         self._fewer(
-            [*self.best.choices.items()],
-            lambda kept: Tape(self.best.seed, dict(kept), self.best.strikes, self.best.noise),
+            [choice for choice in self.best.choices.items() if choice[0] not in theme],
+            lambda kept: Tape(
+                self.best.seed, theme | dict(kept), self.best.strikes, self.best.noise
+            ),
         )
 
     def rounder_times(self) -> None:

@@ -30,6 +30,12 @@ def test_only_the_necessary_faults_remain() -> None:
     assert [s.at for s in tape.strikes or ()] == [100.4, 101.6, 101.7]
 
 
+def test_the_theme_stays() -> None:
+    given = Tape(1, {**CHOICES, "theme": "standby cluster"}, STRIKES)
+    tape, _ = shrink(given, 60.0, lambda _: "S1: lost")
+    assert tape.choices == {"theme": "standby cluster"}
+
+
 def test_another_invariant_is_another_problem() -> None:
     def shows(tape: Tape) -> str:
         return "S1: lost" if 5 in _seeds(tape) else "the register is not settled"
