@@ -452,6 +452,8 @@ class Port:
         self.checkpoint_at(server)
         yield self.world.between(0.01, 0.5)
         self._source(source, server)
+        if disk.standby and not disk.clean:
+            raise Refused("cannot rewind a standby that was not shut down cleanly")
         if server.disk.control_timeline == disk.control_timeline:
             node.say("pg_rewind says: no rewind required")
             if not extends(disk.log, server.disk.log):

@@ -25,7 +25,7 @@ def is_settled_set(sync_set: SyncSet, primary: Settings, standbys: Sequence[Sett
     if first and len(first) < k and rest:
         return sync_set.k == len(names) == k and names > {one.name for one in first}
     chosen = first or rest
-    if is_exclusive and len(chosen) < primary.minimum_k:
+    if len(chosen) < primary.minimum_k:
         return sync_set.strict
     ranks = sorted(one.sync_priority for one in chosen if not one.nofailover)
     least = ranks[-k] if len(ranks) >= k else 0

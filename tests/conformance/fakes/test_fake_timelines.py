@@ -190,6 +190,13 @@ async def test_a_rewind_forgets_wal_that_was_flushed(lab: Lab) -> None:
     assert (await lab.position("a"))[0] == 2
 
 
+async def test_a_standby_that_was_killed_is_not_rewound(lab: Lab) -> None:
+    await sealed_pair(lab)
+    await lab.promote("b")
+    await lab.stop("c", Stop.KILL)
+    assert await lab.rewind("c", "b") is Rewind.FAILED
+
+
 async def test_a_rewind_that_failed_leaves_what_does_not_start(lab: Lab) -> None:
     await diverged(lab)
     await lab.rewind_fails("a", "b")
