@@ -1,5 +1,6 @@
 """As many rounds of real faults as fit in $CHAOS_SECONDS (40), and that their tools work."""
 
+import math
 import os
 import signal
 import socket
@@ -219,7 +220,10 @@ def test_an_interrupted_run_leaves_nothing(number: signal.Signals) -> None:
     assert owned not in Path("/proc/mounts").read_text()
 
 
-@pytest.mark.parametrize("leaking", [None, *resources.MEASURES], ids=lambda m: m and m.name)
+JUDGED = [measure for measure in resources.MEASURES if math.isfinite(measure.growth)]
+
+
+@pytest.mark.parametrize("leaking", [None, *JUDGED], ids=lambda m: m and m.name)
 def test_the_soak_tells_a_leak_from_a_warm_up(leaking: resources.Measure | None) -> None:
     def used(measure: resources.Measure, at: int) -> float:
         level = 1000 + min(at, 10) * 50 + at % 3
@@ -230,9 +234,20 @@ def test_the_soak_tells_a_leak_from_a_warm_up(leaking: resources.Measure | None)
     assert resources.growing(samples) == ([leaking.name] if leaking else [])
 
 
+@pytest.mark.parametrize("compacts", [True, False])
+def test_the_soak_tells_whether_etcd_compacts(compacts: bool) -> None:
+    """A sample every 45 s for two hours. Compaction leaves 10 minutes, every 10 minutes."""
+    name = "in use in etcd's database, kB"
+    minutes = [at * 0.75 for at in range(160)]
+    history = [min(at, 10 + at % 10) if compacts else at for at in minutes]
+    level = {measure.name: 0.0 for measure in resources.MEASURES}
+    samples = [{**level, name: 50 + 120 * kept} for kept in history]
+    assert resources.growing(samples) == ([] if compacts else [name])
+
+
 @pytest.mark.exhaustive
 @pytest.mark.needs(*NEEDS)
-@pytest.mark.timeout(400)
+@pytest.mark.timeout(900)
 def test_a_soak_that_is_too_short_fails() -> None:
     command = [sys.executable, "-m", "tests.cluster.chaos", "--soak", "0.5", "--seed", _SEED]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)

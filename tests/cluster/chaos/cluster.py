@@ -243,6 +243,9 @@ class ChaosCluster(Nodes):
         if why := why_not_redundant(found):
             return why
         best: Any = found.best
+        # Such a member looks healthy, but a failover may still follow the fault that has ended.
+        if refused := [m["why"] for m in best["members"] if "cannot log in" in m["why"]]:
+            return str(refused[0])
         sync_set = best["register"]["rules"][-1]
         k = self.settings.count if self.settings.synchronous else 0
         if (sync_set["k"], len(best["members"])) != (k, len(self.names)):

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import math
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
@@ -38,7 +39,11 @@ MEASURES = (
     Measure("their logs and events, kB a round", 1.5, is_counter=True),
     Measure("PostgreSQL's logs, kB a round", 1.5, is_counter=True),
     Measure("keys and values in etcd, kB", 1.1),
-    Measure("etcd's database, kB", 1.25),
+    # The history holds 10 to 20 minutes of writes, whose rate depends on the faults. Without
+    # compaction, the last third would have about 1.67 times the second's.
+    Measure("in use in etcd's database, kB", 1.5),
+    # Not judged: the file never shrinks, so it keeps the size of the busiest 20 minutes.
+    Measure("etcd's file, kB", math.inf),
 )
 
 
@@ -55,6 +60,7 @@ def sample(cluster: ChaosCluster) -> Sample:
     for pattern in ("guard.log*", "events.jsonl*"):
         ours += cluster.base.glob(f"nodes/*/data.pgregent/{pattern}")
     etcd = cluster.net.hosts[cluster.dcs_servers[0]].address
+    status = _ask(etcd, "maintenance/status")
     values = (
         *(sum(_status(pid, "VmRSS") for pid in group) / 1000 for group in groups),
         sum(len(os.listdir(f"/proc/{pid}/fd")) for pid in pids),
@@ -62,7 +68,8 @@ def sample(cluster: ChaosCluster) -> Sample:
         _kilobytes(ours),
         _kilobytes(cluster.base.glob("nodes/*/log/postgresql.log")),
         _stored_bytes(etcd) / 1000,
-        int(_ask(etcd, "maintenance/status")["dbSize"]) / 1000,
+        int(status["dbSizeInUse"]) / 1000,
+        int(status["dbSize"]) / 1000,
     )
     return {measure.name: value for measure, value in zip(MEASURES, values, strict=True)}
 

@@ -6,6 +6,7 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from pgregent.adapters.faults import kill_at_once
 from pgregent.core.timelines import MAX_TERMS
 from tests.cluster.chaos import resources
 from tests.cluster.chaos.cluster import ChaosCluster
@@ -75,9 +76,19 @@ class Soak(Run):
 
 
 async def _fill_register(cluster: ChaosCluster) -> None:
-    """The DCS's keys grow with each term, up to MAX_TERMS. Random faults take an hour for that."""
-    say(f"{MAX_TERMS} switchovers first")
-    for _ in range(MAX_TERMS):
-        await cluster.wait_redundant(REDUNDANT_WITHIN_S)
-        done = cluster.cli("switchover", "--force")
-        assert done.code == 0, done.message
+    """The DCS's keys grow with each term, up to MAX_TERMS. Random faults take an hour for that.
+    A failover's entry takes more bytes than a switchover's."""
+    for number in range(1, MAX_TERMS + 1):
+        primary = await cluster.wait_redundant(REDUNDANT_WITHIN_S)
+        say(f"failover {number} of {MAX_TERMS} before the first round")
+        postmaster = cluster.node(primary).postmaster
+        assert postmaster is not None
+        kill_at_once({postmaster, *cluster.postgres_processes(primary)})
+        await _wait_replaced(cluster, primary)
+
+
+async def _wait_replaced(cluster: ChaosCluster, primary: str) -> None:
+    deadline = time.monotonic() + REDUNDANT_WITHIN_S
+    while ((await cluster.statuses()).best or {}).get("primary") in (None, primary):
+        assert time.monotonic() < deadline, f"{primary} is still the primary"
+        await asyncio.sleep(0.1)
