@@ -166,18 +166,19 @@ def test_every_test_has_a_limit_and_a_basic_one_no_long_one(run: Run) -> None:
 
 
 def test_a_test_cannot_hang_while_it_cleans_up(run: Run) -> None:
+    """The limit also applies to the plugins' own clean-up, which is slow on a busy machine."""
     text = """
         @pytest.fixture
         def hangs():
             yield
             time.sleep(600)
 
-        @pytest.mark.timeout(0.5)
+        @pytest.mark.timeout(2)
         def test_waits_for_its_child():
             with subprocess.Popen(["sleep", "600"]):
                 time.sleep(600)
 
-        @pytest.mark.timeout(0.5)
+        @pytest.mark.timeout(2)
         def test_fails_and_its_fixture_hangs(hangs): assert False
 
         def test_next(): pass
