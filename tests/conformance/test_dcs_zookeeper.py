@@ -19,7 +19,8 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 from kazoo.security import make_acl, make_digest_acl, make_digest_acl_credential
 
-from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, CALLS_MAX
+from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, CALLS_MAX, CallLimit
+from pgregent.adapters.dcs.zookeeper import connection
 from pgregent.adapters.dcs.zookeeper.connection import Link
 from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs, ZookeeperOptions
 from pgregent.agent.open_dcs import zookeeper_options
@@ -565,7 +566,12 @@ def certify(folder: Path, name: str, extension: str) -> None:
 
 
 @pytest.fixture
-def secure(tmp_path: Path) -> Iterator[Secure]:
+def secure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Secure]:
+    """A server with TLS. Its clients get long timeouts: on a busy machine, a new JVM needs seconds
+    for its first handshakes and encrypted requests."""
+    monkeypatch.setattr(CallLimit, "seconds", BOUND_S)
+    monkeypatch.setattr(connection, "CONNECT_TIMEOUT_S", BOUND_S)
+    monkeypatch.setattr(connection, "IO_TIMEOUT_S", BOUND_S)
     ca = "req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -days 2 -subj /CN=test-ca"
     openssl(tmp_path, *ca.split())
     certify(tmp_path, "zookeeper", "subjectAltName = IP:127.0.0.1")
@@ -595,6 +601,17 @@ def secure(tmp_path: Path) -> Iterator[Secure]:
         yield server, options
 
 
+async def wait_for_failure(dcs: ZookeeperDcs, reason: str) -> None:
+    """Reads must fail throughout; `open` may return before the first attempt has ended."""
+
+    async def fails_for_reason() -> bool:
+        with pytest.raises(Unavailable) as failed:
+            await dcs.read(PREFIX)
+        return reason in failed.value.reason
+
+    await pg.eventually(reason, fails_for_reason, timeout=40.0)
+
+
 @pytest.mark.needs("openssl")
 async def test_tls(secure: Secure, tmp_path: Path) -> None:
     """The client starts with the wrong CA file, which is then replaced."""
@@ -603,8 +620,7 @@ async def test_tls(secure: Secure, tmp_path: Path) -> None:
     ca_file.write_bytes((tmp_path / "agent.pem").read_bytes())
     options = with_tls(cacert=ca_file, set_acls={"CN=agent": ("ALL",)})
     dcs = await ZookeeperDcs(options, "node1").open()
-    with pytest.raises(Unavailable):
-        await dcs.read(PREFIX)
+    await wait_for_failure(dcs, "CERTIFICATE_VERIFY_FAILED")
     ca_file.write_bytes((tmp_path / "ca.pem").read_bytes())
     await once_available(lambda: dcs.read(PREFIX))
     await cas_must_succeed(dcs, KEY, 0, bytes(200_000))
@@ -616,8 +632,7 @@ async def test_tls(secure: Secure, tmp_path: Path) -> None:
     await dcs.close()
     # Nobody else has a certificate with that name.
     async with client(server.host) as outsider:
-        with pytest.raises(Unavailable, match="permission denied"):
-            await outsider.read(PREFIX)
+        await wait_for_failure(outsider, "permission denied")
 
 
 @pytest.mark.needs("openssl")
@@ -627,16 +642,10 @@ async def test_tls_refuses_another_host_name(
     with_tls = secure[1]
     named = partial(with_tls, hosts=(with_tls().hosts[0].replace("127.0.0.1", "localhost"),))
     dcs = await ZookeeperDcs(named(), "node1").open()
-
-    async def certificate_is_refused() -> bool:
-        with pytest.raises(Unavailable) as refused:
-            await dcs.read(PREFIX)
-        return "certificate" in refused.value.reason
-
-    # ZooKeeper's first answers in TLS may come too late.
-    await pg.eventually("the certificate is refused", certificate_is_refused, timeout=40.0)
+    await wait_for_failure(dcs, "CERTIFICATE_VERIFY_FAILED")
     await dcs.close()
     dcs = await ZookeeperDcs(named(verify=False), "node1").open()
+    await once_available(lambda: dcs.read(PREFIX))
     assert await dcs.read(PREFIX) == {}
     await dcs.close()
 
