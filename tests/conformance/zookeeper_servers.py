@@ -228,7 +228,11 @@ class Proxy:
         self.down.set()
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        there, back = await asyncio.open_connection("127.0.0.1", self._target_port)
+        try:
+            there, back = await asyncio.open_connection("127.0.0.1", self._target_port)
+        except OSError:
+            writer.close()
+            return
         for source, drain, gate in ((reader, back, self.up), (there, writer, self.down)):
             task = asyncio.create_task(self._pump(source, drain, gate))
             self._tasks.add(task)
