@@ -650,6 +650,12 @@ async def test_tls_refuses_another_host_name(
     await dcs.close()
 
 
+async def test_a_handshake_that_times_out_is_reported(server: ZookeeperServer) -> None:
+    with server.frozen():
+        async with client(server.host, use_ssl=True, verify=False) as dcs:
+            await wait_for_failure(dcs, "timed out")
+
+
 async def test_nobody_writes_without_the_credentials(
     server: ZookeeperServer, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -7,6 +7,7 @@ dropped with it: each reaches the server it was sent to, or none.
 # pyright: reportMissingTypeStubs=false
 
 import asyncio
+import errno
 import logging
 import socket
 import ssl
@@ -264,6 +265,13 @@ class _Handler(SequentialThreadingHandler):
     def create_connection(self, address: tuple[str, int], **_: object) -> socket.socket:
         if self._no_reconnect.is_set():
             raise OSError("the connection has ended")
+        try:
+            return self._connect(address)
+        except TimeoutError:
+            # kazoo reports only `strerror`, which the timeout of a socket lacks.
+            raise OSError(errno.ETIMEDOUT, f"timed out after {IO_TIMEOUT_S:g} s") from None
+
+    def _connect(self, address: tuple[str, int]) -> socket.socket:
         connection = socket.create_connection(address, IO_TIMEOUT_S)
         try:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
