@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests import places, preloaded
+from tests import patience, places, preloaded
 from tests.suites import leftovers, per_file
 
 _GRACE_S = 5.0
@@ -35,6 +35,8 @@ def pytest_configure(config: pytest.Config) -> None:
     # These are meant for the user's own servers.
     for name in [name for name in os.environ if name.startswith(("PG", "PATRONI"))]:
         del os.environ[name]
+    config.addinivalue_line("markers", "timing: a timer is its subject; it runs alone")
+    patience.set_patient(True)
     os.environ["no_proxy"] = ",".join(filter(None, (os.environ.get("no_proxy"), "127.0.0.1")))
     # A worker's directory is inside its controller's, which cleans up after a worker that crashed.
     parent = os.environ.get(leftovers.MARK) or places.memory()
@@ -55,6 +57,15 @@ def _remove_all(scratch: Path) -> None:
 @pytest.fixture(scope="session", autouse=True)
 def _note_tmp_paths(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory) -> None:
     pytestconfig.stash[_TMP_PATHS] = tmp_path_factory.getbasetemp()
+
+
+def is_about_timing(item: pytest.Item) -> bool:
+    return item.get_closest_marker("timing") is not None
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    patience.set_patient(not is_about_timing(item))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -82,6 +93,8 @@ def pytest_runtest_teardown(
         left = _sweep(item.config, _GRACE_S)
         if left:
             pytest.fail("\n".join([f"{item.path.name} left processes:", *left]), pytrace=False)
+    elif is_about_timing(nextitem) != is_about_timing(item):
+        _start_afresh(item)  # Shared servers keep the timeouts with which they were started.
 
 
 def _start_afresh(item: pytest.Item) -> None:

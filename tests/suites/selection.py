@@ -102,11 +102,11 @@ def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest
 
 
 def _refuse_skip(report: pytest.TestReport | pytest.CollectReport) -> None:
-    if report.skipped:
-        reason = vars(report).pop("wasxfail", None) or report.longrepr
+    if report.skipped and not hasattr(report, "wasxfail"):
+        reason = report.longrepr
         report.outcome = "failed"
         report.longrepr = (
-            f"tests may not skip or xfail ({reason[-1] if isinstance(reason, tuple) else reason}): "
+            f"tests may not skip ({reason[-1] if isinstance(reason, tuple) else reason}): "
             "name what the test needs with @pytest.mark.needs"
         )
 

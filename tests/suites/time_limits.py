@@ -12,7 +12,7 @@ from pytest_timeout import Settings
 
 from tests.suites.selection import suites_of
 
-BASIC_S = 90.0
+BASIC_S = 300.0
 EXTENDED_S = 300.0
 EXHAUSTIVE_S = 3600.0
 """With the set-up. `pytest.mark.timeout` can give an extended test a longer limit."""

@@ -1,0 +1,32 @@
+"""Tests are patient, so that a slow or busy machine does not fail them.
+
+The product's time limits are multiplied by FACTOR, and clusters get `cluster_timing()`. A test
+whose subject is a timer has the mark `timing`. It gets the product's defaults, and runs alone.
+"""
+
+import os
+
+VARIABLE = "PGREGENT_TIMEOUT_FACTOR"
+FACTOR = 5
+
+
+def is_patient() -> bool:
+    """False in a test with the mark `timing`, and in a benchmark."""
+    return VARIABLE in os.environ
+
+
+def environment() -> dict[str, str]:
+    """Return what a program of pgregent needs in its environment to be as patient as this test."""
+    return {VARIABLE: os.environ[VARIABLE]} if is_patient() else {}
+
+
+def cluster_timing() -> dict[str, float]:
+    """Return the keys for the section `pgregent` of a member's configuration."""
+    return {"suspect_after": 1.0 * FACTOR, "lease": 5.0 * FACTOR} if is_patient() else {}
+
+
+def set_patient(patient: bool) -> None:
+    if patient:
+        os.environ[VARIABLE] = str(FACTOR)
+    else:
+        os.environ.pop(VARIABLE, None)
