@@ -14,6 +14,7 @@ import click
 from pgregent import __version__
 from pgregent.config.closest_name import did_you_mean
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.time_limits import timeout_factor
 
 COMMANDS = {
     "up": "up",
@@ -94,6 +95,7 @@ class Commands(click.Group):
         # Imports create no garbage, and collecting would take a sixth of a command's time.
         gc.set_threshold(_OBJECTS_BETWEEN_COLLECTIONS)
         try:
+            timeout_factor()  # Rejects an invalid factor before the command has changed anything.
             return super().invoke(ctx)
         except Refused as refused:
             code = f" [{refused.code}]" if refused.code else ""

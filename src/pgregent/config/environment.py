@@ -18,13 +18,14 @@ from pgregent.config.patroni_keys import IGNORED_KEYS, UNSUPPORTED_DCS, UNSUPPOR
 from pgregent.config.schema import ANY_OTHER, AgentConfig
 from pgregent.config.sections.base import all_keys, plain_type, section_in, spellings
 from pgregent.config.yaml_document import NO_EFFECT, Document, Finding, Keys
+from pgregent.ports.time_limits import FACTOR_VARIABLE
 
 PREFIXES = ("PGREGENT_", "PATRONI_")
 ETCD = "PATRONI_ETCD_"
 """Prefix of the variables of Patroni's `etcd` section, which set the keys of `etcd3`."""
 FULL_CONFIG = "CONFIGURATION"
-NOT_SETTINGS = frozenset({"PGREGENT_DIR", "PGREGENT_CONFIG_FILE"})
-"""Variables that the command line reads."""
+NOT_SETTINGS = frozenset({"PGREGENT_DIR", "PGREGENT_CONFIG_FILE", FACTOR_VARIABLE})
+"""Variables that set no key of the configuration."""
 
 _FULL_CONFIG_NAMES = tuple(prefix + FULL_CONFIG for prefix in PREFIXES)
 _LOG_NAMES = {"LOGLEVEL": "level", "LOGFORMAT": "format", "LOG_DATEFMT": "dateformat"}
