@@ -23,8 +23,6 @@ from functools import partial
 from pathlib import Path
 
 from tests.mutants.catalogue import MUTANTS, Catcher, Mutant, Schedules
-from tests.suites import journal
-from tests.suites.inputs import hash_of
 
 ROOT = Path(__file__).resolve().parents[2]
 LIMIT = 150.0
@@ -34,7 +32,6 @@ STOP_TIMEOUT = 10.0
 
 SHOWN = 300
 """How many characters of an unexpected message are shown."""
-_IN_JOURNAL = "mutants::"
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +104,6 @@ def _run(copy: Path, catcher: Catcher) -> Outcome:
             **os.environ,
             "PYTHONPATH": path,
             "PYTHONDONTWRITEBYTECODE": "1",
-            journal.VARIABLE: "",
         },
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -170,30 +166,22 @@ def main() -> int:
     parser.add_argument(
         "--tests-passed", action="store_true", help="the tests have just run without a mutant"
     )
-    parser.add_argument("--resume", action="store_true", help="leave out what the journal has")
     options = parser.parse_args()
     chosen = [m for m in MUTANTS if any(o in m.name for o in options.only or [""])]
     if not chosen:
         parser.error(f"no mutant has a name with {options.only}")
-    inputs = hash_of(Path(__file__).resolve())
-    done = journal.passed() if options.resume else set[tuple[str, str]]()
-    chosen = [m for m in chosen if (_IN_JOURNAL + m.name, inputs) not in done]
-    if not chosen:
-        print("the journal has all mutants as caught")
-        return 0
     # Told to end, it still ends what it started and removes its copies.
     signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
     with _compiled() as source, ThreadPoolExecutor(options.jobs) as pool:
         # Schedules are no test of their own, so nothing else has played them.
         catchers = (m.caught_by for m in chosen)
         unproven = (c for c in catchers if not options.tests_passed or isinstance(c, Schedules))
-        bad = useless = _baseline(unproven, pool, source)
+        bad = _baseline(unproven, pool, source)
         outcomes = pool.map(lambda mutant: judge(mutant.caught_by, mutant, source), chosen)
         width = max(len(m.name) for m in chosen)
         for mutant, outcome in zip(chosen, outcomes, strict=True):
             why = survived(mutant, outcome)
             bad += bool(why)
-            journal.record(_IN_JOURNAL + mutant.name, inputs, not (why or useless), outcome.seconds)
             what = f"SURVIVED ({why})" if why else f"caught by {mutant.caught_by}"
             print(f"{mutant.name:{width}}  {outcome.seconds:5.1f} s  {what}", flush=True)
     print(f"{len(chosen)} mutants" + (f", {bad} problems" if bad else ", all caught"))
