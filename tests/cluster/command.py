@@ -4,7 +4,8 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests import preloaded
+from tests import patience, preloaded
+from tests.waiting import LIMIT_S
 
 COMMAND = preloaded.PGREGENT
 OBEYING_MODES = ("setpriv", "--bounding-set", "-dac_override") if os.geteuid() == 0 else ()
@@ -28,11 +29,11 @@ class Finished:
 def clean_environment(**added: str) -> dict[str, str]:
     """Return the environment without what would point a client elsewhere."""
     kept = {k: v for k, v in os.environ.items() if not k.startswith(_DROPPED)}
-    return kept | {"LC_ALL": "C.UTF-8"} | added
+    return kept | {"LC_ALL": "C.UTF-8"} | patience.environment() | added
 
 
 def run_command(
-    *command: str, timeout: float = 30.0, cwd: Path | None = None, typed: str = "", **added: str
+    *command: str, timeout: float = LIMIT_S, cwd: Path | None = None, typed: str = "", **added: str
 ) -> Finished:
     """Run a command to its end, with these further variables; the caller judges its exit code."""
     code, out, err = preloaded.run(
@@ -42,7 +43,7 @@ def run_command(
 
 
 def run_cli(
-    *arguments: str, timeout: float = 30.0, cwd: Path | None = None, typed: str = ""
+    *arguments: str, timeout: float = LIMIT_S, cwd: Path | None = None, typed: str = ""
 ) -> Finished:
     """Run a command of the product."""
     return run_command(*COMMAND, *arguments, timeout=timeout, cwd=cwd, typed=typed)

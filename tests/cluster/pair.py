@@ -15,7 +15,7 @@ import yaml
 from psycopg.conninfo import make_conninfo
 
 from pgregent.up.cluster_dir import ClusterDir, Node, Server, save_cluster, write_file
-from tests import preloaded
+from tests import patience, preloaded
 from tests.cluster.command import COMMAND, Finished, clean_environment, run_cli
 from tests.cluster.nodes import Events, Member, NodeProcesses, Nodes
 from tests.cluster.plain import own
@@ -86,7 +86,9 @@ class Pair(Nodes):
             "/tmp/wal_archive": "../wal_archive",
         }
         self.files[name] = node / file
-        write_file(node / file, localised(text, changes))
+        timing = patience.cluster_timing()
+        added = "\n" + yaml.safe_dump({"pgregent": timing}) if timing else ""
+        write_file(node / file, localised(text, changes) + added)
         self._rest[name] = rest
         self.members[name] = Member(name, node / name, port, f"http://{HOST}:{rest}", HOST)
 

@@ -14,7 +14,7 @@ from typing import Any
 import psycopg
 import yaml
 
-from tests import preloaded
+from tests import patience, preloaded
 from tests.cluster.command import COMMAND, Finished, clean_environment, run_cli
 from tests.cluster.plain import as_servers_user, own
 from tests.cluster.processes import kill_all_of, wait_for
@@ -113,6 +113,7 @@ class Site:
                 **self.postgresql,
             },
             "bootstrap": {"dcs": {**self.dcs}},
+            "pgregent": patience.cluster_timing(),
             "tags": {**self._tags.get(name, {})},
         }
 
