@@ -1,12 +1,12 @@
 """What the processes that `up` starts inherit."""
 
-import asyncio
 import json
 import sys
 from pathlib import Path
 
 import pytest
 
+from pgregent.ports.time_limits import FACTOR_VARIABLE
 from pgregent.up.event_log import Event
 from pgregent.up.supervise import ProcessSpec, Supervised
 
@@ -21,13 +21,14 @@ async def test_settings_in_the_environment_are_not_inherited(
     for name in SETTINGS:
         monkeypatch.setenv(name, "meant for one")
     monkeypatch.setenv("LANG_OF_THE_USER", "kept")
+    monkeypatch.setenv(FACTOR_VARIABLE, "3")
     log = tmp_path / "log"
     argv = (sys.executable, "-c", PRINT_ENVIRONMENT)
     events: list[Event] = []
     process = Supervised(ProcessSpec("agent n1", argv, log, tmp_path / "lock"), events.append)
-    async with asyncio.timeout(10):
-        await process.run()
+    await process.run()
     inherited = json.loads(log.read_text())
     assert inherited["LANG_OF_THE_USER"] == "kept"
+    assert inherited[FACTOR_VARIABLE] == "3"
     assert "PATH" in inherited
     assert not inherited.keys() & set(SETTINGS)

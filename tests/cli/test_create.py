@@ -9,6 +9,7 @@ import yaml
 
 from pgregent.adapters.postgres.process.installation import service_owner
 from pgregent.config.load import load_config
+from pgregent.ports.time_limits import FACTOR_VARIABLE
 from pgregent.up import plan
 from pgregent.up.cluster_dir import ClusterDir
 from pgregent.up.create import FALLBACK_DIR, complete_cluster, make_cluster
@@ -31,6 +32,24 @@ def test_each_agent_file_is_valid_and_private(made: ClusterDir) -> None:
         assert config.restapi.address.port == node.rest_port
         assert set(config.pgregent.peers) == {n.name for n in made.nodes} - {node.name}
         assert file.stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.parametrize(
+    ("factor", "timers"),
+    [
+        ("", {"hold_timeout": 15}),
+        ("4", {"hold_timeout": 60, "suspect_after": 4, "lease": 20}),
+        ("100", {"hold_timeout": 600, "suspect_after": 60, "lease": 300}),
+    ],
+)
+def test_the_timeout_factor_lengthens_the_timers_of_a_new_cluster(
+    place: Path, monkeypatch: pytest.MonkeyPatch, factor: str, timers: dict[str, float]
+) -> None:
+    monkeypatch.setenv(FACTOR_VARIABLE, factor)
+    options = plan.UpOptions(entry_port=0, port_base=0)
+    made = make_cluster(plan.plan_cluster(place, options, plan.choose_server(None)))
+    written = load_config(made.agent_file("n1")).pgregent
+    assert written.model_dump(exclude_unset=True, exclude={"peers"}) == timers
 
 
 def test_secrets_are_private_and_different(made: ClusterDir) -> None:

@@ -5,9 +5,13 @@ from typing import Any
 
 import yaml
 
+from pgregent.config.schema import Pgregent
+from pgregent.ports.time_limits import timeout_factor
 from pgregent.up.cluster_dir import HOST, REPLICATION_USER, SUPERUSER, ClusterDir
 
 REST_USER = "admin"
+# With a larger factor, `suspect_after` and `lease` would exceed their maximums.
+_TIMERS_FACTOR_MAX = 60.0
 _HEADER = "# Made by `pgregent up`, which keeps your changes. Do not change ports and paths.\n"
 
 
@@ -60,6 +64,7 @@ def agent_yaml(cluster: ClusterDir, name: str) -> str:
             ],
         },
         "pgregent": {
+            **_lengthened_timers(),
             "hold_timeout": cluster.hold_timeout,
             "peers": {n.name: f"{HOST}:{n.rest_port}" for n in cluster.nodes if n.name != name},
         },
@@ -71,6 +76,15 @@ def set_bin_dir(text: str, bin_dir: str) -> str:
     """Return the text of an agent.yml with only bin_dir changed."""
     line = yaml.safe_dump({"bin_dir": bin_dir}, width=10_000).strip()
     return re.sub(r"(?m)^(\s+)bin_dir:.*$", lambda found: found[1] + line, text)
+
+
+def _lengthened_timers() -> dict[str, float]:
+    """Return the timers for a slow machine. Without a factor, the keys are left out, because
+    setting them also changes when an asynchronous cluster fails over."""
+    factor, default = min(timeout_factor(), _TIMERS_FACTOR_MAX), Pgregent()
+    if factor == 1:
+        return {}
+    return {"suspect_after": default.suspect_after * factor, "lease": default.lease * factor}
 
 
 def _listening(port: int) -> dict[str, str]:

@@ -12,6 +12,7 @@ from pgregent.adapters.postgres.atomic_files import Owner
 from pgregent.adapters.postgres.process.installation import reachable_bin_dir, service_owner
 from pgregent.config.load import load_config
 from pgregent.core.errors import Refused
+from pgregent.ports.time_limits import time_limit
 from pgregent.up.agent_file import agent_yaml, set_bin_dir
 from pgregent.up.cluster_dir import APP, HOST, ClusterDir, save_cluster, write_file
 from pgregent.up.pooler import write_pooler_files
@@ -58,7 +59,7 @@ def can_enter(owner: Owner, directory: Path) -> bool:
         cwd="/",
         stdin=subprocess.DEVNULL,
         capture_output=True,
-        timeout=_CHECK_TIMEOUT_S,
+        timeout=time_limit(_CHECK_TIMEOUT_S),
         check=False,
     )
     return checked.returncode == 0

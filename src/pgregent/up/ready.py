@@ -8,6 +8,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries import roles as role_queries
 from pgregent.api.client import Status, Statuses
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.time_limits import time_limit
 from pgregent.up.cluster_dir import APP, HOST, SUPERUSER, ClusterDir
 
 _CONNECT_TIMEOUT_S = 2.0
@@ -46,7 +47,8 @@ async def _try_pooler(cluster: ClusterDir, status: Status) -> str | None:
     try:
         # Not sql.session: PgBouncer rejects its startup options.
         conninfo = cluster.dsn(show_password=True)
-        conn = await psycopg.AsyncConnection.connect(conninfo, options="", connect_timeout=2)
+        timeout = round(time_limit(_CONNECT_TIMEOUT_S))
+        conn = await psycopg.AsyncConnection.connect(conninfo, options="", connect_timeout=timeout)
         await conn.close()
     except psycopg.Error as error:
         return "waiting for the pooler: " + str(error).strip().partition("\n")[0]
@@ -56,19 +58,20 @@ async def _try_pooler(cluster: ClusterDir, status: Status) -> str | None:
 async def _make_app(cluster: ClusterDir, primary: str) -> None:
     server = sql.Server(HOST, cluster.node(primary).port)
     superuser = sql.Credentials(SUPERUSER, cluster.secret("superuser"))
-    async with sql.session(server, superuser, timeout=_CONNECT_TIMEOUT_S) as conn:
+    async with sql.session(server, superuser, timeout=time_limit(_CONNECT_TIMEOUT_S)) as conn:
         await role_queries.ensure_role(conn, sql.Credentials(APP, cluster.secret(APP)))
         await role_queries.ensure_database(conn, APP, APP)
 
 
 async def _write_as_app(cluster: ClusterDir) -> None:
     server, app = sql.Server(HOST, cluster.entry_port), sql.Credentials(APP, cluster.secret(APP))
-    async with sql.session(server, app, timeout=_CONNECT_TIMEOUT_S, dbname=APP) as conn:
+    async with sql.session(server, app, timeout=time_limit(_CONNECT_TIMEOUT_S), dbname=APP) as conn:
         write = asyncio.ensure_future(conn.execute(_WRITE))
+        timeout = time_limit(_WRITE_TIMEOUT_S)
         # Do not cancel a write that waits for standbys: the cancellation would wait as well.
-        done, _ = await asyncio.wait({write}, timeout=_WRITE_TIMEOUT_S)
+        done, _ = await asyncio.wait({write}, timeout=timeout)
         if not done:
-            raise Unavailable("entry", f"test write timed out after {_WRITE_TIMEOUT_S:g} s")
+            raise Unavailable("entry", f"test write timed out after {timeout:g} s")
         try:
             write.result()
         except psycopg.Error as error:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from pgregent.api.client import Status, Statuses, fetch_statuses
+from pgregent.ports.time_limits import time_limit
 from pgregent.up import processes
 from pgregent.up.cluster_dir import ClusterDir
 from pgregent.up.event_log import Event, EventFile, Printer, own_event
@@ -133,7 +134,7 @@ class ClusterSupervisor:
         while True:
             statuses = await fetch_statuses(self._cluster.agents)
             waiting_for = await make_ready(self._cluster, statuses)
-            before_timeout = time.monotonic() - started < _REDUNDANCY_TIMEOUT_S
+            before_timeout = time.monotonic() - started < time_limit(_REDUNDANCY_TIMEOUT_S)
             if waiting_for is None and before_timeout and not is_redundant(self._cluster, statuses):
                 waiting_for = "writes are accepted; waiting for a synchronous standby"
             if waiting_for is None:
@@ -149,7 +150,7 @@ class ClusterSupervisor:
         for agent in self._agents.values():
             agent.stop(signal.SIGINT)
         self._progress("stopping the cluster: shutting down all members")
-        deadline = time.monotonic() + _STOP_TIMEOUT_S
+        deadline = time.monotonic() + time_limit(_STOP_TIMEOUT_S)
         signals_before = self._signals
         while (
             not all_ended.done() and time.monotonic() < deadline and self._signals <= signals_before
@@ -160,11 +161,11 @@ class ClusterSupervisor:
         for process in self._entry:
             # PgBouncer shuts down cleanly on SIGINT.
             process.stop(signal.SIGTERM if process.spec.blocks_sigint else signal.SIGINT)
-        _, pending = await asyncio.wait(entry, timeout=_GATE_STOP_TIMEOUT_S)
+        _, pending = await asyncio.wait(entry, timeout=time_limit(_GATE_STOP_TIMEOUT_S))
         if pending:
             for process in self._entry:
                 process.send(signal.SIGKILL)
-            await asyncio.wait(pending, timeout=_GATE_STOP_TIMEOUT_S)
+            await asyncio.wait(pending, timeout=time_limit(_GATE_STOP_TIMEOUT_S))
         if self._errors():
             return EXIT_BAD_INPUT
         return 1 if self._still_running() else 0

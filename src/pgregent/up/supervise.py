@@ -11,6 +11,7 @@ from pathlib import Path
 
 from pgregent.adapters.processes import pidfd_open, pidfd_send_signal
 from pgregent.config.lockfile import Lock, lock_holder, pass_lock, try_lock
+from pgregent.ports.time_limits import FACTOR_VARIABLE
 from pgregent.up.event_log import Emit, Event, own_event
 
 EXIT_BAD_INPUT = 2
@@ -187,7 +188,11 @@ class Supervised:
 
 def _environment() -> dict[str, str]:
     """Return the environment without settings, which would give all agents one name and port."""
-    return {n: v for n, v in os.environ.items() if not n.startswith(("PATRONI_", "PGREGENT_"))}
+    return {
+        name: value
+        for name, value in os.environ.items()
+        if name == FACTOR_VARIABLE or not name.startswith(("PATRONI_", "PGREGENT_"))
+    }
 
 
 def _size(path: Path) -> int:
