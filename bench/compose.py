@@ -11,7 +11,7 @@ from pathlib import Path
 from bench.damping import STOP_DAMPING
 from bench.tables import Figures, markdown, print_progress
 from tests.compose import engine, faults, figures
-from tests.compose.test_two_nodes import COMPOSE, FILES, mounts_of_the_seed
+from tests.compose.test_two_nodes import COMPOSE, FILES, mounts_of_the_report
 from tests.suites.needs import why_unmet
 
 FAULTS: tuple[Callable[[str], faults.Undo], ...] = (
@@ -30,7 +30,7 @@ def run(rounds: int) -> dict[str, list[float]]:
     engine.make_images()
     found: dict[str, list[float]] = {fault.__name__: [] for fault in FAULTS}
     with tempfile.TemporaryDirectory() as directory:
-        override = mounts_of_the_seed(Path(directory))
+        override = mounts_of_the_report(Path(directory))
         with engine.Project("pgregentbench", engine.DEPLOY, *COMPOSE, override) as project:
             project.up()
             engine.until("the cluster is healthy", engine.healthy)

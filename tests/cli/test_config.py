@@ -11,7 +11,7 @@ from pgregent.cli.config.check import WOULD_START
 from pgregent.config.yaml_document import NO_EFFECT
 from tests.cli.refusals import assert_names
 
-SEED = Path(__file__).parents[1] / "seed"
+REPORT = Path(__file__).parents[1] / "lab_report"
 
 
 @pytest.fixture(autouse=True)
@@ -25,7 +25,7 @@ def check(*files: Path) -> Result:
 
 
 def variant(tmp_path: Path, old: str, new: str) -> Path:
-    text = (SEED / "postgres0.yml").read_text()
+    text = (REPORT / "postgres0.yml").read_text()
     assert old in text
     path = tmp_path / "agent.yml"
     path.write_text(text.replace(old, new, 1))
@@ -33,10 +33,10 @@ def variant(tmp_path: Path, old: str, new: str) -> Path:
 
 
 def test_the_example_files_pass() -> None:
-    done = check(SEED / "postgres0.yml", SEED / "postgres1.yml")
+    done = check(REPORT / "postgres0.yml", REPORT / "postgres1.yml")
     assert done.exit_code == 0, done.output
-    assert f"{SEED / 'postgres0.yml'}: member postgresql0 of my_cluster\n" in done.stdout
-    assert f"{SEED / 'postgres1.yml'}: member postgresql1 of my_cluster\n" in done.stdout
+    assert f"{REPORT / 'postgres0.yml'}: member postgresql0 of my_cluster\n" in done.stdout
+    assert f"{REPORT / 'postgres1.yml'}: member postgresql1 of my_cluster\n" in done.stdout
     assert "ZooKeeper zoo:2181, keys under /service/my_cluster" in done.stdout
     assert done.stdout.count("typical write downtime") == 2
     assert done.stdout.count("  warning: ") == 12
@@ -52,7 +52,7 @@ def test_downtime_is_estimated_from_the_settings(tmp_path: Path) -> None:
 def test_all_errors_of_all_files_are_reported(tmp_path: Path) -> None:
     file = variant(tmp_path, "data_dir: /var", "data_dri: /var")
     missing = tmp_path / "absent.yml"
-    done = check(file, missing, SEED / "postgres1.yml")
+    done = check(file, missing, REPORT / "postgres1.yml")
     assert done.exit_code == 2
     assert "member postgresql1" in done.stdout
     wrong, lacking = f"{file}:39: postgresql.data_dri: ", f"{file}:36: postgresql.data_dir: "
@@ -86,12 +86,12 @@ def test_asynchronous_mode_is_accepted_and_its_risk_shown(tmp_path: Path, new: s
 def test_environment_variables_override_the_file(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATRONI_NAME", "n9")
     monkeypatch.setenv("PATRONI_SUPERUSER_PASSWORD", "s3cret")
-    done = check(SEED / "postgres0.yml")
+    done = check(REPORT / "postgres0.yml")
     assert "member n9 of my_cluster" in done.stdout
     assert "environment PATRONI_NAME, PATRONI_SUPERUSER_PASSWORD" in done.stdout
     assert "s3cret" not in done.output
     monkeypatch.setenv("PATRONI_RESTAPI_LISTEN", "x")
-    done = check(SEED / "postgres0.yml")
+    done = check(REPORT / "postgres0.yml")
     assert done.exit_code == 2
     assert "PATRONI_RESTAPI_LISTEN (restapi.listen)" in done.stderr
 
@@ -99,22 +99,24 @@ def test_environment_variables_override_the_file(monkeypatch: pytest.MonkeyPatch
 def test_warns_if_data_dir_is_a_mount_point(monkeypatch: pytest.MonkeyPatch) -> None:
     mounted = "/var/lib/postgresql/data/postgresql1"
     monkeypatch.setattr(os.path, "ismount", lambda path: path == mounted)
-    done = check(SEED / "postgres0.yml", SEED / "postgres1.yml")
+    done = check(REPORT / "postgres0.yml", REPORT / "postgres1.yml")
     assert done.exit_code == 0
     (line,) = [text for text in done.stdout.splitlines() if "is a mount point" in text]
-    assert line.startswith(f"  warning: {SEED}/postgres1.yml: postgresql.data_dir: {mounted} is a ")
+    assert line.startswith(
+        f"  warning: {REPORT}/postgres1.yml: postgresql.data_dir: {mounted} is a "
+    )
 
 
 def test_a_copied_file_has_the_address_of_another_member(tmp_path: Path) -> None:
     """One file under two names is not reported as two members."""
     copied = variant(tmp_path, "name: postgresql0", "name: postgresql2")
     link = tmp_path / "link.yml"
-    link.symlink_to(SEED / "postgres0.yml")
-    done = check(SEED / "postgres0.yml", SEED / "postgres1.yml", link, copied)
+    link.symlink_to(REPORT / "postgres0.yml")
+    done = check(REPORT / "postgres0.yml", REPORT / "postgres1.yml", link, copied)
     assert done.exit_code == 2
     for key, port in (("postgresql.connect_address", 5432), ("restapi.connect_address", 8008)):
         (line,) = [one for one in done.stderr.splitlines() if f"{copied}: {key}: " in one]
-        assert_names(line, f"pg-master:{port}", SEED / "postgres0.yml")
+        assert_names(line, f"pg-master:{port}", REPORT / "postgres0.yml")
     assert str(link) not in done.stderr
 
 
@@ -147,7 +149,7 @@ def test_all_errors_are_reported_before_warnings(tmp_path: Path) -> None:
 
 @pytest.mark.needs("postgresql-15")
 def test_postgresql_is_started_without_parameters_that_it_does_not_know(tmp_path: Path) -> None:
-    text = (SEED.parent / "config" / "patroni" / "removed-parameter.yml").read_text()
+    text = (REPORT.parent / "config" / "patroni" / "removed-parameter.yml").read_text()
     file = tmp_path / "agent.yml"
     file.write_text(text.replace("/srv/pg/data", str(tmp_path / "data")))
     done = check(file)

@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from pgregent.cli import main as program
-from tests.cli.test_config import SEED, clean_environment
+from tests.cli.test_config import REPORT, clean_environment
 
 __all__ = ["clean_environment"]  # The fixture.
 
@@ -101,7 +101,7 @@ def test_commands_that_make_data_directories(file: Path) -> None:
 
 
 def test_local_pg_hba_replaces_all_other_lines(tmp_path: Path) -> None:
-    text = (SEED / "postgres0.yml").read_text()
+    text = (REPORT / "postgres0.yml").read_text()
     file = tmp_path / "agent.yml"
     lines = " pg_hba: ['host all,replication all all md5']"
     file.write_text(text.replace(" pgpass:", f"{lines}\n pgpass:"))

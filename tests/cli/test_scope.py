@@ -8,12 +8,12 @@ import yaml
 from pgregent.agent.state_file import StateFile
 from pgregent.config.load import check_config
 from pgregent.migration.scope import Scope
-from tests.config.test_seed import SEED
+from tests.config.test_lab_report import REPORT
 from tests.conformance.fakes.memory_dcs import MemoryDcs
 
 
 def test_state_saved_by_a_command_supersedes_the_agents(tmp_path: Path) -> None:
-    given = yaml.safe_load((SEED / "postgres0.yml").read_text())
+    given = yaml.safe_load((REPORT / "postgres0.yml").read_text())
     given["postgresql"]["data_dir"] = str(tmp_path / "data")
     config, _ = check_config(yaml.safe_dump(given))
     assert config is not None

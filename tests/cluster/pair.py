@@ -1,4 +1,4 @@
-"""The seed's cluster on loopback: ZooKeeper, an agent with each of its two YAML files, HAProxy."""
+"""The lab report's cluster on loopback: ZooKeeper, an agent for each of its YAML files, HAProxy."""
 
 import os
 import re
@@ -32,7 +32,7 @@ from tests.conformance.zookeeper_servers import ZookeeperServer
 from tests.places import make_directory
 from tests.ports import free_ports
 
-SEED = Path(__file__).resolve().parents[1] / "seed"
+REPORT = Path(__file__).resolve().parents[1] / "lab_report"
 HOST = "127.0.0.1"
 GATE = "gate"
 FILES = ("postgres0.yml", "postgres1.yml")
@@ -41,9 +41,9 @@ _START_S = 60.0
 
 
 def localised(text: str, changes: Mapping[str, str]) -> str:
-    """Return the seed's text with only these addresses and paths replaced, each of them there."""
+    """Return the report's text with only these addresses and paths replaced, each of them there."""
     absent = [old for old in changes if old not in text]
-    assert not absent, f"the seed's file does not hold {absent}"
+    assert not absent, f"the report's file does not hold {absent}"
     return re.sub("|".join(map(re.escape, changes)), lambda found: changes[found[0]], text)
 
 
@@ -68,7 +68,7 @@ class Pair(Nodes):
 
     def _make_node(self, number: int, port: int, rest: int) -> None:
         service, file = _SERVICES[number], FILES[number]
-        text = (SEED / file).read_text()
+        text = (REPORT / file).read_text()
         name = str(yaml.safe_load(text)["name"])
         node = self.base / "nodes" / name
         (node / "wal_archive").mkdir(parents=True)
@@ -94,9 +94,9 @@ class Pair(Nodes):
 
     def use_dcs(self, server: ServerProcess, section: str) -> None:
         """Replace ZooKeeper, before the start. `section` is the YAML that names the server."""
-        of_the_seed = f"zookeeper:\n hosts:\n   - {self.zookeeper.host}\n"
+        of_the_report = f"zookeeper:\n hosts:\n   - {self.zookeeper.host}\n"
         for file in self.files.values():
-            file.write_text(localised(file.read_text(), {of_the_seed: section}))
+            file.write_text(localised(file.read_text(), {of_the_report: section}))
         self.zookeeper = server  # pyright: ignore
 
     def _dsn(self, port: int) -> str:

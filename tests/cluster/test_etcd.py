@@ -1,4 +1,4 @@
-"""The seed's two nodes on etcd in place of ZooKeeper: a failover, an outage, an empty store."""
+"""The lab report's two nodes on etcd, not ZooKeeper: a failover, an outage, an empty store."""
 
 import time
 from collections.abc import Iterator
@@ -21,7 +21,7 @@ NOISE = 3.0
 
 
 class EtcdPair(Pair):
-    """The seed's files with the section `etcd3` instead of `zookeeper`."""
+    """The report's files with the section `etcd3` instead of `zookeeper`."""
 
     def __init__(self, bin_dir: Path) -> None:
         super().__init__(bin_dir)

@@ -1,4 +1,4 @@
-"""The seed's two nodes with Kubernetes' API server as their DCS: a failover and an outage."""
+"""The lab report's two nodes with Kubernetes' API server as their DCS: a failover and an outage."""
 
 import time
 from contextlib import closing

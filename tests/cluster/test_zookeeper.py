@@ -1,4 +1,4 @@
-"""The seed's two nodes on ZooKeeper: it is away, it forgets, a node fails, an operator asks."""
+"""The lab report's nodes on ZooKeeper: it is away, it forgets, a node fails, an operator asks."""
 
 import json
 import os

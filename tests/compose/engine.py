@@ -13,7 +13,7 @@ from tests.cluster.processes import wait_for
 
 ROOT = Path(__file__).resolve().parents[2]
 DEPLOY = ROOT / "deploy" / "compose"
-SEED = ROOT / "tests" / "seed"
+REPORT = ROOT / "tests" / "lab_report"
 BASE = "debian:bookworm-slim"
 IMAGE = "localhost/postgres:pgregent"
 # Debian's programs stand in for the images that the report pulls.

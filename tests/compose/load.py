@@ -14,7 +14,7 @@ from tests.cluster.checkers import late_acknowledgements
 from tests.cluster.writers import CREATE, TABLE, Writers
 from tests.compose.engine import until
 
-PASSWORD = "postgres"  # the seed's
+PASSWORD = "postgres"  # the report's
 ENTRY_PORT = 5435
 
 

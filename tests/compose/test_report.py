@@ -14,7 +14,7 @@ import pytest
 
 from tests.compose import figures
 from tests.compose.engine import (
-    SEED,
+    REPORT,
     Project,
     healthy,
     members,
@@ -34,9 +34,9 @@ def write_report(directory: Path) -> None:
     """The report's files in a directory."""
     shutil.copytree(HERE, directory, dirs_exist_ok=True)
     for name in ("postgres0.yml", "postgres1.yml"):
-        shutil.copy(SEED / name, directory / name)
+        shutil.copy(REPORT / name, directory / name)
     (directory / "haproxy").mkdir()
-    shutil.copy(SEED / "haproxy.cfg", directory / "haproxy" / "haproxy.cfg")
+    shutil.copy(REPORT / "haproxy.cfg", directory / "haproxy" / "haproxy.cfg")
 
 
 @pytest.fixture(scope="module")

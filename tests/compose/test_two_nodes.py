@@ -1,4 +1,4 @@
-"""deploy/compose on debian:bookworm-slim: the seed's YAML unchanged."""
+"""deploy/compose on debian:bookworm-slim: the report's YAML unchanged."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -9,7 +9,7 @@ from tests.compose import figures
 from tests.compose.engine import (
     DEPLOY,
     NODES,
-    SEED,
+    REPORT,
     Project,
     healthy,
     members,
@@ -28,22 +28,22 @@ COMPOSE = (DEPLOY / "docker-compose.yml", DEPLOY / "docker-compose.debian.yml")
 THIRD = "haproxy-watch"
 
 
-def mounts_of_the_seed(directory: Path) -> Path:
-    """An override that mounts the seed's files in place of ours."""
+def mounts_of_the_report(directory: Path) -> Path:
+    """An override that mounts the report's files in place of ours."""
     lines = ["services:"]
     for service in (*NODES, "haproxy-watch", "pgbouncer"):
         lines += [f"  {service}:", "    volumes:"]
         for name in ("postgres0.yml", "postgres1.yml"):
             if service not in NODES or FILES[service] == f"/{name}":
-                lines.append(f"      - {SEED / name}:/{name}:ro")
-    override = directory / "seed.yml"
+                lines.append(f"      - {REPORT / name}:/{name}:ro")
+    override = directory / "report.yml"
     override.write_text("\n".join(lines) + "\n")
     return override
 
 
 @pytest.fixture(scope="module")
 def two(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
-    override = mounts_of_the_seed(tmp_path_factory.mktemp("override"))
+    override = mounts_of_the_report(tmp_path_factory.mktemp("override"))
     with Project("pgregenttwo", DEPLOY, *COMPOSE, override) as project:
         project.up()
         until("the cluster is healthy", healthy)
@@ -119,7 +119,7 @@ def test_the_primary_fails(two: Project, number: int, fault: Callable[[str], Und
 
 
 def test_the_diverged_member_was_rewound(two: Project) -> None:
-    """Not cloned: with the seed's socket in the data directory, pg_rewind would have failed."""
+    """Not cloned: with the report's socket in the data directory, pg_rewind would have failed."""
     lines = two("logs", "--no-color", "pg-master", "pg-slave").splitlines()
     assert any("rejoin" in line and "rewinding from" in line for line in lines)
     assert not any("rewind: pg_rewind failed" in line for line in lines)

@@ -7,14 +7,14 @@ import pytest
 from pgregent.config.dynamic import document
 from pgregent.config.load import check_config, load, parse_dynamic
 from pgregent.core.errors import Refused
+from tests.config.test_lab_report import REPORT
 from tests.config.test_load import MINIMAL
-from tests.config.test_seed import SEED
 
 WHERE = "the DCS key /service/demo/config"
 
 
 def test_the_document_has_patronis_shape_and_no_defaults() -> None:
-    dcs = load(SEED / "postgres0.yml", {}).config.bootstrap.dcs
+    dcs = load(REPORT / "postgres0.yml", {}).config.bootstrap.dcs
     assert json.loads(document(dcs)) == {
         "ttl": 30,
         "loop_wait": 10,

@@ -1,4 +1,4 @@
-"""The seed's cluster on loopback under Patroni itself, and the same files under our agents."""
+"""The lab report's cluster on loopback under Patroni, and the same files under our agents."""
 
 import http.client
 import json
@@ -24,7 +24,7 @@ from tests.cluster.processes import wait_for
 from tests.conformance.etcd_servers import EtcdServer, to_base64
 
 PATRONI_S = 90.0
-# The seed's timers make Patroni slow, and nothing else.
+# The report's timers make Patroni slow, and nothing else.
 QUICKER = {
     "ttl: 30": "ttl: 20",
     "loop_wait: 10": "loop_wait: 1",
@@ -41,7 +41,7 @@ class PatroniPair(Pair):
         # Patroni's session ends with this, and not with its ttl, which is 20 s at least.
         with (self.zookeeper.folder / "zoo.cfg").open("a") as lines:
             lines.write("maxSessionTimeout=4000\n")
-        of_the_seed = f"zookeeper:\n hosts:\n   - {self.zookeeper.host}\n"
+        of_the_report = f"zookeeper:\n hosts:\n   - {self.zookeeper.host}\n"
         if etcd:
             self.etcd = self.zookeeper = EtcdServer(self.base / "etcd")  # pyright: ignore
         for file in self.files.values():
@@ -51,8 +51,8 @@ class PatroniPair(Pair):
                 text_ = text_.replace(old, new)
             if etcd:
                 hosts = f"etcd3:\n  hosts: ['{self.zookeeper.host}']\n"
-                assert of_the_seed in text_
-                text_ = text_.replace(of_the_seed, hosts)
+                assert of_the_report in text_
+                text_ = text_.replace(of_the_report, hosts)
             file.write_text(text_)
             own(file)
         members = self.members.values()

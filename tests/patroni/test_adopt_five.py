@@ -46,7 +46,7 @@ FROM pg_replication_slots, pg_ls_waldir() WHERE slot_name = 'cdc'"""
 KEPT = "SELECT count(*) FROM pg_replication_slots WHERE slot_name IN ('barman', 'cdc')"
 DECODED = r"""SELECT substring(data FROM 'key\[bigint\]:(\d+)')::bigint
 FROM pg_logical_slot_peek_changes('cdc', NULL, NULL) WHERE data LIKE '%INSERT%'"""
-SEED = Path(__file__).parents[1] / "seed" / "haproxy.cfg"
+REPORT = Path(__file__).parents[1] / "lab_report" / "haproxy.cfg"
 STORES = [
     pytest.param("zookeeper", marks=pytest.mark.needs("zookeeper")),
     # test_adopt_asynchronous.py has a shorter variant on etcd.
@@ -77,11 +77,11 @@ def site(request: pytest.FixtureRequest, bin_dir: Path, tmp_path: Path) -> Itera
 @pytest.fixture
 def entry(site: Site, tmp_path: Path) -> Iterator[str]:
     """The connection string for an HAProxy with the checks that Patroni's users have."""
-    port, seed = free_port(), SEED.read_text()
-    checks = seed[seed.index(" option httpchk") : seed.index(" server postgresql_")]
+    port, published = free_port(), REPORT.read_text()
+    checks = published[published.index(" option httpchk") : published.index(" server postgresql_")]
     servers = (f" server {n} {HOST}:{site.ports[n]} check port {site.rest[n]}\n" for n in NAMES)
     file = tmp_path / "haproxy.cfg"
-    head = seed[: seed.index("listen stats")]
+    head = published[: published.index("listen stats")]
     file.write_text(f"{head}listen postgres\n bind {HOST}:{port}\n{checks}{''.join(servers)}")
     with subprocess.Popen(
         [shutil.which("haproxy") or "/usr/sbin/haproxy", "-db", "-f", file]

@@ -1,4 +1,4 @@
-"""The seed's files, byte for byte."""
+"""Patroni's files from a published lab report (tests/lab_report) are accepted unchanged."""
 
 import hashlib
 from pathlib import Path
@@ -8,7 +8,7 @@ import pytest
 from pgregent.config.load import load
 from pgregent.config.types import HostPort
 
-SEED = Path(__file__).parents[1] / "seed"
+REPORT = Path(__file__).parents[1] / "lab_report"
 SHA256 = {
     "postgres0.yml": "218c4b6e58cdf6d06ee28b4901cd80c4f964eca5439a780a925e93a5f7d2cceb",
     "postgres1.yml": "0005826310b40fd4ec30e89dcbdde2091df1ca46f255166a22afb531ab058cbf",
@@ -22,18 +22,18 @@ MEMBERS = {
 HAPROXY = "1df4f107d9b46fb3e3ff418a0cfbcb42d0f9cfd5163a14bc62497e28aadd8e63"
 
 
-def test_haproxy_cfg_is_the_seeds_own() -> None:
-    assert hashlib.sha256((SEED / "haproxy.cfg").read_bytes()).hexdigest() == HAPROXY
+def test_haproxy_cfg_is_unchanged() -> None:
+    assert hashlib.sha256((REPORT / "haproxy.cfg").read_bytes()).hexdigest() == HAPROXY
 
 
 @pytest.mark.parametrize("name", SHA256)
-def test_the_files_are_the_seeds_own(name: str) -> None:
-    assert hashlib.sha256((SEED / name).read_bytes()).hexdigest() == SHA256[name]
+def test_the_files_are_unchanged(name: str) -> None:
+    assert hashlib.sha256((REPORT / name).read_bytes()).hexdigest() == SHA256[name]
 
 
 @pytest.mark.parametrize("name", SHA256)
 def test_they_are_read_as_they_are(name: str) -> None:
-    config = load(SEED / name, {}).config
+    config = load(REPORT / name, {}).config
     member, host = MEMBERS[name]
     assert (config.scope, config.name) == ("my_cluster", member)
     assert config.restapi.address == HostPort(host, 8008)
@@ -51,7 +51,7 @@ def test_they_are_read_as_they_are(name: str) -> None:
 
 
 def test_their_dynamic_configuration() -> None:
-    dcs = load(SEED / "postgres0.yml", {}).config.bootstrap.dcs
+    dcs = load(REPORT / "postgres0.yml", {}).config.bootstrap.dcs
     assert (dcs.ttl, dcs.loop_wait, dcs.retry_timeout) == (30, 10, 10)
     assert dcs.maximum_lag_on_failover == 10485760
     assert dcs.primary_start_timeout == 300
@@ -61,7 +61,7 @@ def test_their_dynamic_configuration() -> None:
 
 
 def test_their_servers_parameters() -> None:
-    config = load(SEED / "postgres0.yml", {}).config
+    config = load(REPORT / "postgres0.yml", {}).config
     parameters = config.server_parameters(config.bootstrap.dcs)
     assert parameters["wal_keep_size"] == "128MB"
     assert "wal_keep_segments" not in parameters
@@ -74,8 +74,8 @@ def test_their_servers_parameters() -> None:
 
 @pytest.mark.parametrize("name", SHA256)
 def test_their_warnings(name: str) -> None:
-    warnings = load(SEED / name, {}).warnings
-    where = f"{SEED / name}:"
+    warnings = load(REPORT / name, {}).warnings
+    where = f"{REPORT / name}:"
     keys = [w.removeprefix(where).split(": ", 2)[:2] for w in warnings]
     assert keys == [
         ["25", "bootstrap.dcs.postgresql.parameters.wal_keep_segments"],
