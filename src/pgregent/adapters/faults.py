@@ -11,6 +11,7 @@ from pathlib import Path
 
 from pgregent.adapters.processes import descendants
 from pgregent.core.errors import Unavailable
+from pgregent.ports.time_limits import time_limit
 
 FREEZE_S = 5.0
 """Seconds that a freeze or a network partition lasts."""
@@ -73,7 +74,7 @@ def freeze(pids: Iterable[int]) -> None:
 def locked(database: Path) -> Generator[float]:
     """Lock an SQLite file against other writers, and yield the time just before. Raises Unavailable
     if the lock is not granted within 5 s."""
-    conn = sqlite3.connect(database, timeout=_LOCK_TIMEOUT_S, isolation_level=None)
+    conn = sqlite3.connect(database, timeout=time_limit(_LOCK_TIMEOUT_S), isolation_level=None)
     try:
         moment = time.monotonic()
         try:

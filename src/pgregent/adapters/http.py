@@ -9,6 +9,7 @@ import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
 
 from pgregent.adapters import dns
+from pgregent.ports.time_limits import time_limit
 
 
 class _Resolver(AbstractResolver):
@@ -62,6 +63,6 @@ def connector(tls: ssl.SSLContext | None, **options: Any) -> aiohttp.TCPConnecto
 
 
 def session(tls: ssl.SSLContext | None, timeout_s: float) -> aiohttp.ClientSession:
-    """Return a session in which each request times out after `timeout_s`."""
-    limit = aiohttp.ClientTimeout(total=timeout_s)
+    """Return a session in which each request times out after `time_limit(timeout_s)`."""
+    limit = aiohttp.ClientTimeout(total=time_limit(timeout_s))
     return aiohttp.ClientSession(connector=connector(tls), timeout=limit)

@@ -39,6 +39,7 @@ from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state import State
 from pgregent.core.timing import replaced_after
+from pgregent.ports.time_limits import time_limit
 
 SERVER_S, FILES_S, DCS_S = 3.0, 2.0, 5.0
 """Time limits. The files are read after the server has answered, and the DCS is asked meanwhile."""
@@ -100,6 +101,7 @@ async def attempt(
     what: str, work: Awaitable[T], limit: float, unchecked: list[Unchecked]
 ) -> T | None:
     """Return the result of `work`, or add to `unchecked` why there is none."""
+    limit = time_limit(limit)
     try:
         async with asyncio.timeout(limit):
             return await work

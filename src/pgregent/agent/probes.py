@@ -30,6 +30,7 @@ from pgregent.core.events import CheckPoolers, Event
 from pgregent.core.scripts import BEFORE_STOP, PRE_PROMOTE
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
+from pgregent.ports.time_limits import time_limit
 
 FILES_S, STEP_S, POOLERS_S = 5.0, 20.0, 5.0
 """Time limits: for reading files, for each of the other steps, and for the poolers' watchers."""
@@ -179,7 +180,7 @@ async def _ask_poolers(
             name for name, (report, _) in state.poolers.reports.items() if report.checked != number
         ]
 
-    await wait_until(lambda: not silent(), POOLERS_S)
+    await wait_until(lambda: not silent(), time_limit(POOLERS_S))
     why = "its watcher does not answer, or is of an older release"
     unchecked += [Unchecked(f"pooler {name}", why) for name in silent()]
     reports = (report for report, _ in state.poolers.reports.values() if report.checked == number)

@@ -12,6 +12,7 @@ from pgregent.config.load import Loaded, parse_stored
 from pgregent.config.schema import AgentConfig
 from pgregent.config.unapplied import unapplied_changes
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.time_limits import time_limit
 
 log = logging.getLogger("pgregent")
 
@@ -129,7 +130,7 @@ class Reload:
         text = json.dumps(stored)
         wanted = (await asyncio.to_thread(parse_stored, text, "the dynamic configuration")).dcs
         try:
-            async with asyncio.timeout(APPLY_TIMEOUT_S), self._one_at_a_time:
+            async with asyncio.timeout(time_limit(APPLY_TIMEOUT_S)), self._one_at_a_time:
                 await self._one_at_a_time.wait_for(lambda: self._dynamic == wanted)
         except TimeoutError:
             raise Refused(

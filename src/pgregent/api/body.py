@@ -7,6 +7,7 @@ from aiohttp import web
 
 from pgregent.config.bounded_json import TooLarge, parse_json
 from pgregent.config.parse_thread import run_in_parse_thread
+from pgregent.ports.time_limits import time_limit
 
 BODY_S = 2.0
 
@@ -17,10 +18,10 @@ async def read(request: web.Request) -> bytes:
     """Return the body. Raises HTTPRequestTimeout (408) if it does not arrive in time, 413 if it is
     too long, and 400 if it is truncated or cannot be decoded."""
     try:
-        async with asyncio.timeout(BODY_S):
+        async with asyncio.timeout(time_limit(BODY_S)):
             return await request.read()
     except TimeoutError as error:
-        why = f"the request body did not arrive within {BODY_S:g} s"
+        why = f"the request body did not arrive within {time_limit(BODY_S):g} s"
         raise web.HTTPRequestTimeout(reason=why) from error
     except (ConnectionError, web.RequestPayloadError) as error:
         raise web.HTTPBadRequest(reason="the request body does not match its headers") from error

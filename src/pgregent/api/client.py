@@ -1,6 +1,6 @@
 """Fetches the status and the events of all agents in parallel.
 
-A call takes at most one second, once the hosts' names have been resolved for the first time.
+A call takes at most TIMEOUT_S times the timeout factor, once the hosts' names have been resolved.
 """
 
 import asyncio
@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, cast
 
 from pgregent.adapters import dns
+from pgregent.ports.time_limits import time_limit
 
 TIMEOUT_S = 1.0
 EVENTS_PATH = "/pgregent/events"
@@ -23,7 +24,7 @@ Event = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Statuses:
-    """Each member's status; None if its agent did not respond within one second."""
+    """Each member's status; None if its agent did not respond in time."""
 
     by_node: Mapping[str, Status | None]
 
@@ -78,7 +79,7 @@ def _recency(status: Status) -> tuple[int, int, int, bool]:
 async def fetch_statuses(
     agents: Mapping[str, tuple[str, int]], tls: ssl.SSLContext | None = None
 ) -> Statuses:
-    """Fetch the status of all agents, given by name and address, within one second."""
+    """Fetch the status of all agents, given by name and address."""
     answers = await asyncio.gather(*(_fetch_status(name, *agents[name], tls) for name in agents))
     return Statuses(dict(zip(agents, answers, strict=True)))
 
@@ -96,7 +97,7 @@ async def _get_json(
     """Return an agent's JSON response to GET `path`; empty on any failure."""
     await dns.resolve_first([host])
     try:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(time_limit(TIMEOUT_S)):
             code, body, _ = await request(host, port, "GET", path, tls=tls)
         found = json.loads(body) if code == 200 else None
     except (OSError, TimeoutError, ValueError, asyncio.IncompleteReadError):
@@ -107,7 +108,7 @@ async def _get_json(
 async def fetch_events(
     agents: Mapping[str, tuple[str, int]], tls: ssl.SSLContext | None = None
 ) -> list[Event]:
-    """Fetch the recent events of all members, newest first, within one second."""
+    """Fetch the recent events of all members, newest first."""
     answers = await asyncio.gather(*(_get_json(*agents[name], EVENTS_PATH, tls) for name in agents))
     by_member = (parse_events(name, answer) for name, answer in zip(agents, answers, strict=True))
     return sorted((e for events in by_member for e in events), key=lambda e: e["ts"], reverse=True)

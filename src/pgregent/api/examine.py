@@ -17,6 +17,7 @@ from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Register
 from pgregent.ports.keyring import Key
+from pgregent.ports.time_limits import time_limit
 
 T = TypeVar("T", Facts, Probes)
 
@@ -63,7 +64,7 @@ async def examine(
 async def _fetch(cls: type[T], address: tuple[str, int], key: Key, tls: ssl.SSLContext | None) -> T:
     """Return an agent's answer, or one that says why there is none."""
     path, limit, what = _REQUESTS[cls]
-    body = b"{}"
+    body, limit = b"{}", time_limit(limit)
     header = f"{HEADER}: {sign(key, path, body)}\r\n"
     try:
         async with asyncio.timeout(limit):

@@ -1,4 +1,4 @@
-"""Queries the agents of all other members in parallel, within one second."""
+"""Queries the agents of all other members in parallel."""
 
 import asyncio
 import ssl

@@ -28,6 +28,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Reinitialize, Restart
 from pgregent.core.operations.reinitialize import reinitialize_refusal
 from pgregent.core.operations.restart import restart_refusal
+from pgregent.ports.time_limits import time_limit
 
 log = logging.getLogger("pgregent")
 
@@ -57,7 +58,7 @@ class RestartService:
         if self.find_obstacle is None or not state.running or restart_refusal(state):
             return
         try:
-            async with asyncio.timeout(TRIAL_S):
+            async with asyncio.timeout(time_limit(TRIAL_S)):
                 obstacle = await self.find_obstacle()
         except (Refused, TimeoutError, Unavailable) as error:
             log.warning("restarting without a trial start: %s", str(error) or "it took too long")

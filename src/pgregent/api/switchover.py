@@ -20,6 +20,7 @@ from pgregent.core.operations.switchover import switchover_refusal
 from pgregent.core.site_problems import site_refusal
 from pgregent.core.state import State
 from pgregent.core.types.register import Register
+from pgregent.ports.time_limits import time_limit
 
 WAIT_S = 20.0
 """Seconds that a request waits for the new primary, as in Patroni."""
@@ -164,7 +165,7 @@ class SwitchoverService:
         """Wait for the new primary and return the response. `ended` is the number of switchovers
         that had ended on this member before the request."""
         state, action, stopped = self.state, wanted.action.title(), False
-        async for _ in polls(WAIT_S):
+        async for _ in polls(time_limit(WAIT_S)):
             serves = self._register_if_serving()
             if serves is None:
                 stopped = True
@@ -177,7 +178,7 @@ class SwitchoverService:
                     else state.why
                 )
                 return text_response(503, f"{action} failed: {why}", "operation_failed")
-        why = f"{action} status unknown after {WAIT_S:g} seconds: {state.why}"
+        why = f"{action} status unknown after {time_limit(WAIT_S):g} seconds: {state.why}"
         return text_response(503, why, "timed_out")
 
     def _register_if_serving(self) -> Register | None:

@@ -11,6 +11,7 @@ import click
 from pgregent.adapters.attempts import attempts
 from pgregent.cli.options import dir_option
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.time_limits import time_limit
 
 _TIMEOUT_S = 45.0
 
@@ -73,13 +74,13 @@ def agent_restart(name: str, directory: str | None) -> None:
     load(cluster.agent_file(name), os.environ)
     os.kill(before, signal.SIGUSR1)
     agents = {name: cluster.agents[name]}
-    for _ in attempts(_TIMEOUT_S, every=0.1):
+    for _ in attempts(time_limit(_TIMEOUT_S), every=0.1):
         after = lock_holder(cluster.agent_lock(name))
         if after not in (None, before) and not asyncio.run(fetch_statuses(agents)).unreachable:
             click.echo(f"agent {name} restarted: process {after} replaced process {before}")
             return
     raise Unavailable(
         f"agent {name}",
-        f"the restarted agent did not answer within {_TIMEOUT_S:g} s; see "
+        f"the restarted agent did not answer within {time_limit(_TIMEOUT_S):g} s; see "
         f"{cluster.log_dir(name) / 'agent.log'}",
     )

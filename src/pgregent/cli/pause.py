@@ -7,6 +7,7 @@ from pgregent.client.dynamic_config import read_stored, store_config
 from pgregent.client.follow import polls
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.time_limits import time_limit
 
 _WAIT_S = 15.0
 _wait_option = click.option(
@@ -56,9 +57,9 @@ def set_paused(target: Target, paused: bool, wait: bool) -> None:
 
 def _wait_for_all(target: Target, paused: bool) -> None:
     others: list[str] = []
-    for statuses in polls(target, _WAIT_S, matters=lambda _: False):
+    for statuses in polls(target, time_limit(_WAIT_S), matters=lambda _: False):
         others = [n for n, s in statuses.by_node.items() if s and s["paused"] != paused]
         if not others:
             return
-    why = f"{', '.join(sorted(others))} did not apply it within {_WAIT_S:g} s"
+    why = f"{', '.join(sorted(others))} did not apply it within {time_limit(_WAIT_S):g} s"
     raise Unavailable("members", f"the change is stored, but {why}")

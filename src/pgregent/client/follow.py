@@ -10,6 +10,7 @@ from pgregent.client.members import state_message
 from pgregent.client.output import Steps
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Unavailable
+from pgregent.ports.time_limits import time_limit
 
 _POLL_S = 0.1
 _BEGIN_S = 2.0
@@ -94,7 +95,7 @@ class Operation(Steps):
             if (status := statuses.by_node.get(name)) is not None:
                 answered_at = time.monotonic()
                 yield status
-            elif time.monotonic() - answered_at > patience:
+            elif time.monotonic() - answered_at > time_limit(patience):
                 last = f"; last state: {self.last}" if self.last else ""
                 why = f"stopped answering: start it, and see `pgregent why`{last}"
                 raise Unavailable(f"agent {name}", why)

@@ -9,6 +9,7 @@ from typing import Any, Self, cast
 from pgregent.api.client import request
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.time_limits import time_limit
 
 _TIMEOUT_S = 30.0
 _LOGIN_HINT = "set ctl.authentication.username and password to the members' restapi.authentication"
@@ -59,8 +60,8 @@ def send(
     headers: str = "",
     limit: float = _TIMEOUT_S,
 ) -> Reply:
-    """Return the agent's response within `limit` seconds. Without `headers`, the request has the
-    credentials for Patroni's routes. Raises Unavailable."""
+    """Return the agent's response within `time_limit(limit)`. Without `headers`, the request has
+    the credentials for Patroni's routes. Raises Unavailable."""
     if name not in target.agents:
         raise Unavailable(
             f"agent {name}", "neither the DCS nor another agent knows its address; start it"
@@ -68,7 +69,7 @@ def send(
     host, port = target.agents[name]
 
     async def exchange() -> tuple[int, bytes, str]:
-        async with asyncio.timeout(limit):
+        async with asyncio.timeout(time_limit(limit)):
             lines = headers or target.login
             return await request(host, port, verb, path, body=body, headers=lines, tls=target.tls)
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.core.errors import Refused
+from pgregent.ports.time_limits import time_limit
 
 _TIMEOUT_S = 0.5
 _POLL_S = 0.02
@@ -68,12 +69,12 @@ def _inherited_fd(path: Path) -> int | None:
 def hold_lock(path: Path) -> Lock:
     """Take the lock, or use the inherited one, and write this process's pid into the file (0600).
 
-    Raises Refused if another process still holds the lock after 0.5 s. The wait is needed because
-    `lock_holder` in another process takes the lock briefly to test it.
+    Raises Refused if another process still holds the lock after a short wait. That is needed
+    because `lock_holder` in another process takes the lock briefly to test it.
     """
     inherited = _inherited_fd(path)
     lock = None if inherited is None else Lock(path, inherited)
-    deadline = time.monotonic() + _TIMEOUT_S
+    deadline = time.monotonic() + time_limit(_TIMEOUT_S)
     while lock is None and (lock := try_lock(path)) is None:
         if time.monotonic() > deadline:
             pid = lock_holder(path)
@@ -90,13 +91,13 @@ def hold_lock(path: Path) -> Lock:
 
 
 def lock_holder(path: Path) -> int | None:
-    """Return the pid of the live process that holds the lock, or None. Waits at most 0.5 s."""
+    """Return the pid of the live process that holds the lock, or None. May wait briefly."""
     try:
         fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:
         return None
     try:
-        deadline = time.monotonic() + _TIMEOUT_S
+        deadline = time.monotonic() + time_limit(_TIMEOUT_S)
         while True:
             try:
                 fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)

@@ -7,6 +7,7 @@ from contextlib import closing
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.drill.session import DefiniteError, InDoubtError, Session
 from pgregent.drill.writers import create_table
+from pgregent.ports.time_limits import time_limit
 
 SCHEMA = "pgregent_drill"
 TABLE = f"{SCHEMA}.written"
@@ -76,8 +77,8 @@ class Table:
 
     def _run(self, statement: str, values: Sequence[str] = ()) -> Rows:
         try:
-            with closing(Session(self._conninfo, _CONNECT_S)) as session:
-                return session.execute(statement, values, _ANSWER_S)
+            with closing(Session(self._conninfo, time_limit(_CONNECT_S))) as session:
+                return session.execute(statement, values, time_limit(_ANSWER_S))
         except (DefiniteError, InDoubtError) as error:
             raise Unavailable("entry point", str(error).partition("\n")[0]) from None
 

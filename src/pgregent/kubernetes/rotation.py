@@ -15,6 +15,7 @@ from pgregent.kubernetes.authority import Files
 from pgregent.kubernetes.credentials import AGENT_PORT
 from pgregent.kubernetes.release import Members, Pod, Release
 from pgregent.kubernetes.secret_store import CA, PASSWORDS, UNFINISHED, SecretStore
+from pgregent.ports.time_limits import time_limit
 
 _MOUNTED, _TLS = "/run/pgregent/passwords", "/run/pgregent/tls"
 _INSTALL = f'cd {_TLS} && printf %s "$1" >new.crt && mv new.crt tls.crt'
@@ -73,7 +74,9 @@ def _require_files(release: Release, name: str, files: Files) -> None:
 def _roots_of_gate(name: str, pod: Pod) -> bytes:
     try:
         with (
-            socket.create_connection((pod.address, AGENT_PORT), _CONNECT_S) as connection,
+            socket.create_connection(
+                (pod.address, AGENT_PORT), time_limit(_CONNECT_S)
+            ) as connection,
             connection.makefile("rb") as answer,
         ):
             return answer.read()
@@ -104,7 +107,9 @@ def _require_new_certificates(pods: Mapping[str, Pod], roots: bytes) -> None:
     context.load_verify_locations(cadata=roots.decode("ascii", "ignore"))
     for name, pod in pods.items():
         try:
-            with socket.create_connection((pod.address, _POSTGRES_PORT), _CONNECT_S) as connection:
+            with socket.create_connection(
+                (pod.address, _POSTGRES_PORT), time_limit(_CONNECT_S)
+            ) as connection:
                 connection.sendall(_SSL_REQUEST)
                 connection.recv(1)
                 context.wrap_socket(connection, server_hostname=pod.address).close()

@@ -9,6 +9,7 @@ from typing import Any, cast
 from urllib.parse import urlsplit
 
 from pgregent.agent.patroni_keys.reader import Entries
+from pgregent.ports.time_limits import time_limit
 
 _CONNECT_TIMEOUT_S = 2.0
 
@@ -46,7 +47,7 @@ async def _is_loopback(host: str) -> bool:
 
 async def _is_port_closed(host: str, port: int) -> bool:
     try:
-        async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+        async with asyncio.timeout(time_limit(_CONNECT_TIMEOUT_S)):
             _, writer = await asyncio.open_connection(host, port)
     except ConnectionRefusedError:
         return True

@@ -27,7 +27,7 @@ def timeout_factor() -> float:
 def time_limit(seconds: float) -> float:
     """Return how long to wait for an answer that an ordinary machine gives within `seconds`.
 
-    Do not use it for a pause, for a limit that the user configures, or for a time that fencing
-    depends on.
+    Do not use it for a pause, for a limit that the user configures, for a time that fencing
+    depends on, or for one that the members must agree on.
     """
     return seconds * timeout_factor()

@@ -24,6 +24,7 @@ from pgregent.core.timing import READ_EVERY
 from pgregent.core.types.record import PoolerReport
 from pgregent.ports.keyring import Key
 from pgregent.ports.peers import PeerConnected, PeerEvent
+from pgregent.ports.time_limits import time_limit
 from pgregent.watchers.subscriber import UnreachableAgents, configure_log
 
 log = logging.getLogger("pgregent")
@@ -120,7 +121,7 @@ class _Watcher:
         """Move PgBouncer toward the wanted state. Return what is in the way; empty if nothing."""
         obstacle = problem = ""
         try:
-            async with asyncio.timeout(_CONSOLE_TIMEOUT_S):
+            async with asyncio.timeout(time_limit(_CONSOLE_TIMEOUT_S)):
                 if self._auth_file is None:
                     self._auth_file = await AuthFile.of(self._socket)
                     log.info("watching PgBouncer at %s as pooler %s", self._socket, self._name)
@@ -145,7 +146,7 @@ class _Watcher:
         if number in (0, self._checked):
             return
         try:
-            async with asyncio.timeout(_CONSOLE_TIMEOUT_S):
+            async with asyncio.timeout(time_limit(_CONSOLE_TIMEOUT_S)):
                 self._blocked = await why_blocked(self._socket)
         except OSError as error:
             self._blocked = self._console_problem(error)

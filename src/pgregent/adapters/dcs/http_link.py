@@ -19,12 +19,12 @@ import aiohttp
 from pgregent.adapters import dns, http
 from pgregent.adapters.dcs.network import (
     CLOSE_TIMEOUT_S,
-    CONNECT_TIMEOUT_S,
-    IO_TIMEOUT_S,
     RETRY_S,
     CallLimit,
     OutcomeUnknown,
+    connect_timeout,
     host_of,
+    io_timeout,
 )
 from pgregent.core.errors import Unavailable
 
@@ -104,10 +104,10 @@ class HttpLink(ABC):
         """Look up the server's address, and check the server. Raises Unavailable."""
         try:
             # After this timeout the lookup continues, while other servers are tried.
-            await dns.addresses(host_of(self.url), first_s=IO_TIMEOUT_S)
+            await dns.addresses(host_of(self.url), first_s=io_timeout())
         except OSError as error:
             self.end(error.strerror or str(error))
-        await self._check(time.monotonic() + CONNECT_TIMEOUT_S)
+        await self._check(time.monotonic() + connect_timeout())
         if self.ended.is_set():
             raise Unavailable("dcs", self.why)
 
@@ -122,7 +122,7 @@ class HttpLink(ABC):
             raise Unavailable("dcs", self.why)
         asked_at = time.monotonic()
         left = max(0.01, deadline - asked_at)
-        timeout = aiohttp.ClientTimeout(total=left, connect=min(left, IO_TIMEOUT_S))
+        timeout = aiohttp.ClientTimeout(total=left, connect=min(left, io_timeout()))
         try:
             async with self._send(request, timeout) as response:
                 self.limit.note_response(asked_at)
@@ -141,7 +141,7 @@ class HttpLink(ABC):
     @asynccontextmanager
     async def _stream(self, request: Request) -> AsyncGenerator[AsyncIterator[Any]]:
         """Send a request whose response is one JSON message per line. Raises OutcomeUnknown."""
-        timeout = aiohttp.ClientTimeout(total=None, connect=IO_TIMEOUT_S)
+        timeout = aiohttp.ClientTimeout(total=None, connect=io_timeout())
         try:
             async with self._send(request, timeout) as response:
                 yield _messages(response)
@@ -205,7 +205,7 @@ def _error_text(error: Exception) -> str:
             number, text = error.os_error.errno, error.os_error.strerror
             return os.strerror(number) if number and number > 0 else text or str(error.os_error)
         case aiohttp.ConnectionTimeoutError():
-            return f"no connection within {IO_TIMEOUT_S:g} s"
+            return f"no connection within {io_timeout():g} s"
         case aiohttp.ServerDisconnectedError():
             return "the server closed the connection"
         case _:

@@ -25,6 +25,7 @@ from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown, as_una
 from pgregent.adapters.dcs.versions import is_under
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasResult, CasUnknown, Versioned
+from pgregent.ports.time_limits import time_limit
 
 FORMAT = 1
 APPLICATION_ID = 0x70677267
@@ -305,7 +306,7 @@ class _File:
     def connection(self, deadline: float) -> sqlite3.Connection:
         """Return the connection; raises sqlite3.Error, OSError or Refused."""
         stat = os.stat(self._path)
-        wait_s = max(0.0, deadline - LOCK_MARGIN_S - time.monotonic())
+        wait_s = max(0.0, deadline - time_limit(LOCK_MARGIN_S) - time.monotonic())
         if self._connection is None or self._identity != (stat.st_dev, stat.st_ino):
             self.close()
             self._connection = _connect(self._path, wait_s)
@@ -369,7 +370,8 @@ class _Worker:
         Raises Unavailable if the job had no effect, OutcomeUnknown if it runs past the deadline,
         and what the job raises (sqlite3.Error and OSError as Unavailable).
         """
-        deadline = time.monotonic() + CALL_TIMEOUT_S
+        limit = time_limit(CALL_TIMEOUT_S)
+        deadline = time.monotonic() + limit
         future: Future[T] = Future()
         if self._closed:
             raise Unavailable("dcs", "the client is closed")
@@ -379,12 +381,12 @@ class _Worker:
             raise Unavailable("dcs", f"{QUEUE_MAX} requests are already in progress") from None
         answer = asyncio.wrap_future(future)
         try:
-            await asyncio.wait([answer], timeout=CALL_TIMEOUT_S)
+            await asyncio.wait([answer], timeout=limit)
             if answer.done():
                 return answer.result()
             if future.cancel():
-                raise Unavailable("dcs", f"the request was still queued after {CALL_TIMEOUT_S} s")
-            raise OutcomeUnknown(f"no answer within {CALL_TIMEOUT_S} s")
+                raise Unavailable("dcs", f"the request was still queued after {limit:g} s")
+            raise OutcomeUnknown(f"no answer within {limit:g} s")
         except (sqlite3.Error, OSError) as error:
             raise Unavailable("dcs", str(error)) from None
         finally:

@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 from pgregent.adapters import dns
 from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasResult, CasUnknown, Dcs
+from pgregent.ports.time_limits import time_limit
 
 CALL_TIMEOUT_S = 1.2
 """The limit of a call, unless the server is far away: see CallLimit."""
@@ -26,6 +27,8 @@ CALL_ROUND_TRIPS = 8
 LONGEST_CALL_S = 3.0
 CONNECT_TIMEOUT_S = 3.5
 """With TLS and a login, connecting takes about ten round trips."""
+LONGEST_CONNECT_S = 20.0
+"""Whatever the timeout factor is: attempts overlap, and each holds a socket."""
 IO_TIMEOUT_S = 1.0
 """The longest wait for an address, a TCP connection, a handshake or the rest of a message."""
 CLOSE_TIMEOUT_S = 0.3
@@ -54,6 +57,16 @@ def as_unavailable(*errors: type[Exception]) -> Generator[None]:
         raise Unavailable("dcs", str(error)) from None
 
 
+def connect_timeout() -> float:
+    """Return the seconds that one attempt to connect may take."""
+    return min(time_limit(CONNECT_TIMEOUT_S), LONGEST_CONNECT_S)
+
+
+def io_timeout() -> float:
+    """Return the seconds that one step of an attempt, or the rest of a message, may take."""
+    return min(time_limit(IO_TIMEOUT_S), LONGEST_CONNECT_S)
+
+
 class CallLimit:
     """How long a call on one link may take, judging by the link's fastest response."""
 
@@ -65,7 +78,8 @@ class CallLimit:
 
     @property
     def seconds(self) -> float:
-        return max(CALL_TIMEOUT_S, min(CALL_ROUND_TRIPS * self._fastest_s, LONGEST_CALL_S))
+        for_distance = min(CALL_ROUND_TRIPS * self._fastest_s, LONGEST_CALL_S)
+        return time_limit(max(CALL_TIMEOUT_S, for_distance))
 
 
 class Link(Protocol):
@@ -172,11 +186,13 @@ class NetworkDcs(Dcs, Generic[L]):
 
     async def open(self, *, wait_for_dns: bool = False) -> Self:
         """Connect, and reconnect until `close`. Returns once there is a link, or after
-        CALL_TIMEOUT_S."""
+        CALL_TIMEOUT_S. The timeout factor lengthens that only until every server has failed."""
         if wait_for_dns:
             await dns.resolve_first(map(host_of, self._servers))
         self._connecting = asyncio.create_task(self._keep_connected())
         await self._wait_or_close(self._connected, CALL_TIMEOUT_S)
+        if (longer := time_limit(CALL_TIMEOUT_S) - CALL_TIMEOUT_S) > 0:
+            await self._wait_or_close(self._tried_all, longer)
         return self
 
     @abstractmethod
@@ -224,7 +240,7 @@ class NetworkDcs(Dcs, Generic[L]):
 
     async def await_distant_servers(self) -> None:
         """Wait for first attempts that take longer than `open` waits."""
-        await self._wait_or_close(self._tried_all, CONNECT_TIMEOUT_S - CALL_TIMEOUT_S)
+        await self._wait_or_close(self._tried_all, connect_timeout() - time_limit(CALL_TIMEOUT_S))
 
     async def _wait_or_close(self, event: asyncio.Event, seconds: float) -> None:
         try:

@@ -16,6 +16,7 @@ from pgregent.adapters.entry.route_table import Port, RouteTable
 from pgregent.adapters.entry.sockets import dial, listen, raise_descriptor_limit, tune
 from pgregent.adapters.entry.splice import Splice
 from pgregent.core.routes import Address, Routes
+from pgregent.ports.time_limits import time_limit
 
 _ACCEPT_AGAIN_SECONDS = 0.1
 _OTHER_DESCRIPTORS = 64
@@ -214,9 +215,9 @@ class Gate:
     async def _cancel_at(self, server: Address, request: bytes) -> None:
         loop = asyncio.get_running_loop()
         with contextlib.suppress(OSError):
-            sock = await dial(server, self._connect_timeout)
+            sock = await dial(server, time_limit(self._connect_timeout))
             with contextlib.closing(sock):
-                async with asyncio.timeout(self._connect_timeout):
+                async with asyncio.timeout(time_limit(self._connect_timeout)):
                     await loop.sock_sendall(sock, request)
                     await loop.sock_recv(sock, 1)
 

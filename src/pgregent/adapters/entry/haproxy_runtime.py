@@ -11,6 +11,7 @@ from pgregent.adapters.entry.haproxy import PRIMARY, REPLICA, WATCH_TABLE, Node,
 from pgregent.adapters.entry.route_table import Port, RouteTable
 from pgregent.core.errors import Unavailable
 from pgregent.core.routes import Address, Routes
+from pgregent.ports.time_limits import time_limit
 
 log = logging.getLogger("pgregent")
 
@@ -45,13 +46,13 @@ class Runtime:
     async def run(self, commands: Iterable[str]) -> list[str]:
         """Run the commands; returns the lines of all answers that are not empty.
 
-        Raises Unavailable when HAProxy does not answer within 2 s.
+        Raises Unavailable when HAProxy does not answer in time.
         """
         try:
-            async with asyncio.timeout(TIMEOUT_S):
+            async with asyncio.timeout(time_limit(TIMEOUT_S)):
                 return await self._run(";".join(commands))
         except TimeoutError:
-            why = f"no answer within {TIMEOUT_S:g} s"
+            why = f"no answer within {time_limit(TIMEOUT_S):g} s"
         except OSError as error:
             why = error.strerror or str(error)
         raise Unavailable("haproxy", f"could not use the runtime API at {self._socket}: {why}")

@@ -11,6 +11,7 @@ from pgregent.adapters.entry.route_table import Port, RouteTable
 from pgregent.adapters.entry.sockets import dial
 from pgregent.adapters.entry.splice import Splice
 from pgregent.core.routes import Address
+from pgregent.ports.time_limits import time_limit
 
 _RETRY_SECONDS = 0.025
 _FIRST_PACKET_SECONDS = 60.0  # PostgreSQL's default authentication_timeout
@@ -200,7 +201,7 @@ class Holder:
     async def send_error(self, client: Client, packet: Packet | None) -> None:
         """Send the client an ErrorResponse that says why it got no server. Raises OSError."""
         loop = asyncio.get_running_loop()
-        async with asyncio.timeout(_ERROR_TIMEOUT_SECONDS):
+        async with asyncio.timeout(time_limit(_ERROR_TIMEOUT_SECONDS)):
             while packet is not None and packet.kind is Kind.NEGOTIATION:
                 # libpq shows no error that answers an SSLRequest since its fix of CVE-2024-10977.
                 await loop.sock_sendall(client.sock, b"N")

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from pgregent.adapters.entry.pgbouncer_console import Console, ConsoleError, Row
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.time_limits import time_limit
 
 NOT_RUNNING = (FileNotFoundError, ConnectionRefusedError)
 
@@ -51,7 +52,7 @@ class ChangesFile:
                 f"--socket-dir: could not open {path}: {error.strerror}; name PgBouncer's "
                 "unix_socket_dir, and run the watcher as PgBouncer's user"
             ) from None
-        deadline = time.monotonic() + _LOCK_WAIT_S
+        deadline = time.monotonic() + time_limit(_LOCK_WAIT_S)
         while time.monotonic() < deadline:
             with suppress(BlockingIOError):
                 fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -4,6 +4,8 @@ The query is not cancelled: psycopg's cancellation waits for a server that may b
 cancelling a commit that waits for synchronous standbys would make it visible without them. Instead,
 the client shuts down its socket, which makes the connection unusable. The server then ends the
 query within a second, unless it is committing.
+
+The `timeout` of `connect`, `session`, `fetch` and `value` is multiplied by the timeout factor.
 """
 
 import asyncio
@@ -23,6 +25,7 @@ from psycopg.rows import DictRow, dict_row
 from pgregent.adapters import dns
 from pgregent.adapters.postgres.text_loaders import ADAPTERS
 from pgregent.core.errors import Bug, Refused, Unavailable
+from pgregent.ports.time_limits import time_limit
 
 APPLICATION_NAME = "pgregent"
 PREFIX = "pgregent"
@@ -173,6 +176,7 @@ async def connect(
 ) -> Connection:
     """Open a connection within `timeout` seconds. With `superuser`, the role must be one, and its
     statements stay out of the server log. Raises Unavailable."""
+    timeout = time_limit(timeout)
     options = {**_OPTIONS, **(_SUPERUSER_OPTIONS if superuser else {}), **(settings or {})}
     parameters: dict[str, Any] = {
         "gssencmode": "disable",
@@ -333,6 +337,7 @@ async def fetch(
         cursor = await conn.execute(query, arguments or None)
         return await cursor.fetchall() if cursor.description else []
 
+    timeout = time_limit(timeout)
     try:
         return await with_timeout(work(), timeout, conn)
     except TimeoutError:

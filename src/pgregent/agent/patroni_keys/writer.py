@@ -26,6 +26,7 @@ from pgregent.core.types.register import Register
 from pgregent.ports.dcs import Dcs
 from pgregent.ports.patroni_keys import HasPatroniKeys, PatroniKeys, Precondition, StoredKey
 from pgregent.ports.service import HasService
+from pgregent.ports.time_limits import time_limit
 
 ROUND_S = 1.0
 """Seconds between checks that the keys still exist."""
@@ -110,7 +111,7 @@ class PatroniKeyWriter:
     async def flush(self) -> None:
         """Update the keys now, for a client that reads them next. `run` makes up for a failure."""
         with suppress(Unavailable, Refused, TimeoutError):
-            async with asyncio.timeout(FLUSH_S), self._updating:
+            async with asyncio.timeout(time_limit(FLUSH_S)), self._updating:
                 if not await self._update_keys():  # ZooKeeper may have lacked the keys' parents.
                     await self._update_keys()
 

@@ -10,6 +10,7 @@ import click
 
 from pgregent.cli.main import main as pgregent
 from pgregent.core.errors import Refused
+from pgregent.ports.time_limits import time_limit
 
 if TYPE_CHECKING:
     from pgregent.config.schema import AgentConfig
@@ -91,7 +92,7 @@ def _ports_in_use(config: "AgentConfig") -> Iterator[tuple[str, str]]:
 
 def _accepts(host: str, port: int) -> bool:
     try:
-        socket.create_connection((host, port), _CONNECT_S).close()
+        socket.create_connection((host, port), time_limit(_CONNECT_S)).close()
     except OSError:
         return False
     return True

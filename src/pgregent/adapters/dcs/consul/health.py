@@ -10,6 +10,7 @@ from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown, host_o
 from pgregent.core.doctor.facts import DcsFacts, DcsServer
 from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Unavailable
+from pgregent.ports.time_limits import time_limit
 
 
 async def health(options: ConsulOptions, base: str) -> DcsFacts:
@@ -18,7 +19,7 @@ async def health(options: ConsulOptions, base: str) -> DcsFacts:
 
 
 async def _ask_about_servers(link: Link) -> DcsFacts:
-    deadline = time.monotonic() + CALL_TIMEOUT_S
+    deadline = time.monotonic() + time_limit(CALL_TIMEOUT_S)
     try:
         report: Any = (await link.request("GET", "operator/autopilot/health", deadline)).json()
         servers = tuple(

@@ -7,6 +7,7 @@ from pgregent.adapters.dcs.consul.connection import Link
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, RETRY_S, OutcomeUnknown, TaskWatcher
 from pgregent.adapters.dcs.versions import Entry
 from pgregent.core.errors import Unavailable
+from pgregent.ports.time_limits import time_limit
 
 WAIT_S = 5.0
 """Short, because an emptied Consul sleeps through all writes below the index of a query."""
@@ -23,7 +24,7 @@ class Watcher(TaskWatcher[Link]):
         seen: dict[str, Entry] | None = None
         while not link.ended.is_set():
             started, query = time.monotonic(), {"index": index, "wait": f"{WAIT_S:g}s"}
-            deadline = started + WAIT_S * _JITTER + CALL_TIMEOUT_S
+            deadline = started + WAIT_S * _JITTER + time_limit(CALL_TIMEOUT_S)
             try:
                 newest, entries = await link.list(self.prefix, deadline, query)
             except (Unavailable, OutcomeUnknown):

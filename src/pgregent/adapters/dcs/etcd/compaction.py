@@ -15,6 +15,7 @@ from pgregent.adapters.dcs.etcd.connection import Link
 from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
 from pgregent.core.errors import Unavailable
+from pgregent.ports.time_limits import time_limit
 
 CHECK_EVERY_S = 60.0
 KEEP_S = 300.0
@@ -118,7 +119,7 @@ class Compactor:
         link = Link(url, self._options)
         try:
             await link.connect()
-            deadline = time.monotonic() + CALL_TIMEOUT_S
+            deadline = time.monotonic() + time_limit(CALL_TIMEOUT_S)
             await link.request("kv/compaction", {"revision": str(revision)}, deadline)
         finally:
             await link.close()

@@ -11,7 +11,7 @@ from typing import Any, cast
 
 from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.http_link import DENIED_RETRY_S, HttpLink, Request, Response
-from pgregent.adapters.dcs.network import CONNECT_TIMEOUT_S, OutcomeUnknown
+from pgregent.adapters.dcs.network import OutcomeUnknown, connect_timeout
 from pgregent.core.errors import Unavailable
 
 ALARMS = "maintenance/alarm"
@@ -66,7 +66,7 @@ class Link(HttpLink):
 
     async def _check(self, deadline: float) -> None:
         """Check that the member is part of a majority, and log in if it asks for that. Each of the
-        two steps has CONNECT_TIMEOUT_S."""
+        two steps has `connect_timeout`."""
         try:
             try:
                 await self._post("kv/range", _ANY_READ, deadline)
@@ -99,7 +99,7 @@ class Link(HttpLink):
             except Rejected as rejected:
                 if not rejected.etcd_error.startswith(_INVALID_TOKEN):
                     raise
-            await self._authenticate(self._token, time.monotonic() + CONNECT_TIMEOUT_S)
+            await self._authenticate(self._token, time.monotonic() + connect_timeout())
 
     async def request(
         self, path: str, message: Message, deadline: float, *, once: bool = False

@@ -15,6 +15,7 @@ from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
 from pgregent.core.doctor.facts import DcsFacts, DcsServer
 from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Unavailable
+from pgregent.ports.time_limits import time_limit
 
 _SIZE = "etcd_mvcc_db_total_size_in_bytes"
 
@@ -42,7 +43,7 @@ async def _ask(link: Link, tls: ssl.SSLContext | None) -> DcsFacts:
 
 
 async def _ask_about_cluster(link: Link) -> DcsFacts:
-    deadline = time.monotonic() + CALL_TIMEOUT_S
+    deadline = time.monotonic() + time_limit(CALL_TIMEOUT_S)
     try:
         members = await link.request("cluster/member/list", {}, deadline)
         alarms = await link.request(ALARMS, {"action": "GET"}, deadline)

@@ -14,6 +14,7 @@ from pgregent.adapters.dcs.kubernetes.connection import THROTTLED_S, Link
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
 from pgregent.adapters.dcs.versions import is_under
 from pgregent.core.errors import Unavailable
+from pgregent.ports.time_limits import time_limit
 
 STREAM_S = 10
 
@@ -82,7 +83,7 @@ class Feed:
         assert self._revisions is not None
         try:
             async with (
-                asyncio.timeout(STREAM_S + CALL_TIMEOUT_S),
+                asyncio.timeout(STREAM_S + time_limit(CALL_TIMEOUT_S)),
                 link.watch(revision, STREAM_S) as events,
             ):
                 async for event in events:

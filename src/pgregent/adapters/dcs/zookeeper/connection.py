@@ -28,10 +28,10 @@ from kazoo.retry import KazooRetry
 from pgregent.adapters import dns
 from pgregent.adapters.dcs.network import (
     CLOSE_TIMEOUT_S,
-    CONNECT_TIMEOUT_S,
-    IO_TIMEOUT_S,
     RETRY_S,
     CallLimit,
+    connect_timeout,
+    io_timeout,
 )
 from pgregent.adapters.dcs.zookeeper.sasl import Login, NotAuthenticated, authenticate
 from pgregent.core.errors import Unavailable
@@ -83,13 +83,13 @@ class Link:
         )
 
     async def connect(self) -> None:
-        """Connect and authenticate. Raises Unavailable, within CONNECT_TIMEOUT_S once the server's
+        """Connect and authenticate. Raises Unavailable, within `connect_timeout` once the server's
         address is known."""
         self._client.add_listener(self._on_state)
         try:
             await self._resolve_hosts()
             self._client.start_async()
-            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            async with asyncio.timeout(connect_timeout()):
                 await self._up_or_ended.wait()
                 if self._login is not None and not self.ended.is_set():
                     await authenticate(self._login, self.send)
@@ -98,7 +98,7 @@ class Link:
                 answer = await self.send(lambda client: client.exists_async("/"))
                 self.limit.note_response(asked_at)
         except TimeoutError:
-            self.end(f"no connection within {CONNECT_TIMEOUT_S:g} s")
+            self.end(f"no connection within {connect_timeout():g} s")
         except NotAuthenticated as error:
             self._disconnect(str(error))
         except (OSError, RuntimeError) as error:
@@ -117,7 +117,7 @@ class Link:
         found: list[tuple[str, int]] = []
         for host, port in self._client.hosts:
             # After this timeout the lookup continues, while other servers are tried.
-            found += [(one, port) for one in await dns.addresses(host, first_s=IO_TIMEOUT_S)]
+            found += [(one, port) for one in await dns.addresses(host, first_s=io_timeout())]
             self._handler.hostname = host
         self._client.hosts = found
 
@@ -269,10 +269,10 @@ class _Handler(SequentialThreadingHandler):
             return self._connect(address)
         except TimeoutError:
             # kazoo reports only `strerror`, which the timeout of a socket lacks.
-            raise OSError(errno.ETIMEDOUT, f"timed out after {IO_TIMEOUT_S:g} s") from None
+            raise OSError(errno.ETIMEDOUT, f"timed out after {io_timeout():g} s") from None
 
     def _connect(self, address: tuple[str, int]) -> socket.socket:
-        connection = socket.create_connection(address, IO_TIMEOUT_S)
+        connection = socket.create_connection(address, io_timeout())
         try:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if self._tls is not None:
@@ -294,6 +294,6 @@ class _Handler(SequentialThreadingHandler):
         if ready:
             timeout = 0
         elif len(rlist) + len(wlist) == 1:
-            timeout = IO_TIMEOUT_S if timeout is None else min(timeout, IO_TIMEOUT_S)
+            timeout = io_timeout() if timeout is None else min(timeout, io_timeout())
         found: Any = _select(rlist, wlist, xlist, timeout)
         return [s for s in rlist if s in ready or s in found[0]], found[1], found[2]

@@ -6,7 +6,7 @@ import re
 import ssl
 
 from pgregent.adapters import dns
-from pgregent.adapters.dcs.network import CONNECT_TIMEOUT_S, host_of
+from pgregent.adapters.dcs.network import connect_timeout, host_of
 from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
 from pgregent.core.doctor.facts import DcsFacts, DcsServer
 from pgregent.core.doctor.unchecked import Unchecked
@@ -38,7 +38,7 @@ async def _ask(address: str, tls: ssl.SSLContext | None) -> tuple[str, str]:
     """Return the server's answer, and why there is none."""
     answer = b""
     try:
-        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+        async with asyncio.timeout(connect_timeout()):
             port = int(address.rpartition(":")[2])
             reader, writer = await dns.open_connection(host_of(address), port, tls)
             try:
@@ -48,7 +48,7 @@ async def _ask(address: str, tls: ssl.SSLContext | None) -> tuple[str, str]:
             finally:
                 writer.close()
     except TimeoutError:
-        return "", f"no answer within {CONNECT_TIMEOUT_S:g} s"
+        return "", f"no answer within {connect_timeout():g} s"
     except OSError as error:
         if not answer:
             known = isinstance(error, ConnectionError) and error.errno

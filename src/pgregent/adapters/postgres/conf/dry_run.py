@@ -25,6 +25,7 @@ from pgregent.adapters.postgres.conf.auto_conf import strip_auto_conf
 from pgregent.adapters.postgres.process import installation, tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.time_limits import time_limit
 
 TIMEOUT_S = 10.0
 TRIAL_TTL_S = 600.0
@@ -220,7 +221,9 @@ async def _setting(trial: ServerConfig, name: str, *options: str) -> str | None:
 
 
 async def _run_postgres(config: ServerConfig, args: tuple[str, ...]) -> tuple[int, tuple[str, ...]]:
-    return await tools.run_postgres(config.bin_dir, args, config.owner, timeout=TIMEOUT_S)
+    return await tools.run_postgres(
+        config.bin_dir, args, config.owner, timeout=time_limit(TIMEOUT_S)
+    )
 
 
 def _summarize(output: tuple[str, ...], folder: Path) -> str:

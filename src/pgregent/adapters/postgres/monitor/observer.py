@@ -34,6 +34,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Fault, PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import CATALOG_LOCKED, CPU_THROTTLED
 from pgregent.core.types.register import Position
+from pgregent.ports.time_limits import time_limit
 
 LOGIN_EVERY = 3.0
 """Seconds between routine login checks. With log_connections, each logs three lines. Standbys must
@@ -241,7 +242,7 @@ class Observer:
         responds, and is neither starting nor stopping."""
         server, user = self.config.local, self.config.superuser
         try:
-            reply, late = await probe_login(server, user, timeout=RESPONSE_TIMEOUT)
+            reply, late = await probe_login(server, user, timeout=time_limit(RESPONSE_TIMEOUT))
         except OSError:
             return False
         since = self._session_error[1] if self._session_error else now()

@@ -21,6 +21,7 @@ from typing import Any, Literal
 
 from pgregent.adapters.postgres.postmaster import KILL_TIMEOUT_S, kill_data_dir_processes
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.time_limits import time_limit
 
 VERSION = 1
 MIN_VERSION = 1
@@ -138,9 +139,10 @@ class Guard:
         cls,
         state_dir: Path,
         on_event: Callable[[GuardEvent], None] = lambda event: None,
-        timeout_s: float = CALL_TIMEOUT_S,
+        timeout_s: float | None = None,
     ) -> "Guard":
         """Connect to the running guard of `state_dir`."""
+        timeout_s = timeout_s or time_limit(CALL_TIMEOUT_S)
         try:
             directory = os.open(state_dir, os.O_PATH | os.O_DIRECTORY)
             try:  # by way of /proc, because a socket path longer than 107 bytes is not possible
@@ -187,7 +189,7 @@ class Guard:
         while True:
             _reap_spawned()
             try:
-                wait_s = min(CALL_TIMEOUT_S, max(0.1, deadline - time.monotonic()))
+                wait_s = min(time_limit(CALL_TIMEOUT_S), max(0.1, deadline - time.monotonic()))
                 return await cls.connect(state_dir, on_event, wait_s)
             except Unavailable as error:
                 problem = error.reason
@@ -273,7 +275,7 @@ class Guard:
         """Make the guard exit, and wait for that. No server may be running."""
         await self._request("quit", {})
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(QUIT_TIMEOUT_S):
+            async with asyncio.timeout(time_limit(QUIT_TIMEOUT_S)):
                 await self.closed.wait()
 
     async def close(self) -> None:
@@ -322,8 +324,9 @@ class Guard:
         loop.call_later(REAP_S, _reap_spawned)
 
     async def _request(
-        self, command: str, fields: Mapping[str, Any], wait_s: float = CALL_TIMEOUT_S
+        self, command: str, fields: Mapping[str, Any], wait_s: float | None = None
     ) -> dict[str, Any]:
+        wait_s = wait_s or time_limit(CALL_TIMEOUT_S)
         if self._task is None or self._task.done():
             raise Unavailable("guard", "the connection is closed")
         number = next(self._numbers)

@@ -20,6 +20,7 @@ from pgregent.adapters.postgres.capture import tool_environment
 from pgregent.adapters.postgres.process.environment import user_environment
 from pgregent.adapters.postgres.root_safety import run_as
 from pgregent.core.errors import Refused
+from pgregent.ports.time_limits import time_limit
 
 SYSTEM_ROOT = Path("/usr/lib/postgresql")
 RPM_ROOT = "/usr/pgsql-"
@@ -196,7 +197,7 @@ def postgres_version(bin_dir: Path, owner: Owner | None = None) -> Version:
 def _version_of(program: Path, owner: Owner | None) -> Version:
     process = spawn([str(program), "--version"], owner)
     try:
-        text = process.communicate(timeout=10.0)[0].decode("utf-8", "replace").strip()
+        text = process.communicate(timeout=time_limit(10.0))[0].decode("utf-8", "replace").strip()
     except subprocess.TimeoutExpired as error:
         kill(process)
         raise Refused(f"{program} --version timed out after 10 s") from error

@@ -9,6 +9,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import UnloggedTables
+from pgregent.ports.time_limits import time_limit
 
 TIMEOUT_S, LIMIT_S = 2.0, 10.0
 """Seconds for the next database's result, and for all: a switchover must not wait for long."""
@@ -40,7 +41,8 @@ async def find_unlogged_tables(config: ServerConfig) -> UnloggedTables:
     unchecked: dict[str, str] = {}
     late, sessions = "no result in time", asyncio.Semaphore(_SESSIONS)
     loop = asyncio.get_running_loop()
-    timeout, until = asyncio.timeout(TIMEOUT_S), loop.time() + LIMIT_S
+    next_result_s = time_limit(TIMEOUT_S)
+    timeout, until = asyncio.timeout(next_result_s), loop.time() + time_limit(LIMIT_S)
 
     async def search(database: str) -> None:
         try:
@@ -49,7 +51,7 @@ async def find_unlogged_tables(config: ServerConfig) -> UnloggedTables:
                     await _search(config, database, names)
             del unchecked[database]
             if not timeout.expired():
-                timeout.reschedule(min(until, loop.time() + TIMEOUT_S))
+                timeout.reschedule(min(until, loop.time() + next_result_s))
         except (Refused, Unavailable) as error:
             unchecked[database] = str(error)
 
@@ -88,7 +90,7 @@ async def _search(config: ServerConfig, database: str, names: list[str]) -> None
 
 async def _limit_statements(conn: sql.Connection, seconds: float) -> None:
     """The server has to end a statement itself, because the agent only abandons it."""
-    await sql.fetch(conn, _LIMITS, (f"{seconds}s",), timeout=TIMEOUT_S)
+    await sql.fetch(conn, _LIMITS, (f"{time_limit(seconds)}s",), timeout=TIMEOUT_S)
 
 
 async def _may_have_rows(conn: sql.Connection, schema: str, table: str) -> bool:

@@ -21,6 +21,7 @@ from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_UNPROTECTED
+from pgregent.ports.time_limits import timeout_factor
 
 _TABLE_SYNC_SLOT = re.compile(r"pg_\d+_sync_\d+_\d+")
 """The short-lived slots that a subscription uses for the initial copy of its tables."""
@@ -155,7 +156,8 @@ class LogicalSlots:
             async with config.local_session() as conn:
                 if (await status_queries.observe(conn)).timeline == noted.timeline:
                     await self._skip_discarded_lsns(conn, config, noted)
-            await self.maintain(config, timeout=1.0)
+            # A prepared transaction can block a new slot for ever, and clients wait meanwhile.
+            await self.maintain(config, timeout=1.0 / timeout_factor())
         except (Refused, Unavailable) as error:
             text = f"consumers of logical slots may miss commits after a promotion: {error}"
             await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
