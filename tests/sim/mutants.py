@@ -411,7 +411,7 @@ BY_THEME: tuple[tuple[Mutant, str], ...] = (
     (stale_grants, "false alarms"),
     (barrier_on_an_old_connection, "changes"),
     (open_before_the_barrier, "crashes"),
-    (older_register_accepted, "amnesia"),
+    (older_register_accepted, "DCS data loss"),
     (rewind_without_checkpoint, "crashes"),
     (no_deadline, "slow DCS"),
     (shorter_log_counts, "snapshots"),

@@ -39,7 +39,7 @@ PHASES = (
     "taking back the office",
     "change of the rule",
     "handover",
-    "amnesia",
+    "DCS data loss",
     *_UPGRADE_STEPS.values(),
     "upgrade: shutdown",
     "upgrade: commit",
@@ -52,7 +52,7 @@ def phases_of(cluster: Cluster) -> set[str]:
     """Return the current phases; "office" in normal operation."""
     register = cluster.dcs.register
     if cluster.checker.forgotten is not None:
-        return {"amnesia"}
+        return {"DCS data loss"}
     if register is None or register.term == 0:
         return {"creation"}
     found: set[str] = set()

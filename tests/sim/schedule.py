@@ -49,7 +49,7 @@ THEMES: Mapping[str, tuple[str, ...]] = {
     "double strikes": ("double strike", "double strike", "kill node", "cut replication"),
     "relays": ("cut replication", "kill primary's node", "kill primary's node"),
     "freezes": ("freeze node", "kill server"),
-    "amnesia": (
+    "DCS data loss": (
         *_DCS,
         "restore the register",
         "another cluster's DCS",
