@@ -13,6 +13,7 @@ from bench.tables import Figures, markdown, print_progress
 from tests.compose import engine, faults, figures
 from tests.compose.test_two_nodes import COMPOSE, FILES, mounts_of_the_report
 from tests.suites.needs import why_unmet
+from tests.waiting import until
 
 FAULTS: tuple[Callable[[str], faults.Undo], ...] = (
     faults.stop,
@@ -33,7 +34,7 @@ def run(rounds: int) -> dict[str, list[float]]:
         override = mounts_of_the_report(Path(directory))
         with engine.Project("pgregentbench", engine.DEPLOY, *COMPOSE, override) as project:
             project.up()
-            engine.until("the cluster is healthy", engine.healthy)
+            until("the cluster is healthy", engine.healthy)
             first_node = engine.NODES[0]
             command = ("pgregent", *STOP_DAMPING, "-c", FILES[first_node])
             engine.run("docker", "exec", first_node, *command)

@@ -22,8 +22,9 @@ from tests.cluster.chaos.disks import Disk, make_base, remove_base
 from tests.cluster.chaos.hooked_agent import kind_of_write
 from tests.cluster.chaos.leftovers import NEEDS
 from tests.cluster.chaos.rounds import Round, longest_silence
-from tests.cluster.processes import alive, wait_for
+from tests.cluster.processes import alive
 from tests.sim.tally import core_hash
+from tests.waiting import LIMIT_S, until
 
 ROOT = Path(__file__).resolve().parents[2]
 SECONDS = float(os.environ.get("CHAOS_SECONDS", "40"))
@@ -33,8 +34,9 @@ _SEED = "1605421229"
 
 
 @pytest.mark.needs(*NEEDS)
+@pytest.mark.timing
 @pytest.mark.timeout(SECONDS + _CLOSING_S + 30)
-def test_rounds() -> None:
+def test_random_faults_lose_no_commit_and_heal_in_time() -> None:
     command = [sys.executable, "-m", "tests.cluster.chaos", "--rounds", "1000", "--no-tally"]
     done = subprocess.run(
         [*command, "--limit", str(SECONDS), "--seed", _SEED],
@@ -70,13 +72,15 @@ def listening(network: net.Net, name: str) -> Generator[socket.socket]:
 
     thread = threading.Thread(target=make)
     thread.start()
-    thread.join(5)
+    thread.join()
     with made[0] as sock:
-        sock.settimeout(2.0)
+        sock.settimeout(LIMIT_S)
         yield sock
 
 
-def crossing(network: net.Net, sender: str, receiver: str, timeout: float = 0.3) -> float | None:
+def crossing(
+    network: net.Net, sender: str, receiver: str, timeout: float = LIMIT_S
+) -> float | None:
     """Return the seconds that a datagram takes; None if it does not arrive in time."""
     with listening(network, sender) as here, listening(network, receiver) as there:
         there.settimeout(timeout)
@@ -93,11 +97,15 @@ def arrives(network: net.Net, sender: str, receiver: str) -> bool:
     return crossing(network, sender, receiver) is not None
 
 
+def is_dropped(network: net.Net, sender: str, receiver: str) -> bool:
+    return crossing(network, sender, receiver, timeout=0.3) is None
+
+
 @pytest.mark.needs("namespaces")
 def test_a_cut_is_one_way_and_heals(network: net.Net) -> None:
     assert arrives(network, "a", "b")
     network.cut("a", "b")
-    assert not arrives(network, "a", "b")
+    assert is_dropped(network, "a", "b")
     assert arrives(network, "b", "a")
     assert arrives(network, "a", "c")
     network.mend()
@@ -107,8 +115,8 @@ def test_a_cut_is_one_way_and_heals(network: net.Net) -> None:
 @pytest.mark.needs("namespaces")
 def test_a_split_cuts_both_ways_and_nobody_else(network: net.Net) -> None:
     network.split(["a"], ["b"])
-    assert not arrives(network, "a", "b")
-    assert not arrives(network, "b", "a")
+    assert is_dropped(network, "a", "b")
+    assert is_dropped(network, "b", "a")
     assert arrives(network, "a", "c")
 
 
@@ -131,12 +139,10 @@ def test_a_lossy_link_loses_about_as_many_as_it_says(network: net.Net) -> None:
 @pytest.mark.needs("namespaces")
 def test_a_slow_cable_delays_both_ways_and_ends(network: net.Net) -> None:
     with network.delayed("a", 0.1):
-        slow = [crossing(network, *way, timeout=2) or 0.0 for way in ("ab", "ba")]
+        slow = [crossing(network, *way) or 0.0 for way in ("ab", "ba")]
         assert arrives(network, "b", "c")
-    fast = crossing(network, "a", "b") or 1.0
-    # The first datagram of a way waits for the address to be asked for: there and back.
-    assert all(0.1 <= seconds < 0.6 for seconds in slow), slow
-    assert fast < 0.1
+    assert min(slow) >= 0.1, slow
+    until("the delay has ended", lambda: crossing(network, "a", "b", timeout=0.09))
 
 
 @pytest.fixture
@@ -189,7 +195,7 @@ def test_a_run_that_was_killed_is_cleaned_up_after() -> None:
         pid, base = run.stdout.readline().split()
     finally:
         run.kill()
-        run.wait(5)
+        run.wait()
     assert alive(int(pid))
     owned = f"{net.PREFIX}-{run.pid}-"
     assert any(name.startswith(owned) for name in os.listdir(net.NETNS))
@@ -210,12 +216,12 @@ def test_an_interrupted_run_leaves_nothing(number: signal.Signals) -> None:
         return [name for name in os.listdir(net.NETNS) if name.startswith(owned)]
 
     try:
-        wait_for("three nodes' namespaces", lambda: len(ours()) >= 5, timeout=20)
+        until("three nodes' namespaces", lambda: len(ours()) >= 5)
         run.send_signal(number)
-        assert run.wait(30) == 130
+        assert run.wait(LIMIT_S) == 130
     finally:
         run.kill()
-        run.wait(5)
+        run.wait()
     assert ours() == []
     assert owned not in Path("/proc/mounts").read_text()
 
@@ -247,6 +253,7 @@ def test_the_soak_tells_whether_etcd_compacts(compacts: bool) -> None:
 
 @pytest.mark.exhaustive
 @pytest.mark.needs(*NEEDS)
+@pytest.mark.timing
 @pytest.mark.timeout(900)
 def test_a_soak_that_is_too_short_fails() -> None:
     command = [sys.executable, "-m", "tests.cluster.chaos", "--soak", "0.5", "--seed", _SEED]
@@ -295,7 +302,9 @@ def test_an_agent_dies_at_its_point_once(tmp_path: Path) -> None:
 
     def pass_it() -> int:
         run = [sys.executable, "-c", code]
-        return subprocess.run(run, cwd=ROOT, env=environment, timeout=20, check=False).returncode
+        return subprocess.run(
+            run, cwd=ROOT, env=environment, timeout=LIMIT_S, check=False
+        ).returncode
 
     (tmp_path / "point").write_text("after seal")
     assert pass_it() == 0

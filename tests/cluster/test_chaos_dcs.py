@@ -12,8 +12,8 @@ import pytest
 from tests.cluster.chaos.dcs import DCS
 from tests.cluster.chaos.settings import Settings, agent_yaml, drawn
 from tests.cluster.command import run_cli
-from tests.cluster.processes import wait_for
 from tests.suites.stores import each_store
+from tests.waiting import until
 
 ADDRESSES = ["127.0.31.1", "127.0.31.2", "127.0.31.3"]
 DRAWN = ("zookeeper", "etcd")
@@ -37,7 +37,7 @@ def servers(kind: str, tmp_path: Path) -> Iterator[dict[str, "subprocess.Popen[b
     finally:
         for server in found.values():
             server.kill()
-            server.wait(10)
+            server.wait()
 
 
 def test_one_leads_and_another_when_it_is_gone(
@@ -46,10 +46,10 @@ def test_one_leads_and_another_when_it_is_gone(
     def leaders() -> list[str]:
         return [address for address in ADDRESSES if DCS[kind].leads(address)]
 
-    (first,) = wait_for("a leader", leaders, timeout=30)
+    (first,) = until("a leader", leaders)
     servers[first].kill()
-    servers[first].wait(10)
-    (second,) = wait_for("another leader", leaders, timeout=30)
+    servers[first].wait()
+    (second,) = until("another leader", leaders)
     assert second != first
 
 

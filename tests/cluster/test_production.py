@@ -16,15 +16,15 @@ import pytest
 
 from pgregent.drill.history import acknowledged
 from tests.cluster.faults import HeldSession
-from tests.cluster.processes import command_line, wait_for
+from tests.cluster.processes import command_line
 from tests.cluster.production import packages, privileges, refusals, second_month
 from tests.cluster.production.demo import Applications, Demo, agent, postmaster
 from tests.cluster.production.hosts import NEEDS, Host
 from tests.cluster.production.installed import INSTALL, installed, manual
 from tests.cluster.production.page import blocks, output_differences
+from tests.waiting import LIMIT_S, until
 
 FOURTH = {"db4": 14}
-LEASE_S = 5.0
 CHANGE = "Change the hosts' files"
 ELSEWHERE = {
     "test_cli.py": (
@@ -79,16 +79,25 @@ def built(tmp_path_factory: pytest.TempPathFactory) -> packages.Packages:
     return packages.build(tmp_path_factory.mktemp("packages"))
 
 
+@pytest.mark.needs(*NEEDS)
+@pytest.mark.timeout(600)
+def test_installed_hosts_fail_over_without_losing_a_commit(
+    built: packages.Packages, tmp_path: Path
+) -> None:
+    with installed(built, tmp_path, spare={}) as demo, second_month.checked_writes(demo):
+        second_month.fail_over(demo)
+
+
 @pytest.mark.needs(*NEEDS, "pgbackrest", "pgbouncer")
 @pytest.mark.timeout(1800)
-def test_an_operators_jobs_in_a_row(built: packages.Packages, tmp_path: Path, wide: bool) -> None:
+def test_an_operators_jobs_in_a_row(built: packages.Packages, tmp_path: Path) -> None:
     with installed(built, tmp_path, spare={}) as demo:
-        second_month.do_jobs(demo, wide)
+        second_month.do_jobs(demo)
 
 
 @pytest.mark.needs(*NEEDS, "logrotate", "zookeeper")
 @pytest.mark.timeout(1500)
-def test_the_pages(built: packages.Packages, tmp_path: Path) -> None:
+def test_the_manuals_commands_work_as_written(built: packages.Packages, tmp_path: Path) -> None:
     with installed(built, tmp_path, spare=FOURTH) as demo:
         follow_the_pages(demo)
 
@@ -168,15 +177,15 @@ def check_hosts(demo: Demo) -> None:
 def check_firewall(host: Host) -> None:
     """Check that a host outside the cluster reaches only HAProxy and the agents."""
     for port in (5435, 5436, 7000, 8008):
-        assert reaches(host, port), f"{host.name}:{port}"
+        assert reaches(host, port, LIMIT_S), f"{host.name}:{port}"
     for port in (2379, 2380, 5432):
-        assert not reaches(host, port), f"{host.name}:{port}"
+        assert not reaches(host, port, 0.2), f"{host.name}:{port}"
 
 
-def reaches(host: Host, port: int) -> bool:
+def reaches(host: Host, port: int, timeout: float) -> bool:
     """Return whether the client's host can connect; a dropped packet causes a timeout."""
     with closing(socket.socket()) as sock:
-        sock.settimeout(0.2)
+        sock.settimeout(timeout)
         return sock.connect_ex((host.address, port)) == 0
 
 
@@ -219,22 +228,15 @@ def boot_and_rejoin(demo: Demo, host: Host) -> None:
 
 
 def agent_is_killed(demo: Demo, applications: Applications) -> None:
-    """If the next agent starts in time, clients notice nothing."""
+    """The next agent starts within the lease, so clients notice nothing."""
     host, timeline = demo.primary(), demo.timeline()
     server, old = postmaster(host), agent(host)
     with HeldSession(applications.dsn) as session:
-        began = time.monotonic()
         demo.run("Drills", "-s KILL --kill-whom")
-        wait_for("another agent", lambda: agent(host) not in (0, old), timeout=20)
-        wait_for("its answer", lambda: demo.members(host), timeout=20)
-        took = time.monotonic() - began
+        demo.wait_another_agent(host, old)
         demo.wait_healthy()
-        # If a busy machine starts the agent too slowly, the guard stops the primary.
-        if took < LEASE_S - 2:
-            assert session.intact()
-            assert (postmaster(host), demo.timeline()) == (server, timeline)
-        else:
-            print(f"another agent after {took:.1f} s: too slow to check that sessions survive")
+        assert session.intact()
+    assert (postmaster(host), demo.timeline()) == (server, timeline)
 
 
 def primary_is_stopped_cleanly(demo: Demo, _: Applications) -> None:
@@ -303,9 +305,7 @@ def dcs_is_changed(demo: Demo, _: Applications) -> None:
     demo.follow(CHANGE)
     demo.run(section, "srvr")
     demo.run(section, "USR1")
-    wait_for(
-        "no line mentions the DCS", lambda: "DCS" not in primary.sh("pgregent list"), timeout=60
-    )
+    until("no line mentions the DCS", lambda: "DCS" not in primary.sh("pgregent list"))
     demo.run(section, "resume")
     demo.run(section, "disable")
     assert (demo.primary(), demo.timeline()) == (primary, timeline)

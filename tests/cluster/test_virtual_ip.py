@@ -18,13 +18,13 @@ from psycopg.conninfo import make_conninfo
 from deploy import lock
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
-from tests.cluster.processes import wait_for
 from tests.cluster.production import privileges
 from tests.cluster.production.demo import ENTRY_POINT, Demo
 from tests.cluster.production.hosts import NEEDS, Admin, Host, Hosts
 from tests.cluster.production.installed import CLIENT, MEMBERS, manual
 from tests.cluster.production.packages import ROOT
 from tests.cluster.writers import CREATE, TABLE, Writers
+from tests.waiting import until
 
 ADDRESS = "192.0.2.10"
 _INIT = f"""
@@ -126,13 +126,13 @@ def holder(demo: Demo) -> Host:
         found = [host for host in running if host.sh(f"ip address show to {ADDRESS}")]
         return found[0] if len(found) == 1 else None
 
-    return wait_for("one host has the address", only, timeout=30)
+    return until("one host has the address", only)
 
 
 def move_the_address(demo: Demo, writers: Writers) -> None:
     def wait_served() -> None:
         since = time.monotonic()
-        wait_for("commits", lambda: writers.acknowledged_since(since, ENTRY) >= 5, timeout=60)
+        until("commits", lambda: writers.acknowledged_since(since, ENTRY) >= 5)
 
     first = holder(demo)
     if demo.primary() is not first:
@@ -149,6 +149,6 @@ def move_the_address(demo: Demo, writers: Writers) -> None:
     demo.wait_healthy()
     assert holder(demo) is second
     second.sh("systemctl kill -s STOP pgregent-haproxy")
-    wait_for("the address leaves a hung HAProxy", lambda: holder(demo) is first, timeout=30)
+    until("the address leaves a hung HAProxy", lambda: holder(demo) is first)
     wait_served()
     second.sh("systemctl kill -s CONT pgregent-haproxy")

@@ -2,14 +2,17 @@
 
 import json
 import subprocess
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from types import TracebackType
 
-from tests.cluster.processes import wait_for
+import yaml
+
+from tests.cluster.member_environment import member_environment
 
 ROOT = Path(__file__).resolve().parents[2]
 DEPLOY = ROOT / "deploy" / "compose"
@@ -43,7 +46,7 @@ def run(*command: str, timeout: float = _CALL_S, cwd: Path | None = None) -> str
 
 def has_image(name: str) -> bool:
     found = subprocess.run(
-        ["docker", "image", "inspect", name], check=False, capture_output=True, timeout=30
+        ["docker", "image", "inspect", name], check=False, capture_output=True, timeout=_CALL_S
     )
     return found.returncode == 0
 
@@ -63,14 +66,21 @@ def make_images() -> None:
 
 
 class Project:
-    """One docker-compose project; taken down with its volumes at the end."""
+    """One docker-compose project; taken down with its volumes at the end. An override file makes
+    its services as patient as the test."""
 
     def __init__(self, name: str, directory: Path, *files: Path) -> None:
         self.directory = directory
-        named = [part for file in files for part in ("-f", str(file))]
+        self._files = files or (directory / "docker-compose.yml",)
+        self._folder = TemporaryDirectory(prefix="pgregent-compose-")
+        self._override = Path(self._folder.name, "patience.yml")
+        named = [part for file in (*self._files, self._override) for part in ("-f", str(file))]
         self._compose = ["docker-compose", "-p", name, *named]
 
     def __enter__(self) -> "Project":
+        names = {n for file in self._files for n in yaml.safe_load(file.read_text())["services"]}
+        services = {name: {"environment": member_environment()} for name in names}
+        self._override.write_text(yaml.safe_dump({"services": services}))
         self.close()
         taken = run("docker", "ps", "-a", "--format", "{{.Names}}").split()
         ours = {*NODES, "pg-third", "zoo", "postgres_entrypoint", "haproxy-watch", "pgbouncer"}
@@ -86,6 +96,7 @@ class Project:
         if error is not None:
             print(self.logs())
         self.close()
+        self._folder.cleanup()
 
     def __call__(self, *words: str, timeout: float = _CALL_S) -> str:
         """docker-compose WORDS."""
@@ -116,7 +127,7 @@ def _ask(address: str, path: str) -> tuple[int, bytes]:
     if not address:
         return 0, b""
     try:
-        with closing(HTTPConnection(address, 8008, timeout=3)) as connection:
+        with closing(HTTPConnection(address, 8008, timeout=10)) as connection:
             connection.request("GET", path)
             answer = connection.getresponse()
             return answer.status, answer.read()
@@ -137,11 +148,6 @@ def members(node: str, config: str) -> dict[str, dict[str, object]]:
     """`pgregent list`, by member, asked in this container."""
     listed = run("docker", "exec", node, "pgregent", "list", "-c", config, "-f", "json")
     return {row["Member"]: row for row in json.loads(listed)}
-
-
-def until(what: str, done: Callable[[], object], timeout: float = 60.0) -> None:
-    """Wait until it is so; AssertionError when it is not in time."""
-    wait_for(what, done, timeout=timeout)
 
 
 def _reaches_dcs(address: str) -> bool:

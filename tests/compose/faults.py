@@ -3,8 +3,9 @@
 from collections.abc import Callable
 
 from tests.compose import figures
-from tests.compose.engine import healthy, primary_of, run, until
+from tests.compose.engine import healthy, primary_of, run
 from tests.compose.load import load
+from tests.waiting import until
 
 Undo = Callable[[], object]
 
@@ -46,6 +47,6 @@ def fail_over(nodes: tuple[str, ...], first_number: int, fault: Callable[[str], 
             running.resumes()
         finally:
             undo()
-        until("the cluster is healthy", lambda: healthy(nodes), 90.0)
+        until("the cluster is healthy", lambda: healthy(nodes))
     figures.note(f"docker {fault.__name__} of the primary, {len(nodes)} nodes", running)
     assert primary_of(nodes) != primary

@@ -12,7 +12,7 @@ from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import Pace
 from tests.cluster.checkers import late_acknowledgements
 from tests.cluster.writers import CREATE, TABLE, Writers
-from tests.compose.engine import until
+from tests.waiting import until
 
 PASSWORD = "postgres"  # the report's
 ENTRY_PORT = 5435
@@ -43,10 +43,10 @@ class Load:
     def strike(self) -> None:
         self.fault = time.monotonic()
 
-    def resumes(self, timeout: float = 90.0) -> None:
+    def resumes(self) -> None:
         """Wait for writes that begin from now on: call this once the fault has struck."""
         struck = time.monotonic()
-        until("writes go on", lambda: self.writers.acknowledged_since(struck) > 20, timeout)
+        until("writes go on", lambda: self.writers.acknowledged_since(struck) > 20)
 
 
 @contextmanager
@@ -56,7 +56,7 @@ def load(first_number: int, port: int = ENTRY_PORT) -> Iterator[Load]:
     pace = Pace(rate=25.0, connect_timeout=20.0, query_timeout=30.0, pause_when_refused=0.05)
     with Writers(dsn(port), first_number=first_number, through_entry=2, pace=pace) as writers:
         running = Load(writers, time.monotonic())
-        until("the first writes", lambda: writers.acknowledged_since(running.began) > 20, 60.0)
+        until("the first writes", lambda: writers.acknowledged_since(running.began) > 20)
         yield running
         writers.stop()
     history = writers.history

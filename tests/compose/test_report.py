@@ -13,16 +13,9 @@ import psycopg
 import pytest
 
 from tests.compose import figures
-from tests.compose.engine import (
-    REPORT,
-    Project,
-    healthy,
-    members,
-    primary_of,
-    run,
-    until,
-)
+from tests.compose.engine import REPORT, Project, healthy, members, primary_of, run
 from tests.compose.load import ENTRY_PORT, load, query
+from tests.waiting import until
 
 pytestmark = [pytest.mark.needs("containers", "curl"), pytest.mark.timeout(1200)]
 
@@ -77,7 +70,7 @@ def test_rows_are_replicated_and_the_standby_refuses_writes(report: Project) -> 
 
 
 def test_the_entry_point_writes(report: Project) -> None:
-    until("the entry point has found the primary", _can_write, 60.0)
+    until("the entry point has found the primary", _can_write)
     assert ("entry@gmail.com",) in query(MASTER, "SELECT email FROM users")
 
 
@@ -97,7 +90,7 @@ def test_down_and_up_keeps_everything(report: Project) -> None:
     identifier = query(MASTER, "SELECT system_identifier FROM pg_control_system()")
     report("down")
     report.up()
-    until("the cluster is healthy", healthy, 90.0)
+    until("the cluster is healthy", healthy)
     assert query(MASTER, "SELECT * FROM users ORDER BY id") == before
     assert query(MASTER, "SELECT system_identifier FROM pg_control_system()") == identifier
     until("and so is the standby", lambda: query(SLAVE, "SELECT count(*) FROM users"))
@@ -134,6 +127,6 @@ def test_failover_when_the_master_is_stopped(report: Project) -> None:
     assert primary_of() == other
     query(ENTRY_PORT, "INSERT INTO users (email) VALUES ('after@gmail.com')")
     run("docker", "start", master)
-    until("it streams as a standby", healthy, 90.0)
+    until("it streams as a standby", healthy)
     rows = members(other, config)
     assert sorted(str(row["State"]) for row in rows.values()) == ["running", "streaming"]

@@ -2,9 +2,10 @@
 
 import pytest
 
-from tests.compose.engine import DEPLOY, NODES, Project, healthy, run, until
+from tests.compose.engine import DEPLOY, NODES, Project, healthy, run
 from tests.compose.faults import fail_over, kill
 from tests.compose.load import query
+from tests.waiting import until
 
 pytestmark = [pytest.mark.needs("containers", "curl"), pytest.mark.timeout(1200)]
 
@@ -19,7 +20,7 @@ FILES = (
 def test_three_nodes() -> None:
     with Project("pgregentthree", DEPLOY, *FILES) as project:
         project.up()
-        until("the cluster is healthy", lambda: healthy(THREE), 90.0)
+        until("the cluster is healthy", lambda: healthy(THREE))
         fail_over(THREE, 1000, kill)
         until("the archive has a segment", _archived)
 

@@ -6,19 +6,10 @@ from pathlib import Path
 import pytest
 
 from tests.compose import figures
-from tests.compose.engine import (
-    DEPLOY,
-    NODES,
-    REPORT,
-    Project,
-    healthy,
-    members,
-    primary_of,
-    run,
-    until,
-)
+from tests.compose.engine import DEPLOY, NODES, REPORT, Project, healthy, members, primary_of, run
 from tests.compose.faults import Undo, disconnect, fail_over, kill, pause, stop
 from tests.compose.load import load, query
+from tests.waiting import until
 
 pytestmark = [pytest.mark.needs("containers", "curl"), pytest.mark.timeout(1200)]
 
@@ -67,7 +58,7 @@ def test_commands_from_a_third_container(two: Project) -> None:
 
 def test_stats_and_read_only_port_answer(two: Project) -> None:
     for port in (6000, 7000):
-        page = run("curl", "-fsS", "-m", "5", f"http://127.0.0.1:{port}/")
+        page = run("curl", "-fsS", f"http://127.0.0.1:{port}/")
         assert "postgresql1" in page
     until("a standby", lambda: query(5436, "SELECT pg_is_in_recovery()") == [(True,)])
 

@@ -7,7 +7,7 @@ import pytest
 
 from pgregent.adapters.postgres.wal import listing
 from pgregent.adapters.postgres.wal.listing import list_wal
-from tests.cluster.processes import wait_for
+from tests.waiting import until
 
 
 def test_a_kept_listing_hides_no_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -15,7 +15,7 @@ def test_a_kept_listing_hides_no_change(tmp_path: Path, monkeypatch: pytest.Monk
     (wal := tmp_path / "pg_wal").mkdir()
     for number in range(listing.MANY_FILES + 1):
         (wal / f"{number:024X}").touch()
-    wait_for("it is kept", lambda: list_wal(tmp_path) is list_wal(tmp_path), timeout=10)
+    until("it is kept", lambda: list_wal(tmp_path) is list_wal(tmp_path))
 
     # Several of these changes get the same timestamps.
     file = (wal / f"{0:024X}").rename(wal / "first.history")

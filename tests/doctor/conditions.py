@@ -14,7 +14,7 @@ from pgregent.client.agent_requests import call_agent
 from pgregent.client.target import Target, find_target
 from pgregent.core.doctor.findings import Finding
 from tests.cluster.cluster import Cluster
-from tests.cluster.processes import wait_for
+from tests.waiting import LIMIT_S, until
 
 
 def expect(
@@ -35,7 +35,7 @@ def expect(
         return None if None in found else [f for f in found if f]
 
     try:
-        return wait_for(f"the findings {wanted}", matches, timeout=60 if probe else 30)
+        return until(f"the findings {wanted}", matches)
     except AssertionError as error:
         raise AssertionError(f"{error}; found {seen}") from None
 
@@ -64,10 +64,10 @@ def edited(cluster: Cluster, name: str, change: Callable[[Any], object]) -> Iter
     before = file.read_text()
     change(document := yaml.safe_load(before))
     file.write_text(yaml.safe_dump(document))
-    call_agent(target, name, "/pgregent/reload", {}, 30)
+    call_agent(target, name, "/pgregent/reload", {}, LIMIT_S)
     yield
     file.write_text(before)
-    call_agent(target, name, "/pgregent/reload", {}, 30)
+    call_agent(target, name, "/pgregent/reload", {}, LIMIT_S)
 
 
 def configure(cluster: Cluster, *changes: str) -> None:

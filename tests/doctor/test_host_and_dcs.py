@@ -20,10 +20,10 @@ from pgregent.core.doctor.findings import Finding
 from pgregent.core.doctor.report import run_checks
 from tests.api.certificates import Authority
 from tests.api.members import REGISTER, node, primary
-from tests.cluster.processes import wait_for
 from tests.cluster.servers import bin_dir_of
 from tests.conformance import etcd_servers, zookeeper_servers
 from tests.ports import free_port
+from tests.waiting import until
 
 ROLE = {"username": "postgres", "password": "secret"}
 
@@ -131,8 +131,8 @@ def test_etcd_with_a_server_down_fills_its_quota(tmp_path: Path) -> None:
                 return True
             return False
 
-        wait_for("etcd is full", is_full, timeout=30, every=0.01)
-        wait_for("the alarm", lambda: {"dcs_alarm", "dcs_quota"} <= kinds().keys(), timeout=30)
+        until("etcd is full", is_full, every=0.01)
+        until("the alarm", lambda: {"dcs_alarm", "dcs_quota"} <= kinds().keys())
         assert "NOSPACE" in kinds()["dcs_alarm"]
         assert "of its quota of 2 MB" in kinds()["dcs_quota"]
 

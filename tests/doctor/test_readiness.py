@@ -25,9 +25,9 @@ from pgregent.up.cluster_dir import REPLICATION_USER
 from tests import conda
 from tests.api.certificates import Authority
 from tests.cluster.cluster import Cluster
-from tests.cluster.processes import wait_for
 from tests.doctor import conditions
 from tests.doctor.conditions import altered, configure, edited, run
+from tests.waiting import until
 
 pytestmark = pytest.mark.needs("root", "openssl", "pgbouncer", "micromamba")
 
@@ -55,7 +55,7 @@ def expect_health(cluster: Cluster) -> None:
         return not seen
 
     try:
-        wait_for("no finding", is_healthy, timeout=60)
+        until("no finding", is_healthy)
     except AssertionError:
         raise AssertionError(seen) from None
 

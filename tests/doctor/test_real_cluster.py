@@ -29,9 +29,9 @@ from tests.api import members
 from tests.api.certificates import Authority
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import some
-from tests.cluster.processes import wait_for
 from tests.cluster.servers import bin_dir_of
 from tests.doctor.conditions import altered, configure, edited, expect, run
+from tests.waiting import LIMIT_S, until
 
 pytestmark = pytest.mark.needs("root", "openssl")
 MEASURED_FOR = 6.5
@@ -45,7 +45,7 @@ def cluster(bin_dir: Path) -> Iterator[Cluster]:
 
 
 def get(url: str, data: bytes | None = None) -> Any:
-    with urllib.request.urlopen(url, data, timeout=20) as answer:
+    with urllib.request.urlopen(url, data, timeout=LIMIT_S) as answer:
         return json.load(answer)
 
 
@@ -223,7 +223,7 @@ def check_renewal(cluster: Cluster, name: str, certificate: Path, key: Path) -> 
 
     def days_left() -> int:
         url = f"{cluster.members[name].api_url}/metrics"
-        with urllib.request.urlopen(url, timeout=20) as answer:
+        with urllib.request.urlopen(url, timeout=LIMIT_S) as answer:
             found = re.search(r'setting="ssl_cert_file"} (\d+)', answer.read().decode())
         return round((int(found[1]) - time.time()) / 86400) if found else 0
 
@@ -231,12 +231,12 @@ def check_renewal(cluster: Cluster, name: str, certificate: Path, key: Path) -> 
         done = subprocess.run(presented, input="", capture_output=True, text=True, check=False)
         return certificate.read_text().strip() in done.stdout
 
-    wait_for("the metric", lambda: days_left() == 10, timeout=20)
+    until("the metric", lambda: days_left() == 10)
     renewed = Authority(cluster.base).issue("renewed", days=90)
     for new, old in zip(renewed, (certificate, key), strict=True):
         old.write_bytes(new.read_bytes())
-    wait_for("the new certificate", is_presented, timeout=20)
-    wait_for("its metric", lambda: days_left() == 90, timeout=20)
+    until("the new certificate", is_presented)
+    until("its metric", lambda: days_left() == 90)
 
 
 def test_a_frozen_server_and_a_frozen_agent(cluster: Cluster) -> None:

@@ -2,13 +2,13 @@
 
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from pgregent.adapters.faults import frozen
+from tests.waiting import until
 
 FREEZE = """
 import sys, time
@@ -31,26 +31,19 @@ def is_frozen(pid: int) -> bool:
     return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "T"
 
 
-def until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 10
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
-
-
-def test_until_the_end_of_the_block(victim: int) -> None:
+def test_a_process_is_frozen_until_the_end_of_the_block(victim: int) -> None:
     with frozen([victim]):
-        until(lambda: is_frozen(victim))
-    until(lambda: not is_frozen(victim))
+        until("the process is frozen", lambda: is_frozen(victim))
+    until("the process resumes", lambda: not is_frozen(victim))
 
 
-def test_until_the_one_who_froze_it_is_killed(victim: int) -> None:
+def test_a_process_resumes_when_the_one_that_froze_it_is_killed(victim: int) -> None:
     freezer = subprocess.Popen([sys.executable, "-c", FREEZE, str(victim)], stdout=subprocess.PIPE)
     with freezer:
         try:
             assert freezer.stdout is not None
             assert freezer.stdout.readline() == b"frozen\n"
-            until(lambda: is_frozen(victim))
+            until("the process is frozen", lambda: is_frozen(victim))
         finally:
             freezer.kill()
-    until(lambda: not is_frozen(victim))
+    until("the process resumes", lambda: not is_frozen(victim))

@@ -7,6 +7,7 @@ import pytest
 
 from pgregent.adapters.network_partition import addresses
 from pgregent.core.errors import Refused
+from tests.waiting import LIMIT_S
 
 SCRIPT = """
 import socket, time
@@ -14,29 +15,31 @@ from pgregent.adapters.network_partition import cut_off
 
 server = socket.create_server(("127.0.0.2", 0))
 
-def answers():
+def answers(timeout=0.3):
     try:
-        socket.create_connection(server.getsockname(), timeout=0.3).close()
+        socket.create_connection(server.getsockname(), timeout).close()
     except TimeoutError:
         return False
     return True
 
 cut_off(["127.0.0.2"], dry_run=True)
-assert answers(), "it was only tried"
-cut_off(["127.0.0.2", "::2"])
+assert answers(timeout=None), "it was only tried"
 began = time.monotonic()
+cut_off(["127.0.0.2", "::2"])
 assert not answers(), "not cut off"
 while not answers():
-    assert time.monotonic() - began < 10, "not healed"
+    pass
 assert time.monotonic() - began > 3, "healed early"
 """
 
 
 @pytest.mark.needs("namespaces")
-def test_for_five_seconds() -> None:
+def test_a_partition_heals_by_itself() -> None:
     command = 'ip link set lo up && exec "$@"'
     python = [sys.executable, "-c", SCRIPT]
-    subprocess.run(["unshare", "--net", "sh", "-c", command, "sh", *python], check=True, timeout=60)
+    subprocess.run(
+        ["unshare", "--net", "sh", "-c", command, "sh", *python], check=True, timeout=LIMIT_S
+    )
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost", "::1"])

@@ -12,21 +12,22 @@ import signal
 import ssl
 import subprocess
 import tempfile
-from collections.abc import Callable, Generator
+from collections.abc import Generator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
 from http.client import HTTPSConnection
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from tests import conda, places
 from tests.cluster import processes
 from tests.kubernetes import files, image
+from tests.waiting import until
 
-T = TypeVar("T")
 API_NEEDS = ("micromamba", "namespaces", "openssl")
 NODE_NEEDS = (*API_NEEDS, "kubernetes-node", "pgbackrest", "postgresql-15")
-WAIT_S = 150.0
+SLOW_S = 150.0
+"""The time limit for starting the cluster, and for replacing pods."""
 _ROOT_UID = 2_000_000
 """The machine's id of the cluster's root."""
 _CGROUPS = Path("/sys/fs/cgroup")
@@ -40,11 +41,6 @@ exec nsenter --user="/proc/$holder/ns/user" \
     unshare --mount --net --pid --uts --ipc --cgroup --fork --kill-child --mount-proc \
     bash servers.sh "$mode"
 """
-
-
-def until(what: str, look: Callable[[], T], seconds: float = WAIT_S) -> T:
-    """Return the first true result of `look`."""
-    return processes.wait_for(what, look, timeout=seconds, every=0.4)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +70,7 @@ class Cluster:
             capture_output=True,
             text=True,
             check=False,
-            timeout=2 * WAIT_S,
+            timeout=2 * SLOW_S,
         )
 
     def output(self, *argv: str | Path, text: str = "") -> str:
@@ -199,7 +195,11 @@ def running(*, node: bool) -> Generator[Cluster]:
             ]
         try:
             for check in checks:
-                until(str(check), lambda c=check: cluster.run("kubectl", *c).returncode == 0)
+                until(
+                    str(check),
+                    lambda c=check: cluster.run("kubectl", *c).returncode == 0,
+                    timeout=SLOW_S,
+                )
         except AssertionError as error:
             raise AssertionError(f"{error}\n{cluster.logs()}") from None
         yield cluster
@@ -273,7 +273,7 @@ def _new_cgroups(name: str) -> Generator[list[Path]]:
                 os.chown(path, _ROOT_UID, _ROOT_UID)
         yield made
     finally:
-        until("the cluster's cgroups are empty", lambda: all(map(_remove_cgroup, made)), 30)
+        until("the cluster's cgroups are empty", lambda: all(map(_remove_cgroup, made)))
 
 
 def _remove_cgroup(cgroup: Path) -> bool:

@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 from pgregent.api.client import fetch_statuses
 from tests.cluster.writers import Writers
-from tests.kubernetes.cluster import until
 from tests.kubernetes.release import Release, wait_for_commits
+from tests.waiting import until
 
 Fault = Callable[[Release, Writers], None]
 

@@ -20,6 +20,7 @@ from pathlib import Path
 from packaging.requirements import Requirement
 
 import pgregent
+from tests import patience
 from tests.cluster import servers
 from tests.kubernetes.files import REPOSITORY, TAG
 
@@ -42,13 +43,14 @@ def write_archive(file: Path) -> None:
         with layer.open("rb") as content:
             digest = hashlib.file_digest(content, "sha256").hexdigest()
         postgres = servers.bin_dir_of(servers.DEBIAN)
+        patient = [f"{name}={value}" for name, value in patience.environment().items()]
         config = {
             "os": "linux",
             "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()],
             # With this command, the image also serves as each pod's sandbox.
             "config": {
                 "Cmd": ["sleep", "infinity"],
-                "Env": [f"PATH={_VENV}/bin:/usr/bin:/bin:{postgres}", "LANG=C.UTF-8"],
+                "Env": [f"PATH={_VENV}/bin:/usr/bin:/bin:{postgres}", "LANG=C.UTF-8", *patient],
                 "StopSignal": _stop_signal(),
             },
             "rootfs": {"type": "layers", "diff_ids": [f"sha256:{digest}"]},

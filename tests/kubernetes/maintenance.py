@@ -10,8 +10,9 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from tests.cluster.writers import TABLE
-from tests.kubernetes.cluster import until
+from tests.kubernetes.cluster import SLOW_S
 from tests.kubernetes.release import ROWS, Release
+from tests.waiting import until
 
 _NEW_CA = """
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 30 \
@@ -77,7 +78,11 @@ def renew_expired_ca(pg: Release) -> None:
     pg.write_secret("pg-active-ca", {"tls.crt": expired["tls.crt"]})
     for name in pods:
         read = ("exec", name, "--", "cat", "/run/pgregent/tls/ca.crt")
-        until("the CA has expired", lambda read=read: pg.kubectl(*read) == expired["ca.crt"])
+        until(
+            "the CA has expired",
+            lambda read=read: pg.kubectl(*read) == expired["ca.crt"],
+            timeout=SLOW_S,
+        )
     pg.write_secret("own-ca", _make_ca(_NEW_CA, {}))
     pg.upgrade()
     pg.conninfo()

@@ -21,7 +21,8 @@ from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import Pace
 from tests.cluster.writers import CREATE, TABLE, Writers
 from tests.kubernetes import files
-from tests.kubernetes.cluster import Cluster, until
+from tests.kubernetes.cluster import SLOW_S, Cluster
+from tests.waiting import until
 
 CHART = Path(__file__).parents[2] / "deploy/helm/pgregent"
 ONE_NODE = {
@@ -85,12 +86,12 @@ class Release:
             assert not any(job.get("failed") for job in jobs), f"the Job {component} has failed"
             return [job.get("succeeded") for job in jobs] == [1]
 
-        until(f"the Job {component} succeeds", look)
+        until(f"the Job {component} succeeds", look, timeout=SLOW_S)
 
     def uninstall(self) -> None:
         self.cluster.output("helm", "uninstall", self.name, "--namespace", self.namespace)
         # While a pod refers to an immutable Secret, kubelet gives its old content to new pods.
-        until("the pods are gone", lambda: not (self.pods() or self.pods("gate")))
+        until("the pods are gone", lambda: not (self.pods() or self.pods("gate")), timeout=SLOW_S)
 
     def delete_all(self) -> None:
         """Leave only the backups."""
@@ -125,7 +126,7 @@ class Release:
         the new pod of the same name."""
         old = {uid for name, uid in self.uids().items() if name in names}
         self.kubectl("delete", "pod", "--wait=false", *names)
-        until("the pods are gone", lambda: old.isdisjoint(self.uids().values()))
+        until("the pods are gone", lambda: old.isdisjoint(self.uids().values()), timeout=SLOW_S)
 
     def secret(self, name: str, key: str) -> str:
         """Return a key of the Secret with the "passwords" or the "ca"."""
@@ -181,7 +182,7 @@ class Release:
             states = [m["state"] for m in status["members"] if m["role"] == "quorum_standby"]
             return status if len(sync_sets) == 1 and states == ["streaming"] * (count - 1) else None
 
-        return until("the cluster is healthy", look)
+        return until("the cluster is healthy", look, timeout=SLOW_S, every=0.4)
 
     def conninfo(self, service: str = "rw") -> str:
         """Return how an application connects: through the Service, with a verified certificate."""

@@ -18,8 +18,9 @@ from pgregent.kubernetes.credentials import Credentials
 from pgregent.kubernetes.node_site import read_site
 from pgregent.kubernetes.release import Release
 from tests.kubernetes import files
-from tests.kubernetes.cluster import API_NEEDS, Cluster, running, until
+from tests.kubernetes.cluster import API_NEEDS, Cluster, running
 from tests.kubernetes.release import CHART
+from tests.waiting import until
 
 pytestmark = pytest.mark.needs(*API_NEEDS)
 
@@ -270,7 +271,7 @@ def test_pods_read_their_nodes_label_only_while_sites_are_on(
     )
     for pod in (gate, member):
         log_in(pod["serviceAccountName"])
-        until("the role is in force", lambda pod=pod: not is_refused(pod), 10)
+        until("the role is in force", lambda pod=pod: not is_refused(pod))
         assert yaml.safe_load(file.read_text()) == {"site": "01"}
         file.unlink()
         failed = start(pod, "bare")
@@ -283,7 +284,7 @@ def test_pods_read_their_nodes_label_only_while_sites_are_on(
     assert helm(cluster, "upgrade", "zones", "--set", "sites.enabled=false").returncode == 0
     after = cluster.get("/apis/apps/v1/namespaces/zones/deployments/pg-gate")["spec"]["template"]
     assert "serviceAccountName" not in after["spec"], "no pod could be created without the account"
-    until("the role is gone", lambda: is_refused(member), 10)
+    until("the role is gone", lambda: is_refused(member))
     assert (start(member, "east", zone="02").exit_code, read_site(file)) == (0, "02")
 
     # The update Job passes on the message of a pod that does not start.

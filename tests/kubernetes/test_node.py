@@ -9,20 +9,20 @@ from typing import Any
 import psycopg
 import pytest
 
+from tests import patience
 from tests.cluster.writers import TABLE
 from tests.kubernetes import faults, maintenance
-from tests.kubernetes.cluster import NODE_NEEDS, Cluster, running, until
+from tests.kubernetes.cluster import NODE_NEEDS, SLOW_S, Cluster, running
 from tests.kubernetes.release import ROWS, Release
+from tests.waiting import until
 
-pytestmark = [pytest.mark.needs(*NODE_NEEDS), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.needs(*NODE_NEEDS), pytest.mark.timeout(1500)]
 
 BACKUP = {
     "enabled": True,
     "existingClaim": "backups",
     "schedules": {"full": "0 1 29 2 *", "diff": ""},
 }
-PATIENT = {"suspect_after": 3, "lease": 8}
-"""The tests count the terms, so a busy machine must not cause a failover."""
 
 
 def install(cluster: Cluster, namespace: str) -> Release:
@@ -35,7 +35,11 @@ def install(cluster: Cluster, namespace: str) -> Release:
     )
     release = Release(cluster, namespace, "pg")
     release.write_secret("own-passwords", maintenance.new_passwords())
-    release.install(agent=PATIENT, backup=BACKUP, passwords={"existingSecret": "own-passwords"})
+    release.install(
+        agent=patience.cluster_timing(),
+        backup=BACKUP,
+        passwords={"existingSecret": "own-passwords"},
+    )
     return release
 
 
@@ -65,6 +69,11 @@ def test_the_services_lead_to_the_primary_and_the_standbys_with_tls(pg: Release)
     report = pg.cluster.run("kubectl", "-n", pg.namespace, "exec", "pg-0", "--", *doctor).stdout
     kinds = {finding["kind"] for finding in json.loads(report)["findings"]}
     assert kinds.isdisjoint({"rest_without_authentication", "tls_unverified", "config_warnings"})
+
+
+def test_a_killed_primary_is_replaced_without_losing_a_commit(pg: Release) -> None:
+    with pg.checked_writes() as writers:
+        faults.kill(pg, writers)
 
 
 @pytest.mark.parametrize(
@@ -164,7 +173,11 @@ def test_sites_are_turned_on_and_off(pg: Release) -> None:
     with pg.checked_writes(), ThreadPoolExecutor() as pool:
         term, gates = pg.healthy()["term"], pg.uids("gate").keys()
         upgrade = pool.submit(pg.upgrade, sites={"enabled": True, "localReads": True})
-        [first] = until("pods have a site", lambda: with_site("gate")[1:] and with_site("member"))
+        [first] = until(
+            "pods have a site",
+            lambda: with_site("gate")[1:] and with_site("member"),
+            timeout=SLOW_S,
+        )
         label("b")
         upgrade.result()
         status = primary()
@@ -189,17 +202,15 @@ def test_writes_go_on_while_the_api_server_is_stopped(pg: Release) -> None:
     assert {attempt.outcome for attempt in writers.history} == {"ok"}
 
 
-def test_an_operators_jobs_in_a_row(pg: Release, wide: bool) -> None:
-    """A failover and a restore from the archive follow the last job; if `wide`, each job."""
+def test_an_operators_jobs_in_a_row(pg: Release) -> None:
+    """A failover and a restore from the archive follow each job."""
 
-    def under_writes(job: Callable[[Release], None], checked: bool = wide) -> None:
+    def under_writes(job: Callable[[Release], None]) -> None:
         with pg.checked_writes() as writers:
             job(pg)
             assert pg.query("SELECT pg_is_in_recovery()") == [False]
-            if checked:
-                faults.kill(pg, writers)
-        if checked:
-            maintenance.check_archive(pg)
+            faults.kill(pg, writers)
+        maintenance.check_archive(pg)
 
     maintenance.back_up(pg)
     under_writes(maintenance.replace_member)
@@ -207,10 +218,10 @@ def test_an_operators_jobs_in_a_row(pg: Release, wide: bool) -> None:
     under_writes(maintenance.change_passwords)
     under_writes(maintenance.lose_dcs)
     maintenance.restore_twice(pg)
-    under_writes(maintenance.renew_expired_ca, checked=True)
+    under_writes(maintenance.renew_expired_ca)
 
 
-def test_new_releases_begin_from_the_backup_alone(pg: Release, wide: bool) -> None:
+def test_new_releases_begin_from_the_backup_alone(pg: Release) -> None:
     """This is the last test that can use `pg`."""
 
     def timeline() -> int:
@@ -225,16 +236,15 @@ def test_new_releases_begin_from_the_backup_alone(pg: Release, wide: bool) -> No
     # Its pods would take CPU time from the following installations.
     pg.uninstall()
 
-    copy, first = Release(pg.cluster, pg.namespace, "copy"), 0
+    copy = Release(pg.cluster, pg.namespace, "copy")
     small: dict[str, Any] = {"replicas": 1, "gate": {"replicas": 1}}
-    if wide:
-        # Like the last step, but from another stanza. The next step finds the WAL of this one.
-        copy.install(**small, backup=BACKUP)
-        copy.pgregent("restore", "--stanza=pg", "--time", time, "--force")
-        assert copy.query(ROWS) == expected
-        maintenance.archive_now(copy)
-        first = timeline()
-        copy.delete_all()
+    # Like the last step, but from another stanza. The next step finds the WAL of this one.
+    copy.install(**small, backup=BACKUP)
+    copy.pgregent("restore", "--stanza=pg", "--time", time, "--force")
+    assert copy.query(ROWS) == expected
+    maintenance.archive_now(copy)
+    first = timeline()
+    copy.delete_all()
 
     copy.install(**small, backup={**BACKUP, "restore": {"from": "pg", "time": time}})
     assert (copy.query(ROWS), timeline() > first) == (expected, True)

@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import time
 import urllib.parse
 import urllib.request
 from collections.abc import Callable, Iterator
@@ -15,6 +14,7 @@ import yaml
 
 from tests.cluster.cluster import Cluster
 from tests.ports import free_port
+from tests.waiting import LIMIT_S, until
 
 DEPLOY = Path(__file__).parents[2] / "deploy/monitoring"
 DASHBOARD = json.loads((DEPLOY / "grafana-dashboard.json").read_text())
@@ -48,27 +48,15 @@ def ask(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
     def answer(query: str) -> Any:
         url = f"http://127.0.0.1:{port}/api/v1/query?" + urllib.parse.urlencode({"query": query})
-        with urllib.request.urlopen(url, timeout=10) as response:
+        with urllib.request.urlopen(url, timeout=LIMIT_S) as response:
             return json.load(response)["data"]["result"]
 
     with (base / "log").open("wb") as log, subprocess.Popen(command, stderr=log) as server:
         try:
+            until("Prometheus answers", lambda: answer("vector(1)"), ignoring=OSError)
             yield answer
         finally:
             server.terminate()
-
-
-def poll(what: str, check: Callable[[], Any]) -> Any:
-    """Poll until the result is not empty, and return it."""
-    end = time.monotonic() + 60
-    while time.monotonic() < end:
-        try:
-            if found := check():
-                return found
-        except OSError:
-            pass  # Prometheus is not listening yet.
-        time.sleep(0.2)
-    raise AssertionError(f"not within 60 s: {what}")
 
 
 def queries(panel: dict[str, Any], scope: str) -> list[str]:
@@ -77,14 +65,14 @@ def queries(panel: dict[str, Any], scope: str) -> list[str]:
 
 def test_every_panel_shows_something(cluster: Cluster, ask: Callable[..., Any]) -> None:
     primary = cluster.primary()
-    (found,) = poll("a primary", lambda: ask("patroni_primary == 1"))
+    (found,) = until("a primary", lambda: ask("patroni_primary == 1"))
     assert found["metric"]["name"] == primary
     scope = found["metric"]["scope"]
     with psycopg.connect(cluster.dsn) as connection:
         connection.execute("CREATE TABLE written AS SELECT generate_series(1, 100000) AS n")
     for panel in DASHBOARD["panels"]:
         for query in queries(panel, scope):
-            poll(f"{panel['title']}: {query}", lambda query=query: ask(query))
+            until(f"{panel['title']}: {query}", lambda query=query: ask(query))
     (members,) = (p for p in DASHBOARD["panels"] if p["type"] == "state-timeline")
     (query,) = queries(members, scope)
     shown = {one["metric"]["name"]: one["value"][1] for one in ask(query)}
@@ -92,16 +80,16 @@ def test_every_panel_shows_something(cluster: Cluster, ask: Callable[..., Any]) 
 
 
 def test_a_healthy_cluster_raises_no_alert(ask: Callable[..., Any]) -> None:
-    poll("the cluster was scraped", lambda: ask("count(up) == 3"))
+    until("the cluster was scraped", lambda: ask("count(up) == 3"))
     assert ask('ALERTS{alertstate="firing"}') == []
 
 
 def test_the_annotation_marks_a_new_primary(cluster: Cluster, ask: Callable[..., Any]) -> None:
-    (found,) = poll("a primary", lambda: ask("patroni_primary == 1"))
+    (found,) = until("a primary", lambda: ask("patroni_primary == 1"))
     (mark,) = DASHBOARD["annotations"]["list"]
     query = mark["expr"].replace("$scope", found["metric"]["scope"])
     assert ask(query) == []
     assert cluster.cli("switchover", "--force").code == 0
-    poll("the annotation", lambda: ask(query))
-    (alert,) = poll("the alert", lambda: ask('ALERTS{alertstate="firing"}'))
+    until("the annotation", lambda: ask(query))
+    (alert,) = until("the alert", lambda: ask('ALERTS{alertstate="firing"}'))
     assert alert["metric"]["alertname"] == "PgregentPrimaryChanged"

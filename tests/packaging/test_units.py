@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.waiting import LIMIT_S
+
 pytestmark = pytest.mark.needs("systemd")
 
 UNITS = Path(__file__).resolve().parents[2] / "deploy" / "systemd"
@@ -19,7 +21,7 @@ def verify(unit: Path) -> str:
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=LIMIT_S,
         check=False,
     )
     output = done.stdout + done.stderr

@@ -14,17 +14,17 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 
+from tests import patience
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import kill_postgres
 from tests.cluster.trial import Trials
 from tests.places import make_directory
+from tests.waiting import LIMIT_S
 
 pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).resolve().parents[2]
-_BUILD_S = 60.0
-_INSTALL_S = 120.0
-_RUN_S = 20.0
+_INSTALL_S = 240.0
 
 _IMPORT_ALL = """
 import importlib, pkgutil, pgregent
@@ -34,13 +34,13 @@ print(pgregent.__file__)
 """
 
 
-def run(*command: str | Path, timeout: float = _RUN_S) -> subprocess.CompletedProcess[str]:
+def run(*command: str | Path, timeout: float = LIMIT_S) -> subprocess.CompletedProcess[str]:
     """Run a command that knows nothing of this checkout."""
     kept = {k: v for k, v in os.environ.items() if not k.startswith(("PYTHON", "PGREGENT_"))}
     return subprocess.run(
         [*map(str, command)],
         cwd="/",
-        env=kept,
+        env=kept | patience.environment(),
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
@@ -49,7 +49,7 @@ def run(*command: str | Path, timeout: float = _RUN_S) -> subprocess.CompletedPr
     )
 
 
-def succeed(*command: str | Path, timeout: float = _RUN_S) -> str:
+def succeed(*command: str | Path, timeout: float = LIMIT_S) -> str:
     done = run(*command, timeout=timeout)
     assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
     return done.stdout
@@ -66,7 +66,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     ignored = shutil.ignore_patterns("__pycache__", "*.egg-info")
     shutil.copytree(ROOT / "src", source / "src", ignore=ignored)
     pip = (sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", folder)
-    succeed(*pip, source, timeout=_BUILD_S)
+    succeed(*pip, source)
     [built] = folder.glob("*.whl")
     yield built
     shutil.rmtree(folder)
@@ -146,7 +146,7 @@ def fails_over(environment: Path, wheel: Path, *versions: str) -> None:
     python, command = environment / "bin" / "python", environment / "bin" / "pgregent"
     pip = (python, "-m", "pip", "install", "--quiet", "--no-compile")
     succeed(*pip, f"{wheel}[embedded,zookeeper]", *versions, timeout=_INSTALL_S)
-    assert succeed(python, "-I", "-c", _IMPORT_ALL, timeout=_BUILD_S).startswith(str(environment))
+    assert succeed(python, "-I", "-c", _IMPORT_ALL).startswith(str(environment))
     [bin_dir] = {p.resolve() for p in environment.glob("lib/*/site-packages/*/pginstall18/bin")}
     with Cluster(bin_dir, nodes=2, command=(str(command),)) as cluster:
         with Trials(cluster).trial() as trial:
@@ -160,7 +160,7 @@ def fails_over(environment: Path, wheel: Path, *versions: str) -> None:
 
 
 def test_a_failover_with_the_lower_bounds(wheel: Path, place: Path) -> None:
-    succeed(sys.executable, "-m", "venv", place, timeout=_BUILD_S)
+    succeed(sys.executable, "-m", "venv", place)
     fails_over(place, wheel, *lower_bounds())
 
 

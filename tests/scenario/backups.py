@@ -6,10 +6,11 @@ from pathlib import Path
 
 import psycopg
 
-from tests.cluster.processes import kill_all_of, wait_for
+from tests.cluster.processes import kill_all_of
 from tests.cluster.site import HOST
 from tests.ports import free_port
 from tests.scenario.hosts import Machine, directory, last_lines
+from tests.waiting import until
 
 
 class Backups(ABC):
@@ -76,7 +77,7 @@ class Backups(ABC):
                 return None
 
         try:
-            with wait_for("the end of the recovery", connect, timeout=600, every=0.3) as conn:
+            with until("the end of the recovery", connect, timeout=600, every=0.3) as conn:
                 return {row[0] for row in conn.execute(query.encode())}
         finally:
             server.terminate()

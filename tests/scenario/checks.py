@@ -12,7 +12,7 @@ from pgregent.drill.verdict import LOST, lost_or_repeated
 from pgregent.drill.writers import Writers
 from tests.scenario.consumers import TABLE, Consumers, Decoder, Subscriber, segment_number
 from tests.scenario.contents import INTACT_KEYS, amcheck, stored_keys
-from tests.scenario.system import WITHIN_S, System, eventually, say
+from tests.scenario.system import WITHIN_S, System, say, wait_through_errors
 
 _KEYS = f"SELECT key FROM {TABLE}"
 _SEGMENT = "SELECT pg_walfile_name(pg_current_wal_lsn())"
@@ -116,7 +116,7 @@ class Checks:
 
     def _mark(self) -> _Mark:
         system = self._system
-        eventually("the primary accepts writes", lambda: system.execute(_SEGMENT))
+        wait_through_errors("the primary accepts writes", lambda: system.execute(_SEGMENT))
         self._primary = system.primary()
         self._timeline = self._sql(_SEGMENT)[0][0][:8]
         before, key = self._keys(), -time.time_ns()
@@ -148,7 +148,7 @@ class Checks:
             return condition()
 
         began = time.monotonic()
-        eventually(what, attempt)
+        wait_through_errors(what, attempt)
         if (took := time.monotonic() - began) > 15:
             say(f"    after {took:.0f} s: {what}")
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.cluster.command import clean_environment
 from tests.scenario.consumers import TABLE
-from tests.scenario.system import WITHIN_S, System, eventually
+from tests.scenario.system import WITHIN_S, System, wait_through_errors
 
 _FILLER = "repeat(md5(key::text), 8)"
 SCHEMA = (
@@ -30,9 +30,13 @@ _INTERRUPTED = re.compile(
 def stored_keys(system: System, name: str) -> set[int]:
     """Return the keys of a member's intact rows. Both tables must have equally many rows."""
     cluster = system.cluster_of(name)
-    ((rows, copies),) = eventually(f"{name} counts its rows", lambda: cluster.sql(name, _COUNTS))
+    ((rows, copies),) = wait_through_errors(
+        f"{name} counts its rows", lambda: cluster.sql(name, _COUNTS)
+    )
     assert rows == copies, f"{name} has {copies} of {rows} rows in the tablespace"
-    found = eventually(f"{name} reads its rows", lambda: [cluster.sql(name, INTACT_KEYS)])[0]
+    found = wait_through_errors(f"{name} reads its rows", lambda: [cluster.sql(name, INTACT_KEYS)])[
+        0
+    ]
     return {key for (key,) in found}
 
 
@@ -54,4 +58,4 @@ def amcheck(system: System, name: str, bin_dir: Path, catalogs: bool) -> None:
         assert not is_damaged, f"pg_amcheck on {name}:\n{done.stdout[:2000]}"
         return done.returncode == 0
 
-    eventually(f"pg_amcheck completes on {name}", completes)
+    wait_through_errors(f"pg_amcheck completes on {name}", completes)

@@ -11,12 +11,13 @@ from contextlib import suppress
 
 from pgregent.adapters import faults
 from pgregent.drill.writers import Writers
+from tests import patience
 from tests.cluster import sickness
 from tests.cluster.processes import belonging_to, working_in
 from tests.scenario.backups import PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.contents import stored_keys
-from tests.scenario.system import CLUSTER_SLOT, TAGS, Cluster, System, eventually, say
+from tests.scenario.system import CLUSTER_SLOT, TAGS, Cluster, System, say, wait_through_errors
 from tests.scenario.upgrades import Upgrades
 
 _ARCHIVE_TIMEOUT_S = 10.0
@@ -86,7 +87,8 @@ class Operations:
             return any(cluster.get(other, "/leader")[0] == 200 for other in others)
 
         with suppress(AssertionError):
-            eventually("another leader", led, _FAILOVER_S)
+            lease = patience.cluster_timing().get("lease", 0.0)
+            wait_through_errors("another leader", led, _FAILOVER_S + lease)
 
     def _kill(self, cluster: Cluster, *names: str) -> None:
         faults.kill_at_once(sorted(pid for n in names for pid in belonging_to(cluster.base / n)))
@@ -209,7 +211,7 @@ class Operations:
                 system.active.command("switchover", "--candidate", upstream if cascades else name)
             return system.primary() == name
 
-        eventually(f"a switchover to {name}", leads)
+        wait_through_errors(f"a switchover to {name}", leads)
 
     def _diverge(self, source: str) -> None:
         """Have the primary die with WAL of its own, and rejoin when `source` is the primary."""
@@ -224,7 +226,7 @@ class Operations:
                 "slot_missing" not in warnings.get(n, ()) for n in standbys
             )
 
-        eventually("the standbys could take over, with all slots", is_redundant)
+        wait_through_errors("the standbys could take over, with all slots", is_redundant)
         system.note_warnings()
         name = system.primary()
         say(f"    {name} dies with WAL of its own, and rejoins {source}")
@@ -314,7 +316,7 @@ class Operations:
                 cluster.command("failover", "--candidate", next(candidates), "--accept-loss")
             return bool(cluster.passes("/primary"))
 
-        eventually("a primary after the accepted loss", promoted)
+        wait_through_errors("a primary after the accepted loss", promoted)
         cluster.start(primary)
         if system.by_archive:  # It may have replayed lost WAL, and cannot rewind without a server.
             system.follow(streaming=True)
@@ -360,7 +362,9 @@ class Operations:
         self._kill(cluster, *names)
         began = time.monotonic()
         if goes_on:
-            eventually(f"a commit without {site}", lambda: self._writers.acknowledged_since(began))
+            wait_through_errors(
+                f"a commit without {site}", lambda: self._writers.acknowledged_since(began)
+            )
             say(f"    {system.primary()} commits after {time.monotonic() - began:.1f} s")
         elif cluster is system.passive and of_leader:
             self._wait_for_successor(cluster, leader)
@@ -379,7 +383,7 @@ class Operations:
             is_harmful = loss and (loss["stops_writes"] or loss["loses_commits"])
             return None if is_protected and is_harmful else loss
 
-        loss = eventually(f"`why` shows that {site} may fail", forecast)
+        loss = wait_through_errors(f"`why` shows that {site} may fail", forecast)
         say(f"    why: {loss['text']}")
         return loss
 
@@ -401,7 +405,7 @@ class Operations:
         if any(time.time() - at < _FAILBACK_EVERY_S for at in before):
             time.sleep(3 * _FAILBACK_AFTER_S)
         else:
-            eventually("the failback", lambda: self._failbacks().keys() - before.keys())
+            wait_through_errors("the failback", lambda: self._failbacks().keys() - before.keys())
         after = self._failbacks()
         if new := [name for at, name in after.items() if at not in before]:
             assert set(new) <= wanted, f"the failback went to {new}"
@@ -413,7 +417,7 @@ class Operations:
 
     def _failbacks(self) -> dict[float, str]:
         """The time and the new primary of each failback in the cluster's history."""
-        history = eventually("the history", lambda: self._system.status().get("history"))
+        history = wait_through_errors("the history", lambda: self._system.status().get("history"))
         return {one["at"]: one["member"] for one in history if "failback" in one["why"]}
 
     def restore(self) -> None:
@@ -437,14 +441,16 @@ class Operations:
         assert not system.execute("SELECT 1 FROM spaced WHERE token = 'given up'")
 
         subscriber.subscribe_again()
-        eventually("the subscriber has its rows again", lambda: rows <= subscriber.keys().keys())
+        wait_through_errors(
+            "the subscriber has its rows again", lambda: rows <= subscriber.keys().keys()
+        )
         # Its requests for the abandoned timeline may have moved its slot back to removed WAL.
         receiver = self._consumers.receiver
         receiver.stop()
         own = f"FROM pg_replication_slots WHERE slot_name = '{receiver.slot}' AND NOT active"
         drop = f"SELECT pg_drop_replication_slot(slot_name) {own}"
-        eventually("the receiver's slot is dropped", lambda: system.execute(drop))
-        eventually("the agent has recreated it", lambda: system.execute(f"SELECT 1 {own}"))
+        wait_through_errors("the receiver's slot is dropped", lambda: system.execute(drop))
+        wait_through_errors("the agent has recreated it", lambda: system.execute(f"SELECT 1 {own}"))
         receiver.start_afresh()
         self._upgrades.take_backup()
         system.follow(streaming=True)
@@ -462,8 +468,10 @@ class Operations:
         if system.by_archive:  # Logical slots are copied only from a host.
             system.follow(streaming=True)
             query = "SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming'"
-            eventually("the standby cluster streams", lambda: new.sql(system.leader(new), query))
-        eventually(
+            wait_through_errors(
+                "the standby cluster streams", lambda: new.sql(system.leader(new), query)
+            )
+        wait_through_errors(
             "the standby cluster has the slots",
             lambda: not any("slot_missing" in kinds for kinds in new.warnings().values()),
         )
@@ -472,7 +480,9 @@ class Operations:
         lsn = re.findall(r"\b[0-9A-F]+/[0-9A-F]+\b", said)[-1]
         say(f"    {old.names[0][0]} is demoted at {lsn}")
         past = f"SELECT 1 WHERE pg_last_wal_replay_lsn() > '{lsn}'"
-        eventually(f"the standby cluster passes {lsn}", lambda: new.sql(system.leader(new), past))
+        wait_through_errors(
+            f"the standby cluster passes {lsn}", lambda: new.sql(system.leader(new), past)
+        )
         system.note_warnings()
         new.insist("promote-cluster")
         say(f"    {new.names[0][0]} is promoted")

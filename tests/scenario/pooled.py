@@ -13,7 +13,7 @@ from tests.cluster.command import COMMAND, run_cli
 from tests.cluster.pooler import HOST, Pooler
 from tests.cluster.site import PASSWORD
 from tests.ports import free_port, free_ports
-from tests.scenario.system import Cluster, System, eventually, say
+from tests.scenario.system import Cluster, System, say, wait_through_errors
 
 _PATH = "pooler"
 _PACE = Pace(rate=20, connect_timeout=60, query_timeout=100, pause_when_refused=0.2)
@@ -58,7 +58,7 @@ class PooledEntry(ExitStack):
     def no_failure(self, writers: Writers) -> Generator[None]:
         """Check that every transaction during the block commits, unless the primary failed."""
         system, name = self._system, self.follow_active_cluster().name
-        eventually(
+        wait_through_errors(
             "the primary knows the pooler", lambda: name in system.status().get("poolers", ())
         )
         began, term = self._wait_for_write(writers), system.status()["term"]
@@ -74,7 +74,9 @@ class PooledEntry(ExitStack):
 
     def _wait_for_write(self, writers: Writers) -> float:
         began = time.monotonic()
-        eventually("a write through the pooler", lambda: writers.acknowledged_since(began, _PATH))
+        wait_through_errors(
+            "a write through the pooler", lambda: writers.acknowledged_since(began, _PATH)
+        )
         return time.monotonic()
 
     def keep_logs(self, to: Path) -> None:

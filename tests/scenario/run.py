@@ -29,7 +29,7 @@ from tests.scenario.operations import (
 )
 from tests.scenario.pooled import PooledEntry
 from tests.scenario.stores import STORES, Store
-from tests.scenario.system import CLUSTER_SLOT, SITES, Cluster, System, eventually, say
+from tests.scenario.system import CLUSTER_SLOT, SITES, Cluster, System, say, wait_through_errors
 from tests.scenario.upgrades import Upgrades
 from tests.scenario.versions import LAST_FOR_PGBACKREST
 
@@ -132,7 +132,9 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
 
     def wait_for_slot(name: str, member: str = "") -> None:
         query = f"SELECT 1 FROM pg_replication_slots WHERE slot_name = '{name}'"
-        eventually(f"the slot {name}", lambda: first.sql(member or system.primary(), query))
+        wait_through_errors(
+            f"the slot {name}", lambda: first.sql(member or system.primary(), query)
+        )
 
     first.dcs = {**common, "slots": patronis}
     start("a1")
@@ -174,7 +176,7 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
     second.start()
     for name in system.running():
         cluster = system.cluster_of(name)
-        eventually(f"{name} runs", lambda s=cluster, n=name: s.get(n, "/health")[0] == 200)
+        wait_through_errors(f"{name} runs", lambda s=cluster, n=name: s.get(n, "/health")[0] == 200)
     if system.by_archive:
         system.follow(streaming=False)
     say("all members run")

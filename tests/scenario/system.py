@@ -12,10 +12,10 @@ from typing import Any, TypeVar
 import psycopg
 
 from tests.cluster.command import Finished
-from tests.cluster.processes import wait_for
 from tests.cluster.site import HOST, PASSWORD, Site
 from tests.scenario.backups import Backups
 from tests.scenario.hosts import Machine
+from tests.waiting import until
 
 T = TypeVar("T")
 WITHIN_S = 120.0
@@ -44,22 +44,11 @@ def say(text: str) -> None:
     print(f"{time.strftime('%H:%M:%S')} {time.monotonic() - _BEGAN:5.0f} s  {text}", flush=True)
 
 
-def eventually(what: str, condition: Callable[[], T | None], timeout: float = WITHIN_S) -> T:
-    """Wait for a condition. A server that does not answer counts as "not yet"."""
-    errors: list[str] = []
-
-    def attempt() -> T | None:
-        errors.clear()
-        try:
-            return condition()
-        except psycopg.Error as error:
-            errors.append(str(error))
-            return None
-
-    try:
-        return wait_for(what, attempt, timeout=timeout, every=0.3)
-    except AssertionError as error:
-        raise AssertionError("; ".join([str(error), *errors])) from None
+def wait_through_errors(
+    what: str, condition: Callable[[], T | None], timeout: float = WITHIN_S
+) -> T:
+    """Wait while servers come and go: one that does not answer counts as "not yet"."""
+    return until(what, condition, timeout=timeout, every=0.3, ignoring=psycopg.Error)
 
 
 class Cluster(Site):
@@ -137,7 +126,7 @@ class Cluster(Site):
             done = self.command(*words)
             return None if done.code else done
 
-        return eventually(" ".join(words), attempt).out
+        return wait_through_errors(" ".join(words), attempt).out
 
     def configure(self, changes: Mapping[str, object]) -> None:
         """Change the dynamic configuration."""
@@ -148,7 +137,7 @@ class Cluster(Site):
             except OSError:
                 return False
 
-        eventually(f"PATCH /config {changes}", lambda: any(map(patched, self.names)))
+        wait_through_errors(f"PATCH /config {changes}", lambda: any(map(patched, self.names)))
 
     def why(self) -> dict[str, Any]:
         """The output of `pgregent why`; empty if it fails."""
@@ -237,12 +226,14 @@ class System:
 
     def execute(self, query: str) -> list[tuple[Any, ...]]:
         """Run a statement on the primary, again if that fails."""
-        return eventually(query, lambda: [self.sql(self.primary(), query)])[0]
+        return wait_through_errors(query, lambda: [self.sql(self.primary(), query)])[0]
 
     def is_cross_site(self) -> bool:
         """Whether the first cluster is configured to have every commit in both of its sites."""
         leader = self.leader(self.first)
-        config = eventually("the configuration", lambda: self.first.get(leader, "/config")[1])
+        config = wait_through_errors(
+            "the configuration", lambda: self.first.get(leader, "/config")[1]
+        )
         return config.get("synchronous_cross_site", "any") != "any"
 
     def confirms_remotely(self, primary: str) -> bool:
@@ -287,7 +278,9 @@ class System:
         self.execute("SELECT pg_switch_wal()")
         query = f"SELECT 1 FROM spaced WHERE token = '{token}'"
         for name in names:
-            eventually(f"{name} replays a new row", lambda name=name: self.sql(name, query))
+            wait_through_errors(
+                f"{name} replays a new row", lambda name=name: self.sql(name, query)
+            )
 
     def adopt(self, names: Sequence[str]) -> None:
         """Take these members of the active cluster over from Patroni; the first is the primary."""
@@ -295,7 +288,7 @@ class System:
 
         def wait_for_standbys() -> None:
             for name in names[1:]:
-                eventually(
+                wait_through_errors(
                     f"Patroni runs {name}", lambda n=name: cluster.get(n, "/replica")[0] == 200
                 )
             self.wait_replayed(*names)
@@ -311,4 +304,6 @@ class System:
             done = cluster.on_host(name, "adopt")
             assert done.code == 0, f"adopt on {name}: {done.message}"
             cluster.start(name)
-            eventually(f"{name} runs", lambda name=name: cluster.get(name, "/health")[0] == 200)
+            wait_through_errors(
+                f"{name} runs", lambda name=name: cluster.get(name, "/health")[0] == 200
+            )

@@ -1,4 +1,4 @@
-"""One short run of the production scenario. `make scenario` makes long ones."""
+"""Short runs of the production scenario. `make scenario` makes long ones."""
 
 from pathlib import Path
 
@@ -7,10 +7,27 @@ import pytest
 from tests.scenario.run import Plan, run
 from tests.scenario.versions import bin_dir_of
 
+pytestmark = [
+    pytest.mark.needs("namespaces", "etcd", "haproxy", "pgbouncer", "pgbackrest", "micromamba"),
+    pytest.mark.timeout(900),
+]
 
-@pytest.mark.needs("namespaces", "etcd", "haproxy", "pgbouncer", "pgbackrest", "micromamba")
-@pytest.mark.timeout(600)
+
+def play(operations: list[str], majors: list[int], folder: Path) -> None:
+    versions = [bin_dir_of(major) for major in majors]
+    run(Plan(versions, synchronous=True, seed=1, operations=operations, logs=folder / "logs"))
+
+
+def test_backup_and_consumers_survive_a_switchover(tmp_path: Path) -> None:
+    play(["switchover"], [15], tmp_path)
+
+
 def test_backup_and_consumers_survive_changes_of_primary_and_cluster(tmp_path: Path) -> None:
-    operations = ["cross-site", "pause", "stall", "swap", "upgrade", "rewind-twice"]
-    versions = [bin_dir_of(15), bin_dir_of(18)]
-    run(Plan(versions, synchronous=True, seed=1, operations=operations, logs=tmp_path / "logs"))
+    play(["cross-site", "pause", "swap", "upgrade", "rewind-twice"], [15, 18], tmp_path)
+
+
+@pytest.mark.timing
+def test_the_primary_goes_on_after_all_hosts_stalled_for_longer_than_its_lease(
+    tmp_path: Path,
+) -> None:
+    play(["stall"], [15], tmp_path)

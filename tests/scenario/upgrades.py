@@ -11,13 +11,14 @@ from pgregent.adapters import faults
 from pgregent.adapters.postgres.process.installation import postgres_version
 from tests.cluster import servers
 from tests.cluster.command import COMMAND, clean_environment
-from tests.cluster.processes import belonging_to, wait_for
+from tests.cluster.processes import belonging_to
 from tests.scenario.backups import BaseBackup, PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.contents import INTACT_KEYS, stored_keys
 from tests.scenario.hosts import Machine
-from tests.scenario.system import CLUSTER_SLOT, WITHIN_S, Cluster, System, eventually, say
+from tests.scenario.system import CLUSTER_SLOT, WITHIN_S, Cluster, System, say, wait_through_errors
 from tests.scenario.versions import LAST_FOR_PGBACKREST
+from tests.waiting import until
 
 _KEYS = f"SELECT key FROM {TABLE}"
 BEFORE_COMMIT = ("preparing", "pg_upgrade", "linking")
@@ -83,7 +84,7 @@ class Upgrades:
         assert int(version) // 10000 == postgres_version(self.bin_dir).major
         # Logical consumers skip all changes up to their positions. The checks repair their rows.
         past = f"SELECT 1 WHERE pg_switch_wal() > '{end}'"
-        eventually("the WAL passes the consumers' positions", lambda: system.execute(past))
+        wait_through_errors("the WAL passes the consumers' positions", lambda: system.execute(past))
         self._follow_other_version()
 
     def go_back(self, chance: random.Random) -> None:
@@ -137,7 +138,7 @@ class Upgrades:
             log.seek(begin)
             said = log.read()
         assert code != 2, said
-        outcome = eventually("the end of the upgrade", self._outcome)
+        outcome = wait_through_errors("the end of the upgrade", self._outcome)
         say(f"    {outcome['phase']} {outcome['why']}")
         if outcome["phase"] != "upgraded":
             assert not keep, said
@@ -168,7 +169,7 @@ class Upgrades:
                 }[moment]
             )
 
-        wait_for(moment, has_come, timeout=4 * WITHIN_S, every=0.01)
+        until(moment, has_come, timeout=4 * WITHIN_S, every=0.01)
         # The last two moments are short, and may have passed.
         assert self._command.poll() is None or moment in ("linking", "analyzing"), status["upgrade"]
         whole = chance.random() < 0.5

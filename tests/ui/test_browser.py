@@ -14,6 +14,7 @@ from pgregent.adapters.faults import frozen
 from pgregent.agent.downtime import PHASES
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import kill_postgres, some
+from tests.waiting import LIMIT_S
 
 CHROMIUM = shutil.which("chromium")
 QUIET = (
@@ -24,7 +25,7 @@ QUIET = (
     "--disable-sync",
     "--no-first-run",
 )
-WITHIN_MS = 15_000
+LIMIT_MS = 1000 * LIMIT_S
 pytestmark = pytest.mark.needs("chromium")
 
 
@@ -41,7 +42,7 @@ def page() -> Iterator[Page]:
             executable_path=CHROMIUM, args=QUIET, chromium_sandbox=os.geteuid() != 0
         )
         found = browser.new_page()
-        found.set_default_timeout(WITHIN_MS)
+        found.set_default_timeout(LIMIT_MS)
         yield found
         browser.close()
 
@@ -49,7 +50,7 @@ def page() -> Iterator[Page]:
 def test_page_switches_to_another_agent_and_shows_the_failover(
     cluster: Cluster, page: Page
 ) -> None:
-    expect.set_options(timeout=WITHIN_MS)
+    expect.set_options(timeout=LIMIT_MS)
     errors: list[str] = []
     page.on("pageerror", lambda error: errors.append(str(error)))
     old = cluster.wait_healthy()
@@ -78,7 +79,7 @@ def test_page_switches_to_another_agent_and_shows_the_failover(
 
 
 def test_operator_logs_in_and_changes_the_cluster(cluster: Cluster, page: Page) -> None:
-    expect.set_options(timeout=WITHIN_MS)
+    expect.set_options(timeout=LIMIT_MS)
     old = cluster.wait_healthy()
     new, other = (name for name in cluster.members if name != old)
     page.goto(f"{cluster.members[other].api_url}/ui")

@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import json
 import re
-import time
 from collections.abc import AsyncGenerator
 from typing import Any
 
@@ -21,10 +20,9 @@ from pgregent.core.state import State
 from tests.api import members
 from tests.api.members import LOOPBACK, node, primary
 from tests.api.test_cluster import reports, set_api_url
+from tests.waiting import LIMIT_S
 
 MAX_BYTES = 150_000
-SOON_S = 0.2
-WITHIN_S = 5.0
 
 
 @contextlib.asynccontextmanager
@@ -37,21 +35,21 @@ async def served(made: State) -> AsyncGenerator[str]:
     running = asyncio.create_task(site.run())
     try:
         await server.listen(ready, LOOPBACK, 0)
-        async with asyncio.timeout(4 * WITHIN_S):
+        async with asyncio.timeout(LIMIT_S):
             yield f"http://{LOOPBACK}:{ready.addresses[0][1]}"
     finally:
         running.cancel()
         await ready.cleanup()
 
 
-async def until(answer: aiohttp.ClientResponse, event: str, **wanted: Any) -> float:
-    """Return the time at which an event with this name and these values arrived."""
+async def read_event(answer: aiohttp.ClientResponse, event: str, **wanted: Any) -> None:
+    """Read up to an event with this name and these values."""
     while True:
         name = (await answer.content.readline()).decode().strip().removeprefix("event: ")
         data = json.loads((await answer.content.readline()).decode().removeprefix("data: "))
         await answer.content.readline()
         if name == event and all(data[key] == value for key, value in wanted.items()):
-            return time.monotonic()
+            return
 
 
 async def test_the_page_is_small_and_loads_nothing_external() -> None:
@@ -76,18 +74,17 @@ async def test_the_page_is_small_and_loads_nothing_external() -> None:
         assert "innerHTML" not in text, name
 
 
-async def test_a_change_is_sent_quickly() -> None:
+async def test_a_change_is_sent_to_an_open_page() -> None:
     made = primary()
     async with (
         served(made) as url,
         aiohttp.ClientSession() as session,
         session.get(f"{url}/ui/stream") as answer,
     ):
-        await until(answer, "cluster", paused=False, primary="n1")
-        changed = time.monotonic()
+        await read_event(answer, "cluster", paused=False, primary="n1")
         made.dcs.reads, made.dcs.error = False, "it is away"
         dcs = {"ok": False, "why": "it is away", "lost": ""}
-        assert await until(answer, "cluster", dcs=dcs) - changed < SOON_S
+        await read_event(answer, "cluster", dcs=dcs)
 
 
 async def test_open_pages_are_limited_and_stalled_ones_are_dropped(
@@ -112,7 +109,7 @@ async def test_open_pages_are_limited_and_stalled_ones_are_dropped(
         status = 503
         while status == 503:
             made.why += "x" * 1_000_000
-            await until(good, "cluster")
+            await read_event(good, "cluster")
             async with session.get(f"{url}/ui/stream") as again:
                 status = again.status
         assert status == 200

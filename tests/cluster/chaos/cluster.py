@@ -3,7 +3,6 @@
 This process and all clients are on the host `client`, beside HAProxy and the gate.
 """
 
-import asyncio
 import shutil
 import signal
 import sys
@@ -37,6 +36,7 @@ from tests.cluster.command import COMMAND, Finished, run_cli
 from tests.cluster.nodes import Member, NodeProcesses, Nodes
 from tests.cluster.plain import own
 from tests.cluster.processes import alive, command_line, send
+from tests.waiting import eventually
 
 CLIENT = "client"
 GATE = "gate"
@@ -256,17 +256,17 @@ class ChaosCluster(Nodes):
 
     async def wait_redundant(self, timeout: float) -> str:
         """Wait until the cluster is healthy, restarting what ends; return the primary."""
-        deadline = time.monotonic() + timeout
-        why = ""
-        while time.monotonic() < deadline:
+
+        async def primary() -> str:
             self.services.look()
             why = await self.why_not_redundant()
-            if not why:
-                best = (await self.statuses()).best
-                assert best
-                return str(best["primary"])
-            await asyncio.sleep(0.2)
-        raise AssertionError(f"not healthy within {timeout:g} s: {why}")
+            assert not why, why
+            best = (await self.statuses()).best
+            assert best
+            return str(best["primary"])
+
+        what = "the cluster is healthy"
+        return await eventually(what, primary, timeout=timeout, every=0.2, ignoring=AssertionError)
 
 
 _NAT = """\

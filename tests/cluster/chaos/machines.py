@@ -12,7 +12,8 @@ from tests.cluster.chaos.hooked_agent import POINTS
 from tests.cluster.chaos.nemesis import AGENT_START_S, DCS_START_S, Nemesis, are_gone, is_stopped
 from tests.cluster.chaos.settings import SCOPE
 from tests.cluster.command import COMMAND, clean_environment
-from tests.cluster.processes import alive, wait_for
+from tests.cluster.processes import alive
+from tests.waiting import until
 
 _CLOCK_ERRORS_S = (-86400.0, -3600.0, -5.0, 5.0, 3600.0, 86400.0)
 
@@ -84,7 +85,7 @@ class DcsLeaderKilled(_Dcs):
         self.undo.callback(self.cluster.services.down.discard, leader)
         pids = self.cluster.net.processes(leader)
         kill_at_once(pids)
-        wait_for(f"{leader} is gone", lambda: not any(map(alive, pids)), timeout=5)
+        until(f"{leader} is gone", lambda: not any(map(alive, pids)))
 
 
 class DcsLeaderFrozen(_Dcs):
@@ -95,7 +96,7 @@ class DcsLeaderFrozen(_Dcs):
     def strike(self) -> None:
         pids = self.cluster.net.processes(self.leader())
         self.undo.enter_context(frozen(pids))
-        wait_for(f"{self.description}: stopped", lambda: all(map(is_stopped, pids)), timeout=5)
+        until(f"{self.description}: stopped", lambda: all(map(is_stopped, pids)))
 
 
 class DcsRefusesWrites(_Dcs):
@@ -111,7 +112,7 @@ class DcsRefusesWrites(_Dcs):
         self.undo.callback(refuses, *where, False)
         refuses(*where, True)
         expected = "writes to the DCS fail"
-        wait_for("`why` reports it", lambda: expected in self.cluster.cli("why").out, timeout=30)
+        until("`why` reports it", lambda: expected in self.cluster.cli("why").out)
 
 
 class AlterSystem(Nemesis):
@@ -135,7 +136,7 @@ class AlterSystem(Nemesis):
                 )
                 return conn.execute(query).fetchone() == ("on", "on", False)
 
-            wait_for("ALTER SYSTEM is undone", is_undone, timeout=10)
+            until("ALTER SYSTEM is undone", is_undone)
 
 
 class AgentKilledAt(Nemesis):
@@ -155,7 +156,7 @@ class AgentKilledAt(Nemesis):
         self.description = f"{self.name}: {self.point}"
         pids = self.cluster.postgres_processes(self.primary)
         kill_at_once(sorted(pids))
-        wait_for(f"{self.primary}'s server is gone", lambda: are_gone(pids), timeout=5)
+        until(f"{self.primary}'s server is gone", lambda: are_gone(pids))
 
     def is_due(self) -> bool:
         """Return whether nobody has come to the point yet."""

@@ -9,7 +9,8 @@ from typing import ClassVar
 
 from pgregent.adapters.faults import frozen, kill_at_once
 from tests.cluster.chaos.cluster import ChaosCluster
-from tests.cluster.processes import alive, wait_for
+from tests.cluster.processes import alive
+from tests.waiting import until
 
 AGENT_START_S = 5.0
 """What was killed is no fault any more when it runs again: half a second until it is started, then
@@ -113,7 +114,7 @@ class Kill(_Signal):
             self.cluster.services.down.add(victim)
             self.undo.callback(self.cluster.services.down.discard, victim)
         kill_at_once(pids)
-        wait_for(f"{self.description}: gone", lambda: are_gone(pids), timeout=5)
+        until(f"{self.description}: gone", lambda: are_gone(pids))
 
 
 class Freeze(_Signal):
@@ -122,7 +123,7 @@ class Freeze(_Signal):
     def strike(self) -> None:
         _, pids = self.choose()
         self.undo.enter_context(frozen(pids))
-        wait_for(f"{self.description}: stopped", lambda: all(map(is_stopped, pids)), timeout=5)
+        until(f"{self.description}: stopped", lambda: all(map(is_stopped, pids)))
 
 
 def state_of(pid: int) -> str:

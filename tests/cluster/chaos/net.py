@@ -14,7 +14,8 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.cluster.processes import alive, send, wait_for
+from tests.cluster.processes import alive, send
+from tests.waiting import LIMIT_S, until
 
 PREFIX = "pgrchaos"
 NETNS = Path("/run/netns")
@@ -25,7 +26,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 _home = os.open("/proc/self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
 
 
-def run(*command: str, stdin: str = "", timeout: float = 20.0) -> str:
+def run(*command: str, stdin: str = "", timeout: float = LIMIT_S) -> str:
     """Run a tool of the system; AssertionError with its message if it fails."""
     done = subprocess.run(
         command, input=stdin, capture_output=True, text=True, timeout=timeout, check=False
@@ -326,6 +327,6 @@ def remove_namespaces(namespaces: Iterable[str]) -> None:
         send(rest, signal.SIGKILL)
         return not rest
 
-    wait_for("no process left in our namespaces", empty, timeout=20)
+    until("no process left in our namespaces", empty)
     for namespace in namespaces:
         subprocess.run(["ip", "netns", "del", namespace], capture_output=True, check=False)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import psycopg
 
-from tests.cluster.processes import wait_for
+from tests.waiting import until
 
 TABLE = "commits"
 Row = tuple[str, int]
@@ -50,7 +50,7 @@ class OldPrimaryClients:
                 )
                 return committed and conn.execute(active).rowcount == 2
 
-            wait_for("all clients are at work", are_at_work, timeout=30)
+            until("all clients are at work", are_at_work)
 
     def _spawn(self, client: str, statements: Iterable[str]) -> None:
         def run() -> None:

@@ -20,6 +20,7 @@ from tests.cluster.chaos.nemesis import AGENT_START_S, DCS_START_S, Nemesis
 from tests.cluster.checkers import late_acknowledgements, shared_terms
 from tests.cluster.checkers.asynchronous import lawfully_lost
 from tests.cluster.writers import CREATE, TABLE, Writers
+from tests.waiting import eventually
 
 HEALED_WITHIN_S = 5.0
 """Seconds from healing to the first acknowledgement. A busy machine needs some of them itself."""
@@ -171,11 +172,12 @@ class Player:
 
     async def _written(self, writers: Writers, since: float, count: int, timeout: float) -> None:
         entries = (ENTRY, *self.cluster.other_entries())
-        deadline = time.monotonic() + timeout
-        while any(writers.acknowledged_since(since, entry) < count for entry in entries):
-            if time.monotonic() > deadline:
-                raise AssertionError(f"nothing was acknowledged for {timeout:g} s")
-            await self._pass(0.05)
+
+        def enough() -> bool:
+            self.cluster.services.look()
+            return all(writers.acknowledged_since(since, entry) >= count for entry in entries)
+
+        await eventually("commits are acknowledged", enough, timeout=timeout, every=0.05)
 
     async def _pass(self, seconds: float) -> None:
         end = time.monotonic() + seconds
@@ -213,11 +215,12 @@ class Player:
     async def _keys(self, name: str, lsn: str) -> list[int]:
         """Return the keys on a member, once it has replayed up to `lsn`."""
         query = "SELECT NOT pg_is_in_recovery() OR pg_last_wal_replay_lsn() >= %s::pg_lsn"
-        deadline = time.monotonic() + 20
         async with await connect(self.cluster.direct(name)) as conn:
-            while await (await conn.execute(query, (lsn,))).fetchone() != (True,):
-                assert time.monotonic() < deadline, f"{name} does not replay up to {lsn}"
-                await asyncio.sleep(0.05)
+
+            async def has_replayed() -> bool:
+                return await (await conn.execute(query, (lsn,))).fetchone() == (True,)
+
+            await eventually(f"{name} replays up to {lsn}", has_replayed)
             cursor = await conn.execute(f"SELECT key FROM {TABLE}".encode())
             return [int(key) for (key,) in await cursor.fetchall()]
 

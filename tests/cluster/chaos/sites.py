@@ -4,7 +4,7 @@ from pgregent.adapters.faults import kill_at_once
 from tests.cluster.chaos.cluster import CLIENT
 from tests.cluster.chaos.links import Partition
 from tests.cluster.chaos.nemesis import DCS_START_S, are_gone
-from tests.cluster.processes import wait_for
+from tests.waiting import until
 
 
 class _OfSite(Partition):
@@ -43,7 +43,7 @@ class SiteLost(_OfSite):
         self.undo.callback(self.cluster.services.down.difference_update, inside)
         pids = {pid for name in inside for pid in self.cluster.all_processes_of(name)}
         kill_at_once(pids)
-        wait_for(f"{self.description}: gone", lambda: are_gone(pids), timeout=5)
+        until(f"{self.description}: gone", lambda: are_gone(pids))
 
 
 class SiteIsolated(_OfSite):

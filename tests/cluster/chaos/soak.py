@@ -13,6 +13,7 @@ from tests.cluster.chaos.cluster import ChaosCluster
 from tests.cluster.chaos.rounds import REDUNDANT_WITHIN_S, Player
 from tests.cluster.chaos.run import NEMESES, Run, say
 from tests.cluster.chaos.settings import Settings
+from tests.waiting import eventually
 
 _KILLS = {"kill-agent", "kill-guard", "kill-node", "clock-jump", "agent-killed-at", "double-strike"}
 SOAK_NEMESES = [name for name in NEMESES if name not in _KILLS]
@@ -88,7 +89,7 @@ async def _fill_register(cluster: ChaosCluster) -> None:
 
 
 async def _wait_replaced(cluster: ChaosCluster, primary: str) -> None:
-    deadline = time.monotonic() + REDUNDANT_WITHIN_S
-    while ((await cluster.statuses()).best or {}).get("primary") in (None, primary):
-        assert time.monotonic() < deadline, f"{primary} is still the primary"
-        await asyncio.sleep(0.1)
+    async def is_replaced() -> bool:
+        return ((await cluster.statuses()).best or {}).get("primary") not in (None, primary)
+
+    await eventually(f"{primary} is replaced", is_replaced, timeout=REDUNDANT_WITHIN_S)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from pgregent.adapters.faults import frozen, kill_at_once
 from tests.cluster.chaos.nemesis import AGENT_START_S, Nemesis, are_gone
-from tests.cluster.processes import wait_for
+from tests.waiting import until
 
 _SEGMENT = re.compile(r"([0-9A-F]{8})[0-9A-F]{16}")
 _TURNS_WITHIN_S = 10.0
@@ -36,8 +36,8 @@ class DoubleStrike(Nemesis):
     def _hold(self, before: dict[str, int], held: ExitStack) -> str:
         """Hold the walreceiver of the standby that begins a newer timeline first, and return its
         name."""
-        until = time.monotonic() + _TURNS_WITHIN_S
-        while time.monotonic() < until:
+        end = time.monotonic() + _TURNS_WITHIN_S
+        while time.monotonic() < end:
             for name, timeline in before.items():
                 if self._newest_timeline(name) > timeline and (found := self._receivers(name)):
                     held.enter_context(frozen(found))
@@ -50,7 +50,7 @@ class DoubleStrike(Nemesis):
         self.cluster.services.down.add(name)
         self.undo.callback(self.cluster.services.down.discard, name)
         kill_at_once(pids)
-        wait_for(f"{name} is gone", lambda: are_gone(pids), timeout=5)
+        until(f"{name} is gone", lambda: are_gone(pids))
 
     def _newest_timeline(self, name: str) -> int:
         wal = self.cluster.members[name].data_dir / "pg_wal"

@@ -29,16 +29,15 @@ from pgregent.drill.history import Attempt
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import ENTRY, Pace
 from tests.cluster.checkers import late_acknowledgements
-from tests.cluster.processes import wait_for
 from tests.cluster.production.hosts import Admin, Host, Hosts
 from tests.cluster.production.page import RUN, Block, output_differences
 from tests.cluster.writers import CREATE, TABLE, Writers
+from tests.waiting import until
 
 DATA_DIR = "/var/lib/postgresql/pgregent/main"
-HEALTHY_TIMEOUT_S = 60.0
 AGAIN, AGENTS, TYPING = "until it says so", "agent after agent", "typing "
 ENTRY_POINT = "3. Connect"
-_ASK_S = 2.0
+_ASK_S = 10.0
 _ENOUGH = 5
 # The connection string's timeouts must end a hanging query, not the writers' own timeouts.
 _PACE = Pace(rate=10.0, connect_timeout=20.0, query_timeout=30.0)
@@ -138,8 +137,7 @@ class Demo:
         for host in hosts if on is None else [on]:
             old = agent(host)
             host.sh(script)
-            wait_for("another agent", lambda h=host, o=old: agent(h) not in (0, o), timeout=20)
-            wait_for("its answer", lambda h=host: self.members(h), timeout=20)
+            self.wait_another_agent(host, old)
 
     # --- the cluster ---------------------------------------------------------------------------
 
@@ -170,8 +168,13 @@ class Demo:
 
     def primary(self) -> Host:
         """Return the host of the primary, on which all agents that answer agree."""
-        wait_for("one primary", lambda: len(self.leaders()) == 1, timeout=HEALTHY_TIMEOUT_S)
-        return self.hosts[self.leaders().pop()]
+        [name] = until("one primary", lambda: found if len(found := self.leaders()) == 1 else None)
+        return self.hosts[name]
+
+    def wait_another_agent(self, host: Host, old: int) -> None:
+        """Wait until the successor of the agent with the pid `old` answers."""
+        until("another agent", lambda: agent(host) not in (0, old))
+        until("the new agent answers", lambda: self.members(host))
 
     def wait_another_primary(self, old: Host) -> Host:
         """Wait until another host's PostgreSQL is the primary; return that host."""
@@ -215,7 +218,7 @@ class Demo:
 
     def _wait_until(self, what: str, condition: Callable[[], bool]) -> None:
         try:
-            wait_for(what, condition, timeout=HEALTHY_TIMEOUT_S)
+            until(what, condition)
         except AssertionError as error:
             seen = {name: self.members(host) for name, host in self.hosts.items()}
             raise AssertionError(f"{error}: {seen}") from None
@@ -267,7 +270,7 @@ class Applications:
             return all(self._writers.acknowledged_since(since, p) >= _ENOUGH for p in self._paths)
 
         try:
-            wait_for("every application is served", served, timeout=HEALTHY_TIMEOUT_S)
+            until("every application is served", served)
         except AssertionError as error:
             raise AssertionError(f"{error}: {self.history[-5:]}") from None
 
@@ -280,9 +283,9 @@ class Applications:
         """Return what is wrong with any member's rows, by the history. Nobody writes any more."""
         found = late_acknowledgements(self.history)
         found += [f"no response: {a}" for a in self.history if a.detail.startswith("no answer")]
-        since, until = self.given_up
+        since, end = self.given_up
         history = [
-            replace(a, outcome="unknown") if since < a.end and a.start < until else a
+            replace(a, outcome="unknown") if since < a.end and a.start < end else a
             for a in self.history
         ]
         for name, keys in self._rows().items():
@@ -293,7 +296,7 @@ class Applications:
         end = _sql(self._demo.primary(), "SELECT pg_current_wal_lsn()")
         rows: dict[str, list[int]] = {}
         for host in self._demo.hosts.values():
-            wait_for(f"{host.name} has {end}", partial(_has_replayed, host, end), timeout=30)
+            until(f"{host.name} has {end}", partial(_has_replayed, host, end))
             rows[host.name] = [int(key) for key in _sql(host, f"SELECT key FROM {TABLE}").split()]
         return rows
 
@@ -304,20 +307,8 @@ def type_lines(host: Host | Admin, commands: str, word: str, shell: str = "") ->
 
 
 def retry(what: str, attempt: Callable[[], str]) -> str:
-    """Retry `attempt` until it succeeds, and return its result."""
-    last: list[AssertionError] = []
-
-    def works() -> tuple[str] | None:
-        try:
-            return (attempt(),)
-        except AssertionError as error:
-            last.append(error)
-            return None
-
-    try:
-        return wait_for(what, works, timeout=HEALTHY_TIMEOUT_S, every=0.5)[0]
-    except AssertionError as error:
-        raise AssertionError(f"{error}: {last[-1]}") from None
+    """Repeat a command until it succeeds, and return its output, which may be empty."""
+    return until(what, lambda: [attempt()], every=0.5, ignoring=AssertionError)[0]
 
 
 def agent(host: Host) -> int:

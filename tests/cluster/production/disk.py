@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from tests.cluster.chaos.net import run
+from tests.cluster.member_environment import member_environment
 from tests.cluster.plain import own
 
 _UNITS = Path("/lib/systemd/system")
@@ -54,7 +55,8 @@ def make_disk(disk: Path, name: str, addresses: Mapping[str, str]) -> None:
     run("install", "-d", "-o", "etcd", "-m", "0700", str(disk / "var/lib/etcd"))
     _write_dpkg_database(disk / "var/lib/dpkg")
     (disk / "units/service.d").mkdir()
-    (disk / "units/service.d/tests.conf").write_text(_EVERY_SERVICE)
+    variables = "".join(f"Environment={k}={v}\n" for k, v in member_environment().items())
+    (disk / "units/service.d/tests.conf").write_text(_EVERY_SERVICE + variables)
     for unit in UNITS:
         shutil.copy(_UNITS / unit, disk / "units")
 

@@ -11,17 +11,19 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests import places
+from tests import patience, places
 from tests.cluster.chaos import leftovers, net
 from tests.cluster.chaos.disks import remove_base
-from tests.cluster.processes import alive, wait_for
+from tests.cluster.processes import alive
 from tests.cluster.production.disk import make_disk
+from tests.waiting import LIMIT_S, until
 
 CLIENT = "client"
 _SCRIPT = Path(__file__).with_name("host.sh")
 _SYSTEMD = Path("/lib/systemd/systemd")
 NEEDS = ("curl", "etcd", "haproxy", "namespaces", "openssl", "postgresql-15", "systemd")
 """The packages that the page installs, and the features needed to simulate a host."""
+_COMMAND_S = 400
 _NAMESPACES = ("unshare", "-C", "-m", "-p", "-u", "-i", "-f", "--mount-proc")
 _ENVIRONMENT = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C.UTF-8"}
 
@@ -39,7 +41,7 @@ def _not_allowed() -> str:
         " && mount -t cgroup2 none old && umount old && /usr/sbin/pivot_root . old"
     )
     probe = [*_NAMESPACES, "-n", "sh", "-c", script]
-    done = subprocess.run(probe, capture_output=True, text=True, timeout=20, check=False)
+    done = subprocess.run(probe, capture_output=True, text=True, timeout=LIMIT_S, check=False)
     return f"namespaces are not allowed here: {done.stderr.strip()}" if done.returncode else ""
 
 
@@ -94,7 +96,7 @@ class Host:
 
     def wait_booted(self) -> None:
         """Return when systemd has started what is enabled."""
-        wait_for(f"{self.name} has booted", self._booted, timeout=30)
+        until(f"{self.name} has booted", self._booted)
 
     def _booted(self) -> bool:
         assert self._unshare and self._unshare.poll() is None, self._console.read_text()
@@ -111,11 +113,11 @@ class Host:
         self._link("down")
         if self._unshare is not None:
             self._unshare.kill()
-            self._unshare.wait(10)
+            self._unshare.wait(LIMIT_S)
             self._unshare = None
-        wait_for(f"{self.name} is off", lambda: not self.processes(), timeout=20)
+        until(f"{self.name} is off", lambda: not self.processes())
         gone = f"no control group is left of {self.name}"
-        wait_for(gone, lambda: _remove_cgroup(self._cgroup), timeout=10)
+        until(gone, lambda: _remove_cgroup(self._cgroup))
         net.run(*self._place.prefix, "nft", "flush", "ruleset")
 
     def _link(self, state: str) -> None:
@@ -129,12 +131,12 @@ class Host:
         enter = ("nsenter", f"--target={self._init}", "--all", "--")
         done = subprocess.run(
             [*enter, "bash", "-euo", "pipefail", "-c", script],
-            env=_ENVIRONMENT,
+            env=_ENVIRONMENT | patience.environment(),
             input=typed,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=200,
+            timeout=_COMMAND_S,
             check=False,
             # Without a terminal, programs read passwords from their input.
             start_new_session=True,
@@ -181,7 +183,7 @@ class Admin:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=200,
+            timeout=_COMMAND_S,
             check=False,
         )
         assert done.returncode == 0, f"exit code {done.returncode} of\n{script}\n{done.stdout}"
@@ -231,4 +233,4 @@ class Hosts:
 def _remove_left_cgroups() -> None:
     for folder in (_cgroups() or Path()).glob(f"{net.PREFIX}-*"):
         if leftovers.is_left(folder.name):
-            wait_for(f"{folder} is removed", lambda f=folder: _remove_cgroup(f), timeout=10)
+            until(f"{folder} is removed", lambda f=folder: _remove_cgroup(f))

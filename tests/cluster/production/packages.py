@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.cluster.faults import HeldSession
-from tests.cluster.processes import wait_for
 from tests.cluster.production.demo import DATA_DIR, Applications, Demo, agent, postmaster, retry
 from tests.cluster.production.hosts import Admin, Host
 from tests.cluster.production.page import DOCS
@@ -62,8 +61,7 @@ def _release(host: Host) -> str:
 def _restart_agent(demo: Demo, host: Host) -> None:
     old = agent(host)
     host.sh("systemctl kill -s USR1 --kill-whom=main pgregent")
-    wait_for("another agent", lambda: agent(host) not in (0, old), timeout=20)
-    wait_for("its answer", lambda: demo.members(host), timeout=20)
+    demo.wait_another_agent(host, old)
 
 
 def _restart_watchers(demo: Demo, applications: Applications) -> None:

@@ -2,10 +2,10 @@
 
 import time
 
-from tests.cluster.processes import wait_for
 from tests.cluster.production.demo import Applications, Demo, retry, type_lines
 from tests.cluster.production.hosts import Host
 from tests.cluster.production.page import DOCS, unmarked_blocks
+from tests.waiting import until
 
 CHANGE = "Change the hosts' files"
 _PSQL = ". /etc/pgregent/env; psql -X"
@@ -84,7 +84,7 @@ def expired_certificates_are_renewed(demo: Demo, applications: Applications) -> 
     demo.admin.sh(_EXPIRE)
     demo.copy_folders()
     demo.on_each(lambda host: host.sh(_AS_IF_INSTALLED))
-    wait_for("no agent is trusted", lambda: not demo.leaders(), timeout=60)
+    until("no agent is trusted", lambda: not demo.leaders())
     applications.wait_served(time.monotonic())
     demo.admin.sh("pgregent init --renew")
     demo.copy_folders()

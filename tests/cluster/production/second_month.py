@@ -1,7 +1,6 @@
 """What operators do after the installation: one job after the other, on three hosts, while
 applications write. After each job, an application connects anew, the primary is killed, and the
-newest row is restored from the archive. With `--without exhaustive`, only two jobs are followed by
-the last two checks, and those of `ALSO_IN_PODS` are left to the chart's test.
+newest row is restored from the archive.
 
 `JOBS=name,name pytest -s tests/cluster/test_production.py -k jobs` does only these jobs.
 """
@@ -30,24 +29,18 @@ JOBS: list[Job] = [
 ]
 
 
-ALSO_IN_PODS = (renewal.expired_certificates_are_renewed, restore.cluster_is_restored_twice)
-ALWAYS_CHECKED = (renewal.ca_is_replaced, restore.all_hosts_are_lost)
-
-
-def do_jobs(demo: Demo, wide: bool) -> None:
-    jobs = [job for job in JOBS if wide or job not in ALSO_IN_PODS]
-    by_name = {job.__name__: job for job in jobs}
+def do_jobs(demo: Demo) -> None:
+    by_name = {job.__name__: job for job in JOBS}
     demo.wait_healthy()
     backup.back_up(demo)
     for name in os.environ.get("JOBS", ",".join(by_name)).split(","):
         began = time.monotonic()
         with checked_writes(demo) as applications:
             by_name[name](demo, applications)
-        if wide or by_name[name] in ALWAYS_CHECKED:
-            with checked_writes(demo):
-                fail_over(demo)
-            backup.insert(demo, 1)
-            assert backup.restored_rows(demo) == backup.rows(demo)
+        with checked_writes(demo):
+            fail_over(demo)
+        backup.insert(demo, 1)
+        assert backup.restored_rows(demo) == backup.rows(demo)
         print(f"{name}: {time.monotonic() - began:.1f} s")
 
 
