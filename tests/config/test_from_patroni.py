@@ -1,7 +1,4 @@
-"""docs/from-patroni.md lists Patroni's keys that are rejected, are ignored, or differ.
-
-What each accepted key does is in test_effects.py.
-"""
+"""docs/from-patroni.md lists Patroni's keys that are rejected, are ignored, or differ."""
 
 import re
 from pathlib import Path

@@ -8,8 +8,6 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-import pytest
-
 from pgregent.core import state
 
 CORE = Path(state.__file__).parents[1]
@@ -98,8 +96,10 @@ def changed_parts(module: ast.Module) -> list[str]:
     return sorted({part for one in functions for part in changed_by(one)} - {"", "why", "out"})
 
 
-@pytest.mark.parametrize("file", MODULES, ids=lambda file: str(file.relative_to(CORE)))
-def test_a_module_names_what_it_changes(file: Path) -> None:
-    module = ast.parse(file.read_text())
-    named = re.search(r"^Changes: ([^.]*)\.$", ast.get_docstring(module) or "", re.MULTILINE)
-    assert (re.split(r",\s", named[1]) if named else []) == changed_parts(module)
+def mistakes() -> Iterator[str]:
+    for file in MODULES:
+        module = ast.parse(file.read_text())
+        named = re.search(r"^Changes: ([^.]*)\.$", ast.get_docstring(module) or "", re.MULTILINE)
+        if (re.split(r",\s", named[1]) if named else []) != (parts := changed_parts(module)):
+            right = f'end with "Changes: {", ".join(parts)}."' if parts else 'lack "Changes:"'
+            yield f"{file}: the module's docstring must {right}"

@@ -2,6 +2,7 @@
 
 import ast
 import re
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,8 +18,11 @@ def codes_in(file: Path) -> Iterator[str]:
                 yield from (str(part.value) for part in parts if isinstance(part, ast.Constant))
 
 
-def test_the_page_has_the_codes_of_the_core() -> None:
+def mistakes() -> Iterator[str]:
     lines = (ROOT / "docs" / "messages.md").read_text().splitlines()
     cells = (line.split("|")[1] for line in lines if line.startswith("| `"))
-    explained = [code for cell in cells for code in re.findall(r"`([a-z_]+)`", cell)]
-    assert sorted(explained) == sorted({c for file in CORE.rglob("*.py") for c in codes_in(file)})
+    explained = Counter(code for cell in cells for code in re.findall(r"`([a-z_]+)`", cell))
+    codes = Counter({code for file in CORE.rglob("*.py") for code in codes_in(file)})
+    yield from (f"docs/messages.md: `{code}` is missing" for code in codes - explained)
+    for code in explained - codes:
+        yield f"docs/messages.md: `{code}` is listed twice, or the core has no such code"

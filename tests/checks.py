@@ -1,0 +1,60 @@
+"""`python -m tests.checks` checks what describes the source: the manual, the core's docstrings and
+the catalogue of mutants. It also checks the workflows. It prints one line for each mistake.
+"""
+
+import re
+import sys
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+
+from tests import workflows
+from tests.docs import check, command_tables, config_tables, messages, state_parts, words
+from tests.mutants.catalogue import MUTANTS
+
+ROOT = Path(__file__).resolve().parents[1]
+
+
+def outdated_tables() -> Iterator[str]:
+    for page, module in (("configuration.md", config_tables), ("commands.md", command_tables)):
+        text = (ROOT / "docs" / page).read_text(encoding="utf-8")
+        if config_tables.fill_page(text, module.tables()) != text:
+            yield f"docs/{page} is outdated: run `python -m {module.__name__} docs/{page}`"
+
+
+def undescribed_keys() -> Iterator[str]:
+    rows = list(config_tables.rows())
+    yield from (f"the key {row.key} has no description" for row in rows if not row.meaning)
+    names = Counter(name for row in rows for name in (row.key, *row.aliases))
+    yield from (f"several keys have the name {name}" for name, n in names.items() if n > 1)
+
+
+def outdated_mutants() -> Iterator[str]:
+    for mutant in MUTANTS:
+        where = f'tests/mutants/catalogue.py: "{mutant.name}"'
+        file, _, test = mutant.caught_by.partition("::")
+        try:
+            source = (ROOT / "src" / "pgregent" / mutant.file).read_text()
+            compile(mutant.applied_to(source), mutant.file, "exec")
+            if not re.search(rf"def {test.partition('[')[0]}\(", (ROOT / file).read_text()):
+                yield f"{where}: there is no test {mutant.caught_by}"
+        except (OSError, SyntaxError, ValueError) as error:
+            yield f"{where}: {error}"
+
+
+def mistakes() -> Iterator[str]:
+    yield from check.mistakes(ROOT)
+    for file in words.checked_files():
+        yield from words.findings(file)
+    yield from outdated_tables()
+    yield from undescribed_keys()
+    yield from messages.mistakes()
+    yield from state_parts.mistakes()
+    yield from outdated_mutants()
+    yield from workflows.mistakes()
+
+
+if __name__ == "__main__":
+    found = list(mistakes())
+    print("\n".join(found) or "the manual, the docstrings and the mutants match the source")
+    sys.exit(bool(found))
