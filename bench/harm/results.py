@@ -10,6 +10,8 @@ from itertools import product
 from pathlib import Path
 from typing import Any
 
+from bench import json_file
+
 FILE = Path(__file__).resolve().parents[2] / "docs" / "proof" / "harm.json"
 PGREGENT, PATRONI = "pgregent", "patroni"
 SYNCHRONOUS, ASYNCHRONOUS = "synchronous", "asynchronous"
@@ -107,9 +109,6 @@ def changing(path: Path) -> Generator[Results]:
         fcntl.flock(folder, fcntl.LOCK_EX)
         results = read(path) if path.exists() else Results()
         yield results
-        cells = ",\n".join(json.dumps(asdict(cell)) for cell in results.cells)
-        partial = path.with_suffix(".partial")
-        partial.write_text(f'{{"setups": {json.dumps(results.setups)},\n"cells": [\n{cells}\n]}}\n')
-        partial.replace(path)
+        json_file.save(asdict(results), path)
     finally:
         os.close(folder)

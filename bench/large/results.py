@@ -4,6 +4,7 @@ import json
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
+from bench import json_file
 from bench.tables import markdown
 
 ROWS = {
@@ -48,10 +49,7 @@ class Results:
     databases: dict[str, list[Column]] = field(default_factory=dict[str, list[Column]])
 
     def save(self, path: Path) -> None:
-        """An interruption leaves the earlier file."""
-        new = path.with_name(f"{path.name}.new")
-        new.write_text(json.dumps(asdict(self), indent=1) + "\n")
-        new.replace(path)
+        json_file.save(asdict(self), path)
 
     def table(self) -> str:
         columns = [column for _, found in sorted(self.databases.items()) for column in found]

@@ -4,6 +4,7 @@ import json
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
+from bench import json_file
 from bench.race.costs import Cost
 from bench.race.rounds import Round
 
@@ -35,9 +36,7 @@ class Results:
 
     def save(self, path: Path) -> None:
         """Write everything that was measured so far."""
-        partial = path.with_suffix(".partial")
-        partial.write_text(json.dumps(asdict(self), indent=1) + "\n")
-        partial.replace(path)
+        json_file.save(asdict(self), path)
 
 
 def read(path: Path) -> Results:

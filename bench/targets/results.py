@@ -5,6 +5,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from statistics import median
 
+from bench import json_file
 from bench.measurement import Measurement
 
 FILE = Path(__file__).resolve().parents[2] / "docs" / "proof" / "bench.json"
@@ -46,10 +47,12 @@ class Results:
         return median(times) if times else None
 
     def save(self, path: Path) -> None:
-        """Write everything that was measured so far. An interruption leaves the earlier file."""
-        new = path.with_name(f"{path.name}.new")
-        new.write_text(json.dumps(asdict(self), indent=1) + "\n")
-        new.replace(path)
+        """Write everything that was measured so far."""
+        stored = asdict(self)
+        for each in stored["rounds"]:
+            # No table needs the times of day.
+            del each["measured"]["fault_at"], each["measured"]["resumed_at"]
+        json_file.save(stored, path)
 
 
 def read(path: Path) -> Results:
