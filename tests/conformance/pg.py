@@ -8,13 +8,12 @@ import shutil
 import signal
 import subprocess
 import tempfile
-import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Mapping
+from collections.abc import AsyncGenerator, Generator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
-from typing import LiteralString, TypeVar
+from typing import LiteralString
 
 from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.atomic_files import Owner, write_file
@@ -22,10 +21,10 @@ from pgregent.adapters.postgres.capture import tool_environment
 from pgregent.adapters.postgres.process import installation, tools
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.core.errors import Unavailable
+from tests import waiting
 from tests.places import KEPT, fast_parent
 from tests.ports import free_port
 
-T = TypeVar("T")
 _libc = ctypes.CDLL(None)
 SUPERUSER = "admin"
 PASSWORD = "p'a\\s:s w%rd"
@@ -42,20 +41,8 @@ SMALL: Mapping[str, conf_format.Value] = {
     "dynamic_shared_memory_type": "mmap",
 }
 
-
-async def eventually(
-    what: str, check: Callable[[], Awaitable[T]], timeout: float = 15.0, every: float = 0.01
-) -> T:
-    """The first true result of `check`; fails after `timeout` seconds."""
-    began, last = time.monotonic(), None
-    while (waited := time.monotonic() - began) < timeout:
-        try:
-            if result := await check():
-                return result
-        except Unavailable as error:
-            last = error
-        await asyncio.sleep(max(every, min(waited / 10, 0.2)))
-    raise AssertionError(f"{what}: not within {timeout:g} s ({last})")
+eventually = partial(waiting.eventually, ignoring=Unavailable)
+"""For conditions that ask a server, which may not answer yet."""
 
 
 @contextmanager
@@ -77,11 +64,11 @@ def small_disk(place: Path, megabytes: int) -> Generator[Path]:
     place.mkdir()
     options = f"size={megabytes}m,mode=755"
     mount = ["mount", "-t", "tmpfs", "-o", options, "none", str(place)]
-    subprocess.run(mount, check=True, timeout=10)
+    subprocess.run(mount, check=True, timeout=waiting.LIMIT_S)
     try:
         yield place
     finally:
-        subprocess.run(["umount", str(place)], check=True, timeout=10)
+        subprocess.run(["umount", str(place)], check=True, timeout=waiting.LIMIT_S)
 
 
 def descendants(pid: int) -> list[int]:
@@ -196,15 +183,13 @@ class Pg:
         elif self.process.poll() is None:
             self.process.send_signal(number)
         try:
-            self.process.wait(20)
+            self.process.wait(waiting.LIMIT_S)
         except subprocess.TimeoutExpired:
             self.signal_all(signal.SIGKILL)
-            self.process.wait(5)
+            self.process.wait()
         # What is left of the server would keep the next one from starting.
-        until = time.monotonic() + 10.0
-        while any(Path(f"/proc/{pid}/exe").exists() for pid in below):
-            assert time.monotonic() < until, f"processes of {self.name} are left"
-            time.sleep(0.002)
+        programs = [Path(f"/proc/{pid}/exe") for pid in below]
+        waiting.until(f"{self.name} is gone", lambda: not any(map(Path.exists, programs)))
         self.process = None
 
     @asynccontextmanager
@@ -292,7 +277,7 @@ async def streams(pg: Pg, of: Pg) -> bool:
 
 
 def copy_tree(source: Path, target: Path) -> None:
-    subprocess.run(["cp", "-a", "--", source, target], check=True, timeout=30)
+    subprocess.run(["cp", "-a", "--", source, target], check=True, timeout=waiting.LIMIT_S)
 
 
 async def make_template(bin_dir: Path, root: Path, owner: Owner | None) -> Path:

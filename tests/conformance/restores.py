@@ -19,6 +19,7 @@ from pgregent.adapters.postgres.restore.workspace import Prepared
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 from tests.conformance import pg
+from tests.waiting import LIMIT_S
 
 ROWS = "SELECT string_agg(t::text, ' ' ORDER BY t) FROM t"
 
@@ -31,7 +32,7 @@ def psql(bin_dir: Path, port: int, *statements: str) -> str:
         env={"PGPASSWORD": pg.PASSWORD, "PGTZ": "Asia/Kolkata"},
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=LIMIT_S,
         check=False,
     )
     assert done.returncode == 0, done.stderr
@@ -67,11 +68,7 @@ class Site:
         """Return the name of the last archived segment."""
         last = self.sql("SELECT pg_walfile_name(pg_switch_wal() - 1)")
         status = self.config.data_dir / "pg_wal" / "archive_status"
-
-        async def archived() -> bool:
-            return not any(status.glob("*.ready"))
-
-        await pg.eventually("all is archived", archived, timeout=60)
+        await pg.eventually("all is archived", lambda: not any(status.glob("*.ready")))
         return last
 
     async def plan(self, **request: Any) -> RestorePlan:
@@ -100,7 +97,7 @@ class Site:
             async def is_promoted() -> bool:
                 return not (await side.status()).in_recovery
 
-            await pg.eventually("recovery ends", is_promoted, timeout=60)
+            await pg.eventually("recovery ends", is_promoted)
             return psql(side.bin_dir, side.port, *statements)
         finally:
             await asyncio.to_thread(side.stop)

@@ -49,9 +49,7 @@ async def rejection(config: ServerConfig, **changed: object) -> str:
 async def test_combinations_that_the_parser_lets_through(config: ServerConfig) -> None:
     before = sorted(config.data_dir.parent.iterdir())
     is_wheel = installation.postgres_version(config.bin_dir).major != 15
-    began = time.monotonic()
     await check_configuration(config)
-    print(f"checked in {time.monotonic() - began:.3f} s")
     for parameters, said in (
         ({"wal_level": "minimal", "max_wal_senders": "0"}, "expected replica or logical"),
         ({"max_wal_senders": "1"}, "expected at least 2"),

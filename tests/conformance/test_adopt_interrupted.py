@@ -136,11 +136,10 @@ async def test_release_needs_a_killed_agent_to_stop_its_server(host: Host) -> No
     agent.wait()
     register = host.register()
     assert register is not None
-
-    async def forgotten() -> bool:
-        return host.value("members/a") is None and host.value("leader") is None
-
-    await pg.eventually("its keys are gone", forgotten, timeout=20.0)
+    await pg.eventually(
+        "its keys are gone",
+        lambda: host.value("members/a") is None and host.value("leader") is None,
+    )
     released = replace(
         register, seq=register.seq + 1, term=0, primary=NOBODY, rules=(), terms=(), released=True
     )

@@ -4,30 +4,22 @@ import asyncio
 import os
 import signal
 import stat
-from collections.abc import AsyncIterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pgregent.adapters.postgres.process import installation
 from tests.conformance import pg
-from tests.conformance.test_agent_settings import Agent, Agents
+from tests.conformance.agents import Agent, Agents
 from tests.ports import free_port
 
 ACTIONS = ("on_start", "on_stop", "on_role_change", "on_reload", "on_restart")
 
 
 @pytest.fixture
-async def agents(bin_dir: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Agents]:
+def agents(agents: Agents, monkeypatch: pytest.MonkeyPatch) -> Agents:
     monkeypatch.setenv("PATRONI_SUPERUSER_PASSWORD", "one")
     monkeypatch.setenv("PATRONI_LOG_LEVEL", "debug")
-    with pg.folder(installation.service_owner()) as root:
-        made = Agents(root, bin_dir)
-        try:
-            yield made
-        finally:
-            await asyncio.gather(*(agent.stop() for agent in made.made))
+    return agents
 
 
 def start(agents: Agents, name: str, *actions: str, waited_for: bool = False) -> Agent:
@@ -52,12 +44,11 @@ def start(agents: Agents, name: str, *actions: str, waited_for: bool = False) ->
 
 async def wait_for_calls(agents: Agents, name: str, *expected: str) -> None:
     calls_file = agents.root / f"{name}.calls"
-
-    async def so() -> bool:
-        return calls_file.exists() and calls_file.read_text().splitlines() == list(expected)
-
     try:
-        await pg.eventually(f"{name}: {expected}", so, timeout=40)
+        await pg.eventually(
+            f"{name}: {expected}",
+            lambda: calls_file.exists() and calls_file.read_text().splitlines() == list(expected),
+        )
     except AssertionError:
         raise AssertionError(calls_file.read_text() if calls_file.exists() else "no call") from None
 
@@ -77,7 +68,7 @@ async def wait_for_check(agent: Agent, path: str) -> Any:
         await agent.status()
         return (await agent.get(path))[0] == 200
 
-    await pg.eventually(path, so, timeout=40)
+    await pg.eventually(path, so)
 
 
 async def test_start_reload_promotion_and_stop(agents: Agents) -> None:

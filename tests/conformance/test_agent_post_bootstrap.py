@@ -1,29 +1,13 @@
 """bootstrap.post_bootstrap, run by a real agent in a new cluster."""
 
-import asyncio
-from collections.abc import AsyncIterator
 from pathlib import Path
 
-import pytest
-
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.process import installation
 from tests.conformance import pg
-from tests.conformance.test_agent_settings import Agent, Agents
+from tests.conformance.agents import Agent, Agents
 from tests.ports import free_port
 
-LIMIT = 40.0
 PASSWORD = "the-superusers-own"
-
-
-@pytest.fixture
-async def agents(bin_dir: Path) -> AsyncIterator[Agents]:
-    with pg.folder(installation.service_owner()) as root:
-        made = Agents(root, bin_dir)
-        try:
-            yield made
-        finally:
-            await asyncio.gather(*(agent.stop() for agent in made.made))
 
 
 async def logged(agent: Agent, text: str, times: int = 1) -> None:
@@ -31,7 +15,7 @@ async def logged(agent: Agent, text: str, times: int = 1) -> None:
         await agent.status()
         return agent.log.read_text().count(text) >= times
 
-    await pg.eventually(text, so, timeout=LIMIT)
+    await pg.eventually(text, so)
 
 
 async def serves(agent: Agent) -> bool:
@@ -77,7 +61,7 @@ async def test_post_bootstrap_runs_once_and_its_failure_creates_no_cluster(
     data = agent.file.parent / "data"
     script.write_text(f"#!/bin/sh\n{fill}")
     data.rename(data.with_name("data.failed"))
-    await pg.eventually("it serves", lambda: serves(agent), timeout=LIMIT)
+    await pg.eventually("it serves", lambda: serves(agent))
     assert calls.read_text() == expected * 2
     assert "PGPASSFILE=" in environ.read_text()
     assert PASSWORD not in environ.read_text()

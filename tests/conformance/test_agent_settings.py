@@ -1,171 +1,22 @@
 """The effects of a member's configuration file, observed from outside real agents."""
 
 import asyncio
-import contextlib
 import json
 import os
 import re
 import signal
 import socket
-import subprocess
-import sys
-from collections.abc import AsyncIterator
-from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
-import aiohttp
 import psycopg
 import pytest
 import yaml
 
 from pgregent.adapters.dcs.local import LocalDcs
-from pgregent.adapters.postgres.process import installation
 from pgregent.config.lockfile import hold_lock
 from tests.conformance import pg
-from tests.conformance.trio import _kill as kill
+from tests.conformance.agents import Agents
 from tests.ports import free_port
-
-PROGRAM = (sys.executable, "-P", "-m", "pgregent.cli.main", "agent")
-Section = dict[str, Any]
-
-
-def _leave_with_tests() -> None:
-    # Also when the tests are killed no server stays: PR_SET_PDEATHSIG, and the agent leaves.
-    pg._libc.prctl(1, signal.SIGTERM)
-
-
-@dataclass
-class Agent:
-    """One agent's process. `pids`: it, its guard and its server, as far as it has reported them."""
-
-    file: Path
-    log: Path
-    port: int
-    process: "subprocess.Popen[bytes]"
-    pids: set[int] = field(default_factory=set[int])
-
-    async def get(self, path: str) -> tuple[int, Any]:
-        """The status and the document; (0, None) while nobody answers."""
-        limit = aiohttp.ClientTimeout(total=2)
-        url = f"http://127.0.0.1:{self.port}{path}"
-        try:
-            async with (
-                aiohttp.ClientSession(timeout=limit) as session,
-                session.get(url) as answer,
-            ):
-                return answer.status, json.loads(await answer.read())
-        except (aiohttp.ClientError, TimeoutError):
-            assert self.process.poll() is None, self.log.read_text()[-3000:]
-            return 0, None
-
-    async def post(self, path: str) -> tuple[int, str]:
-        """The status and the text."""
-        limit = aiohttp.ClientTimeout(total=60)
-        async with (
-            aiohttp.ClientSession(timeout=limit) as session,
-            session.post(f"http://127.0.0.1:{self.port}{path}") as answer,
-        ):
-            return answer.status, await answer.text()
-
-    async def status(self) -> Any:
-        _, document = await self.get("/pgregent/status")
-        if document is not None:
-            self.pids |= {pid for pid in document["processes"].values() if pid is not None}
-        return document
-
-    def levels(self) -> set[str]:
-        """Return those of the lines that the agent has logged."""
-        return set(re.findall(r"^[-0-9]+ [:.0-9]+ ([A-Z]+) ", self.log.read_text(), re.MULTILINE))
-
-    async def replace(self, **postgresql: str) -> None:
-        """Have another agent take over the running server, with these settings in its file."""
-        content = yaml.safe_load(self.file.read_text())
-        content["postgresql"] |= postgresql
-        self.file.write_text(yaml.safe_dump(content))
-        self.process.send_signal(signal.SIGUSR1)
-        assert await asyncio.to_thread(self.process.wait, 15) == 0
-        self.process = _run(self.file, self.log)
-
-    async def stop(self) -> None:
-        with contextlib.suppress(AssertionError):
-            await self.status()
-        self.process.send_signal(signal.SIGTERM)
-        try:
-            await asyncio.to_thread(self.process.wait, 15)
-        finally:
-            self.process.kill()
-            if self.process.wait(5) != 0:
-                kill(list(self.pids))
-
-
-@dataclass
-class Agents:
-    """Agents in one folder."""
-
-    root: Path
-    bin_dir: Path
-    made: list[Agent] = field(default_factory=list[Agent])
-
-    def start(
-        self,
-        name: str,
-        rest: int,
-        postgresql: Section,
-        *,
-        by_directory: bool = False,
-        **sections: Any,
-    ) -> Agent:
-        """Start an agent with these settings and REST port, passing the file or its directory."""
-        place = self.root / name
-        place.mkdir()
-        place.chmod(0o711)
-        content = {
-            "scope": "demo",
-            "name": name,
-            "restapi": {"listen": f"127.0.0.1:{rest}"},
-            "bootstrap": {"dcs": {"synchronous_mode": True}},
-            **sections,
-            "postgresql": {
-                "listen": f"127.0.0.1:{free_port()}",
-                "data_dir": str(place / "data"),
-                "bin_dir": str(self.bin_dir),
-                "parameters": {"shared_buffers": "16MB"},
-                "authentication": {
-                    "superuser": {"username": "postgres", "password": "one"},
-                    "replication": {"username": "replicator", "password": "two"},
-                },
-                **postgresql,
-            },
-        }
-        file, log = place / "agent.yml", place / "agent.log"
-        file.write_text(yaml.safe_dump(content))
-        process = _run(place if by_directory else file, log)
-        self.made.append(Agent(file, log, rest, process))
-        return self.made[-1]
-
-
-def _run(config: Path, log: Path) -> "subprocess.Popen[bytes]":
-    with log.open("ab") as out:
-        return subprocess.Popen(
-            (*PROGRAM, str(config)),
-            stdin=subprocess.DEVNULL,
-            stdout=out,
-            stderr=out,
-            cwd="/",
-            start_new_session=True,
-            preexec_fn=_leave_with_tests,  # noqa: PLW1509 (one system call)
-        )
-
-
-@pytest.fixture
-async def agents(bin_dir: Path) -> AsyncIterator[Agents]:
-    with pg.folder(installation.service_owner()) as root:
-        made = Agents(root, bin_dir)
-        try:
-            yield made
-        finally:
-            await asyncio.gather(*(agent.stop() for agent in made.made))
 
 
 async def test_namespace_connect_addresses_and_log_level(agents: Agents) -> None:
@@ -186,7 +37,7 @@ async def test_namespace_connect_addresses_and_log_level(agents: Agents) -> None
         await agent.status()
         return (await agent.get("/primary"))[0] == 200
 
-    await pg.eventually("it serves", serves, timeout=30)
+    await pg.eventually("it serves", serves)
     api_url = f"http://localhost:{rest}/patroni"
     dcs = await LocalDcs.open(file)
     try:
@@ -229,7 +80,7 @@ async def test_a_patroni_file_creates_the_same_cluster_as_patroni(
     async def serves() -> bool:
         return (await agent.get("/primary"))[0] == 200
 
-    await pg.eventually("it serves", serves, timeout=30)
+    await pg.eventually("it serves", serves)
     conn = await psycopg.AsyncConnection.connect(f"port={port} user=postgres dbname=postgres")
     (row,) = await (await conn.execute("SHOW max_slot_wal_keep_size")).fetchall()
     await conn.close()
@@ -261,10 +112,10 @@ async def test_a_changed_listen_applies_at_the_next_server_start(agents: Agents)
         published = [(m["host"], m["port"]) for m in status["members"]] if status else []
         return (await agent.get("/primary"))[0] == 200 and published == [(host, port)]
 
-    await pg.eventually("it serves", lambda: serves_at("localhost", old), timeout=30)
+    await pg.eventually("it serves", lambda: serves_at("localhost", old))
     postmaster = (await agent.status())["processes"]["postmaster"]
     await agent.replace(listen=f"127.0.0.2:{new}", connect_address=f"127.0.0.2:{new}")
-    await pg.eventually("the next agent serves", lambda: serves_at("localhost", old), timeout=30)
+    await pg.eventually("the next agent serves", lambda: serves_at("localhost", old))
     assert (await agent.status())["processes"]["postmaster"] == postmaster
     assert await agent.post("/restart") == (200, "restarted successfully")
     await pg.eventually("it has moved", lambda: serves_at("127.0.0.2", new))
@@ -350,11 +201,12 @@ async def test_a_data_dir_that_is_a_mount_point_is_reported_at_start(agents: Age
     with pg.small_disk(agents.root / "disk", 1) as disk:
         local = {"path": str(agents.root / "dcs.sqlite")}
         agent = agents.start("n1", free_port(), {"data_dir": str(disk)}, local=local)
-
-        async def is_reported() -> bool:
-            return f"WARNING postgresql.data_dir: {disk} is a mount point" in agent.log.read_text()
-
-        await pg.eventually("the warning is logged", is_reported)
+        await pg.eventually(
+            "the warning is logged",
+            lambda: (
+                f"WARNING postgresql.data_dir: {disk} is a mount point" in agent.log.read_text()
+            ),
+        )
         await agent.stop()
 
 

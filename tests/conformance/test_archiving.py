@@ -3,7 +3,7 @@
 import os
 import shutil
 import signal
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -27,10 +27,10 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from tests.conformance import pg
+from tests.conformance.members import shown
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.test_clone import NOBODY, configure, directory, follow, member
-from tests.conformance.test_settings import shown
-from tests.conformance.trio import RealTrio, real_trio
+from tests.conformance.trio import RealTrio
 from tests.ports import free_port
 
 COPY = "cp %p {0}/%f"
@@ -38,20 +38,17 @@ REFUSING = "test ! -f {0}/%f && cat %p > {0}/%f"
 """It refuses what the archive has, and the agent cannot derive a restore_command from it."""
 
 
-@pytest.fixture
-async def trio(bin_dir: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncGenerator[RealTrio]:
+@pytest.fixture(autouse=True)
+def frequent_passes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(completeness, "PASS_EVERY", 0.1)
-    async with real_trio(bin_dir) as made:
-        assert isinstance(made, RealTrio)
-        yield made
 
 
-async def until(server: LocalServer, what: str, check: Callable[[], object]) -> None:
+async def observe_until(server: LocalServer, what: str, check: Callable[[], object]) -> None:
     async def holds() -> bool:
         await server.observe()
         return bool(check())
 
-    await pg.eventually(what, holds, timeout=30, every=0.05)
+    await pg.eventually(what, holds, every=0.05)
 
 
 async def switch_wal(server: LocalServer) -> str:
@@ -100,7 +97,7 @@ async def promote(server: LocalServer, term: int) -> None:
         slots = await shown(server, "SELECT slot_name FROM pg_replication_slots")
         return saved_state.read(server.config.state_dir).history == term and not slots
 
-    await pg.eventually("all is archived", done, timeout=30, every=0.05)
+    await pg.eventually("all is archived", done, every=0.05)
 
 
 @pytest.mark.slow
@@ -123,7 +120,7 @@ async def test_a_new_primary_archives_the_backlog_and_skipped_timelines(trio: Re
     (n2.config.state_dir / saved_state.FILE).unlink()
     (archive / "00000002.history").unlink()
     await n2.start("", "", None, False, trio.deadline)
-    await until(n2, "the archive is repaired", (archive / "00000002.history").exists)
+    await observe_until(n2, "the archive is repaired", (archive / "00000002.history").exists)
 
 
 @pytest.mark.slow
@@ -148,7 +145,7 @@ async def test_a_promoted_standby_that_crashed_archives_its_backlog_as_a_standby
     """The agent lives through both roles, and never stops the server itself."""
     archive, _ = await kill_with_backlog(trio, COPY, 1)
     n2, n3 = member(trio, "n2"), member(trio, "n3")
-    await until(n2, "it is observed as a standby", lambda: True)
+    await observe_until(n2, "it is observed as a standby", lambda: True)
     await promote(n2, 2)
     await n2.keep_slots(("n3",))
     await n3.clone(trio.upstream("n2"))
@@ -161,10 +158,10 @@ async def test_a_promoted_standby_that_crashed_archives_its_backlog_as_a_standby
     _, postmaster = n2.processes()
     assert postmaster is not None
     os.kill(postmaster, signal.SIGQUIT)
-    await until(n2, "it has ended", lambda: n2.processes()[1] is None)
+    await observe_until(n2, "it has ended", lambda: n2.processes()[1] is None)
     (archive / "down").unlink()
     await follow(trio, "n2", "n3")
-    await until(n2, "the backlog is archived", (archive / name).exists)
+    await observe_until(n2, "the backlog is archived", (archive / name).exists)
 
 
 @pytest.mark.slow
@@ -222,7 +219,7 @@ async def test_a_truncated_segment_is_a_gap_and_a_hanging_probe_keeps_no_wal(
         slots = await shown(n2, "SELECT slot_name FROM pg_replication_slots")
         return gap and not slots and not archive_status.ready_files(n2.config)
 
-    await pg.eventually("the gap is reported, and no WAL is kept", done, timeout=40, every=0.05)
+    await pg.eventually("the gap is reported, and no WAL is kept", done, every=0.05)
 
 
 @pytest.mark.slow
@@ -242,8 +239,8 @@ async def test_a_stub_does_not_replace_a_history_file_that_cannot_be_read_for_a_
         async def reported() -> bool:
             return any("history files" in one.text for one in (await n2.observe()).problems)
 
-        await pg.eventually("the failure is reported", reported, timeout=30, every=0.05)
-    await until(n2, "the stub is archived", (archive / "00000003.history").exists)
+        await pg.eventually("the failure is reported", reported, every=0.05)
+    await observe_until(n2, "the stub is archived", (archive / "00000003.history").exists)
     assert (archive / "00000002.history").read_bytes() == lost
 
 
@@ -266,7 +263,7 @@ async def test_a_standby_reports_an_unknown_upstream_archive_status(
         await switch_wal(n1)
         return (await n2.observe()).problems == (completeness.UNKNOWN,)
 
-    await pg.eventually("the standby warns", warns, timeout=30, every=0.3)
+    await pg.eventually("the standby warns", warns, every=0.3)
     await n1.stop(immediate=True)
     await promote(n2, 2)
     assert [one.kind for one in (await n2.observe()).problems] == [ARCHIVE_GAP]

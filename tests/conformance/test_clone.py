@@ -3,7 +3,7 @@
 import asyncio
 import os
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -20,18 +20,11 @@ from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
 from pgregent.core.synchronous_standbys import placeholder_names
 from tests.conformance import pg
 from tests.conformance.refusals import refused
-from tests.conformance.trio import RealTrio, label, real_trio
+from tests.conformance.trio import RealTrio, label
 
 pytestmark = pytest.mark.postgresql(14)
 
 NOBODY = placeholder_names()
-
-
-@pytest.fixture
-async def trio(bin_dir: Path) -> AsyncGenerator[RealTrio]:
-    async with real_trio(bin_dir) as made:
-        assert isinstance(made, RealTrio)
-        yield made
 
 
 def member(trio: RealTrio, name: str) -> LocalServer:
@@ -59,7 +52,7 @@ async def follow(trio: RealTrio, name: str, of: str) -> None:
     async def streams() -> bool:
         return (await server.observe()).streaming
 
-    await pg.eventually(f"{name} streams", streams, timeout=20)
+    await pg.eventually(f"{name} streams", streams)
 
 
 WRITE = "INSERT INTO load SELECT repeat(md5(random()::text), 20) FROM generate_series(1, 2400)"
@@ -252,11 +245,10 @@ async def test_cloning_leaves_the_old_tablespace_intact(
         assert link.readlink().parent == here
     await follow(trio, "n2", "n1")
     assert await has_old(trio, "n2") == [1]
-
-    async def one_aside() -> bool:
-        return len(asides) == 2 and len(list(data.parent.glob("data.aside-*"))) == 1
-
-    await pg.eventually("only the newest is kept", one_aside)
+    await pg.eventually(
+        "only the newest is kept",
+        lambda: len(asides) == 2 and len(list(data.parent.glob("data.aside-*"))) == 1,
+    )
     (aside,) = data.parent.glob("data.aside-*")
     (link,) = (aside / "pg_tblspc").iterdir()
     assert list(link.resolve().iterdir()), "the one that was set aside has its tablespace"
@@ -281,11 +273,10 @@ async def test_symlinks_to_other_volumes_survive_a_clone(trio: RealTrio) -> None
         assert data.readlink() == big / "pg"
         assert (data / "pg_wal").readlink().parent == fast
     await follow(trio, "n2", "n1")
-
-    async def tidy() -> bool:
-        return len(list(big.iterdir())) == 2 and len(list(fast.iterdir())) == 2
-
-    await pg.eventually("the newest old one is kept, with its WAL", tidy)
+    await pg.eventually(
+        "the newest old one is kept, with its WAL",
+        lambda: len(list(big.iterdir())) == 2 and len(list(fast.iterdir())) == 2,
+    )
     assert [p.name for p in data.parent.iterdir() if p.name.startswith("data.")] == [
         "data.pgregent"
     ]

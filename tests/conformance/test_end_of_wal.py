@@ -1,8 +1,6 @@
 """A standby does not report its end of WAL before recovery has read all of it."""
 
 import asyncio
-from collections.abc import AsyncGenerator
-from pathlib import Path
 
 import pytest
 
@@ -12,16 +10,11 @@ from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.core.types.register import Position
-from tests.conformance.trio import Trio, label, real_trio
+from tests.conformance.trio import Trio, label
+from tests.waiting import LIMIT_S
 
 NOBODY = placeholder_names()
 DELAY = "recovery_min_apply_delay = '1h'\n"
-
-
-@pytest.fixture
-async def trio(bin_dir: Path) -> AsyncGenerator[Trio]:
-    async with real_trio(bin_dir) as made:
-        yield made
 
 
 async def _streamed(trio: Trio) -> Position:
@@ -73,7 +66,7 @@ async def test_vote_includes_wal_replayed_between_two_polls(
         return await trio.eventually("recovery has read all", done)
 
     monkeypatch.setattr(status_queries, "is_waiting_for_wal", goes_on_first)
-    async with asyncio.timeout(20.0):
+    async with asyncio.timeout(LIMIT_S):
         sealed = await n2.seal(1, NOBODY)
     assert sealed.position == end, "the vote is behind the end of WAL"
 
@@ -81,6 +74,6 @@ async def test_vote_includes_wal_replayed_between_two_polls(
 async def test_a_promotion_does_not_wait_for_the_delay_of_a_standby(trio: Trio) -> None:
     end = await _streamed(trio)
     n2 = trio.servers["n2"]
-    async with asyncio.timeout(20.0):
+    async with asyncio.timeout(LIMIT_S):
         assert (await n2.promote(2, NOBODY)).start >= end.lsn - 200
     assert len(await trio.held("n2")) == 5

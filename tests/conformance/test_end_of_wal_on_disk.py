@@ -2,8 +2,7 @@
 
 import os
 import signal
-from collections.abc import Awaitable, Callable, Iterator
-from pathlib import Path
+from collections.abc import Awaitable, Callable
 
 import pytest
 
@@ -15,16 +14,11 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.segments import segment_name
 from tests.conformance import pg as fixture
-from tests.conformance.pg import Pg, Servers, eventually, servers_of
+from tests.conformance.pg import Pg, Servers, eventually
 from tests.conformance.segments import SEGMENT_SIZE
+from tests.waiting import LIMIT_S
 
 pytestmark = pytest.mark.postgresql(15, 18)
-
-
-@pytest.fixture
-def servers(bin_dir: Path) -> Iterator[Servers]:
-    with servers_of(bin_dir) as servers:
-        yield servers
 
 
 async def a_commit(server: Pg) -> None:
@@ -52,7 +46,7 @@ async def a_timeline_without_a_checkpoint(server: Pg) -> None:
         query = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'"
         for row in await (await conn.execute(query)).fetchall():
             os.kill(row["pid"], signal.SIGSTOP)
-        assert await promotion_queries.promote(conn, timeout=10) == 2
+        assert await promotion_queries.promote(conn, timeout=LIMIT_S) == 2
     await server.execute("INSERT INTO t VALUES (1)")
 
 

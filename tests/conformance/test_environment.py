@@ -27,7 +27,6 @@ pytestmark = pytest.mark.postgresql(18)
 @pytest.fixture
 async def trio(bin_dir: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncGenerator[RealTrio]:
     async with real_trio(bin_dir) as made:
-        assert isinstance(made, RealTrio)
         for name, value in GIVEN.items():
             monkeypatch.setenv(name, value)
         yield made

@@ -2,7 +2,7 @@
 says."""
 
 import re
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Mapping
 from datetime import datetime
 from pathlib import Path
 from typing import Any, LiteralString
@@ -14,25 +14,16 @@ from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.process import tools
 from tests.conformance import pg
-from tests.conformance.test_agent_post_bootstrap import agents, serves
-from tests.conformance.test_agent_settings import Agent, Agents
+from tests.conformance.agents import Agent, Agents
+from tests.conformance.test_agent_post_bootstrap import serves
 from tests.conformance.test_wal_archive import write_program
 from tests.conformance.trio import _kill as kill
 from tests.ports import free_port
 
-__all__ = ["agents"]
-
 ROOT = sql.Credentials("root of all", "an'other \\ one")
-LIMIT = 120.0
 """Seconds for several starts of agents and servers on a busy machine."""
 PAGE = Path(__file__).parents[2] / "docs" / "backup.md"
 ROWS: LiteralString = "SELECT t FROM public.t ORDER BY t"
-
-
-@pytest.fixture
-def servers(bin_dir: Path) -> Iterator[pg.Servers]:
-    with pg.servers_of(bin_dir) as made:
-        yield made
 
 
 class Backup:
@@ -69,11 +60,7 @@ async def backup(servers: pg.Servers) -> AsyncIterator[Backup]:
     made.at = at
     await source.execute("INSERT INTO public.t VALUES (3)")
     ((last,),) = await source.execute("SELECT pg_walfile_name(pg_switch_wal())")
-
-    async def archived() -> bool:
-        return bool(list(made.archive.glob(f"*/{last}")))
-
-    await pg.eventually("all is archived", archived)
+    await pg.eventually("all is archived", lambda: bool(list(made.archive.glob(f"*/{last}"))))
     source.stop()
     yield made
 
@@ -123,7 +110,7 @@ async def logged(agent: Agent, text: str) -> None:
         await agent.status()
         return text in agent.log.read_text()
 
-    await pg.eventually(text, so, timeout=LIMIT)
+    await pg.eventually(text, so)
 
 
 async def fail_over(first: Agent, second: Agent) -> None:
@@ -135,11 +122,11 @@ async def fail_over(first: Agent, second: Agent) -> None:
         status = await second.status()
         return "would take over," in str(status and status["if_dies"].get("n1"))
 
-    await pg.eventually("the second confirms commits", confirms, timeout=LIMIT)
+    await pg.eventually("the second confirms commits", confirms)
     await run_query(first, "INSERT INTO public.t VALUES (4)")
     await first.status()
     kill([*first.pids, first.process.pid])
-    await pg.eventually("the second serves", lambda: serves(second), timeout=LIMIT)
+    await pg.eventually("the second serves", lambda: serves(second))
 
 
 async def test_bootstrap_with_point_in_time_recovery(agents: Agents, backup: Backup) -> None:
@@ -151,7 +138,7 @@ async def test_bootstrap_with_point_in_time_recovery(agents: Agents, backup: Bac
     }
     said = documented_bootstraps("A new cluster from a backup", places)[0]
     first = start(agents, "n1", said)
-    await pg.eventually("n1 serves", lambda: serves(first), timeout=LIMIT)
+    await pg.eventually("n1 serves", lambda: serves(first))
     assert await run_query(first, ROWS) == [1, 2]
     assert "recovered the backup; recovery stopping before commit" in first.log.read_text()
     data = first.file.parent / "data"

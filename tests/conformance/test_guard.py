@@ -42,10 +42,13 @@ from pgregent.adapters.postgres.process.guard_client import (
 from pgregent.core.errors import Unavailable
 from tests.conformance.refusals import refused
 from tests.places import make_directory
+from tests.waiting import LIMIT_S, eventually
 
 pytestmark = pytest.mark.postgresql(18)
 
 PSS_LIMIT_KB = 15 * 1024
+SIGNAL_S = 20.0
+"""The limit for a signal to take effect. It is short because the mutants of the guard expire it."""
 ENVIRONMENT = {"PATH": "/usr/bin:/bin", "LANG": "C"}
 
 
@@ -79,7 +82,7 @@ class Server:
             self.argv(*settings), env=ENVIRONMENT, cwd=self.data_dir, log_file=log,
             deadline=deadline,
         )  # fmt: skip
-        await until(self.accepts, 30)
+        await eventually("the server accepts connections", self.accepts)
         return started
 
     def accepts(self) -> bool:
@@ -93,7 +96,7 @@ class Server:
             user="boss",
             dbname="postgres",
             autocommit=True,
-            connect_timeout=5,
+            connect_timeout=int(LIMIT_S),
         )
 
     def writer(self) -> psycopg.Connection[Any]:
@@ -141,13 +144,6 @@ def spawn(*command: str, **options: Any) -> "subprocess.Popen[bytes]":
     return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, **options)
 
 
-async def until(condition: Callable[[], bool], timeout_s: float = 10) -> None:
-    end = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < end, f"not within {timeout_s} s: {condition}"
-        await asyncio.sleep(0.005)
-
-
 def boottime() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
@@ -170,7 +166,7 @@ def server(bin_dir: Path) -> Iterator[Server]:
         initdb = [str(bin_dir / "initdb"), "-D", str(base / "data"), "-U", "boss", "-A", "trust"]
         account = {} if USER is None else {"user": USER, "group": pwd.getpwnam(USER).pw_gid}
         subprocess.run(
-            [*initdb, "--no-sync", "--locale=C"], check=True, capture_output=True, timeout=60,
+            [*initdb, "--no-sync", "--locale=C"], check=True, capture_output=True, timeout=LIMIT_S,
             cwd=base, env=ENVIRONMENT, extra_groups=[] if account else None, **account,
         )  # fmt: skip
         yield Server(bin_dir, base, base / "data")
@@ -217,7 +213,7 @@ async def site(server: Server, tmp_path: Path) -> AsyncIterator[Site]:
     with contextlib.suppress(OSError):
         if pid is not None and b"guard.py" in Path(f"/proc/{pid}/cmdline").read_bytes():
             os.kill(pid, signal.SIGKILL)
-            await until(lambda: state_of(pid) in (None, "Z"))
+            await eventually("the guard is gone", lambda: state_of(pid) in (None, "Z"))
     await kill_data_dir_processes(server.data_dir)
 
 
@@ -230,7 +226,7 @@ async def test_killed_postmaster_takes_its_backends_along(site: Site) -> None:
     writer = site.server.writer()
     backend = writer.info.backend_pid
     os.kill(started.pid, signal.SIGKILL)
-    await until(site.empty)
+    await eventually("no process is left", site.empty)
     assert site.ended() == ExitStatus(started.start, None, signal.SIGKILL, None)
     assert site.server.processes() == set()
     assert state_of(backend) is None
@@ -265,7 +261,7 @@ async def test_reused_pid_does_not_block_start(site: Site) -> None:
     guard = await site.guard()
     started = await site.server.start(guard)
     os.kill(started.pid, signal.SIGKILL)
-    await until(site.empty)
+    await eventually("no process is left", site.empty)
     with unrelated_process(site, Path("/")) as pid:
         claim(site, pid)
         save_pid_file(site.server.data_dir, site.state_dir, pid)
@@ -295,7 +291,7 @@ async def test_pid_file_of_somebody_elses_server_is_kept(site: Site) -> None:
     started = await site.server.start(guard)
     save_pid_file(site.server.data_dir, site.state_dir, started.pid)
     os.kill(started.pid, signal.SIGKILL)
-    await until(site.empty)
+    await eventually("no process is left", site.empty)
     with unrelated_process(site, Path("/")) as pid:
         claim(site, pid)
         # As while a start of ours is refused because of it.
@@ -312,7 +308,7 @@ async def test_kill_reaches_frozen_processes_and_orphans(site: Site) -> None:
     with site.server.connect() as session:
         program = "setsid sleep 600 >/dev/null 2>&1 </dev/null & cat >/dev/null"
         session.execute(f"COPY (SELECT 1) TO PROGRAM '{program}'")
-    await until(lambda: b"sleep\n" in site.server.programs())
+    await eventually("the program runs", lambda: b"sleep\n" in site.server.programs())
     os.kill(writer.info.backend_pid, signal.SIGSTOP)
     os.kill(started.pid, signal.SIGSTOP)
     # More by the closed session's backend, which the frozen postmaster cannot reap.
@@ -323,21 +319,22 @@ async def test_kill_reaches_frozen_processes_and_orphans(site: Site) -> None:
     await guard.close()
 
 
+@pytest.mark.timing
 async def test_stop_fast_lets_the_log_collector_finish(site: Site) -> None:
     guard = await site.guard()
     log_dir = site.server.base / "s" / "collected"
     await site.server.start(guard, "logging_collector=on", f"log_directory={log_dir}")
-    await until(lambda: len(site.server.pids_titled(b"logger")) == 1)
+    await eventually("the log collector runs", lambda: len(site.server.pids_titled(b"logger")) == 1)
     (collector,) = site.server.pids_titled(b"logger")
     os.kill(collector, signal.SIGSTOP)  # so that its last lines surely come after the exit
     loop = asyncio.get_running_loop()
     site.on_exited = lambda: loop.call_later(0.02, os.kill, collector, signal.SIGCONT)
-    ended = await guard.stop("fast", 20)
+    ended = await guard.stop("fast", LIMIT_S)
     assert ended is not None
     assert (ended.code, ended.cause) == (0, "stop fast")
     assert site.server.processes() == set()
     assert "database system is shut down" in "".join(f.read_text() for f in log_dir.iterdir())
-    assert await guard.stop("fast", 20) == ended, "stopping what is stopped says how it ended"
+    assert await guard.stop("fast", LIMIT_S) == ended, "stopping what is stopped says how it ended"
     await guard.close()
 
 
@@ -355,7 +352,7 @@ async def test_terminated_guard_stops_the_server_cleanly(site: Site) -> None:
     guard = await site.guard()
     await site.server.start(guard)
     os.kill(guard.pid, signal.SIGTERM)
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(LIMIT_S):
         await guard.closed.wait()
     ended = site.ended()
     assert ended is not None
@@ -366,6 +363,7 @@ async def test_terminated_guard_stops_the_server_cleanly(site: Site) -> None:
 # The deadline
 
 
+@pytest.mark.timing
 async def test_nothing_is_written_after_the_deadline(site: Site) -> None:
     guard = await site.guard()
     started = await site.server.start(guard)
@@ -373,12 +371,14 @@ async def test_nothing_is_written_after_the_deadline(site: Site) -> None:
     deadline = boottime() + 0.5
     deadline_unix = time.time() + deadline - boottime()
     await guard.set_deadline(started.start, deadline)
-    await until(lambda: boottime() > deadline - 0.1)
+    await eventually("the deadline is near", lambda: boottime() > deadline - 0.1, every=0.005)
     assert site.server.running()
-    await until(lambda: not site.server.running())
+    await eventually(
+        "the server is killed", lambda: not site.server.running(), timeout=SIGNAL_S, every=0.005
+    )
     late_s = boottime() - deadline
     assert 0 <= late_s < 0.2
-    await until(site.empty)
+    await eventually("no process is left", site.empty)
     assert DeadlinePassed(started.start) in site.events
     ended = site.ended()
     assert ended is not None
@@ -394,27 +394,27 @@ async def test_nothing_is_written_after_the_deadline(site: Site) -> None:
 async def test_extension_that_comes_late_does_not_rescue(site: Site) -> None:
     guard = await site.guard()
     started = await site.server.start(guard)
-    deadline = boottime() + 0.3
+    deadline = boottime() + 2.0
     await guard.set_deadline(started.start, deadline)
     os.kill(guard.pid, signal.SIGSTOP)
     extension = asyncio.create_task(guard.set_deadline(started.start, deadline + 60))
-    await until(lambda: boottime() > deadline + 0.1)
+    await eventually("the deadline has passed", lambda: boottime() > deadline + 0.1)
     assert site.server.running(), "the guard was not frozen"
     assert not extension.done()
     os.kill(guard.pid, signal.SIGCONT)
     with pytest.raises(Unavailable, match="the running server is None"):
         await extension
-    await until(site.empty)
+    await eventually("no process is left", site.empty)
     assert site.server.processes() == set()
     await guard.close()
 
 
 async def test_deadline_applies_only_to_the_given_start(site: Site) -> None:
     guard = await site.guard()
-    first = await site.server.start(guard, deadline=boottime() + 60)
-    await guard.set_deadline(first.start, boottime() + 90)
+    first = await site.server.start(guard, deadline=boottime() + 600)
+    await guard.set_deadline(first.start, boottime() + 700)
     await guard.kill()
-    second = await site.server.start(guard, deadline=boottime() + 60)
+    second = await site.server.start(guard, deadline=boottime() + 600)
     before = (await guard.status()).deadline
     with pytest.raises(Unavailable, match=f"found {first.start}"):
         await guard.set_deadline(first.start, boottime() + 900)
@@ -454,6 +454,10 @@ def is_suspended(server: Server) -> bool:
     return "T" in states and states <= {"T", "D"}
 
 
+async def suspended(server: Server) -> None:
+    await eventually("the server is suspended", lambda: is_suspended(server), timeout=SIGNAL_S)
+
+
 def is_resumed(server: Server) -> bool:
     return "T" not in map(state_of, server.processes())
 
@@ -463,16 +467,16 @@ async def test_suspension_keeps_sessions_and_only_suspend_ends_it(site: Site) ->
     started = await server.start(guard)
     writer, session = server.writer(), server.connect()
     assert await guard.suspend_at(started.start, boottime() + 0.1) == 0
-    await until(lambda: is_suspended(server))
-    for deadline in (boottime() + 60, None):
+    await suspended(server)
+    for deadline in (boottime() + 600, None):
         await guard.set_deadline(started.start, deadline)
         assert is_suspended(server)
     assert await guard.suspend_at(started.start, boottime()) == 0
     assert is_suspended(server), "a time that has passed resumed it"
     for pid in (started.pid, writer.info.backend_pid):
         os.kill(pid, signal.SIGCONT)
-        await until(lambda: is_suspended(server))
-    assert await guard.suspend_at(started.start, boottime() + 60) > 0
+        await suspended(server)
+    assert await guard.suspend_at(started.start, boottime() + 600) > 0
     assert is_resumed(server)
     assert session.execute("SELECT 1").fetchone() == (1,)
     await guard.close()
@@ -482,17 +486,17 @@ async def test_a_new_deadline_within_the_grace_period_resumes_the_server(site: S
     guard, server = await site.guard(), site.server
     started = await server.start(guard)
     session = server.connect()
-    assert await guard.set_deadline(started.start, boottime() + 0.1, grace_s=60) == 0
-    await until(lambda: is_suspended(server))
-    for short_lease in (boottime() + 60, None):
+    assert await guard.set_deadline(started.start, boottime() + 0.1, grace_s=3600) == 0
+    await suspended(server)
+    for short_lease in (boottime() + 600, None):
         assert await guard.suspend_at(started.start, short_lease) == 0
         assert is_suspended(server), "the short lease cannot extend the deadline"
-    assert await guard.set_deadline(started.start, boottime(), grace_s=60) == 0
+    assert await guard.set_deadline(started.start, boottime(), grace_s=3600) == 0
     assert is_suspended(server), "a time that has passed resumed it"
-    assert await guard.set_deadline(started.start, boottime() + 60, grace_s=60) > 0
+    assert await guard.set_deadline(started.start, boottime() + 600, grace_s=3600) > 0
     assert session.execute("SELECT 1").fetchone() == (1,)
     await guard.set_deadline(started.start, boottime(), grace_s=0.2)
-    await until(site.empty)
+    await eventually("no process is left", site.empty)
     assert DeadlinePassed(started.start) in site.events
     await guard.close()
 
@@ -501,18 +505,18 @@ async def test_the_grace_period_ends_with_the_agent_that_asked_for_it(site: Site
     guard, server = await site.guard(), site.server
     started = await server.start(guard)
     await guard.set_deadline(started.start, boottime(), grace_s=3600)
-    await until(lambda: is_suspended(server))
+    await suspended(server)
     await guard.close()
-    await until(lambda: not server.processes())
+    await eventually("the server is killed", lambda: not server.processes())
 
 
 async def test_suspension_ends_with_its_server(site: Site) -> None:
     guard, server = await site.guard(), site.server
     first = await server.start(guard)
     await guard.suspend_at(first.start, boottime())
-    await until(lambda: is_suspended(server))
+    await suspended(server)
     await guard.set_deadline(first.start, boottime())
-    await until(site.empty)
+    await eventually("no process is left", site.empty)
     second = await server.start(guard)
     with pytest.raises(Unavailable, match=f"found {first.start}"):
         await guard.suspend_at(first.start, boottime())
@@ -523,10 +527,10 @@ async def test_suspension_ends_with_its_server(site: Site) -> None:
 async def test_suspension_reaches_processes_that_fork_constantly(site: Site) -> None:
     guard = await site.guard()
     started = await start_program(site, guard, "/bin/sh", "-c", FORKS_CONSTANTLY)
-    await until(lambda: b"sleep\n" in site.server.programs())
+    await eventually("the program runs", lambda: b"sleep\n" in site.server.programs())
     for _ in range(5):
         await guard.suspend_at(started.start, boottime() + 0.02)
-        await until(lambda: is_suspended(site.server))
+        await suspended(site.server)
         await guard.suspend_at(started.start, None)
         assert is_resumed(site.server)
     await guard.kill()
@@ -537,9 +541,9 @@ async def test_resumption_reaches_processes_whose_parent_exits_at_once(site: Sit
     guard = await site.guard()
     program = (os.path.realpath(sys.executable), "-I", "-S", "-c", ORPHANS_AT_SIGCONT)
     started = await start_program(site, guard, *program)
-    await until(lambda: len(site.server.processes()) == 101)
+    await eventually("all processes run", lambda: len(site.server.processes()) == 101)
     await guard.suspend_at(started.start, boottime())
-    await until(lambda: is_suspended(site.server))
+    await suspended(site.server)
     await guard.suspend_at(started.start, None)
     assert is_resumed(site.server)
     await guard.close()
@@ -570,7 +574,7 @@ async def test_server_outlives_its_client_and_the_next_one_takes_over(site: Site
     try:
         assert process.stdout is not None
         guard_pid, postmaster = map(int, process.stdout.readline().split())
-        await until(server.accepts)
+        await eventually("the server accepts connections", server.accepts)
         session = server.connect()
     finally:
         os.killpg(process.pid, signal.SIGKILL)
@@ -582,11 +586,11 @@ async def test_server_outlives_its_client_and_the_next_one_takes_over(site: Site
     assert session.execute("SELECT 1").fetchone() == (1,), "the session was cut"
     with pytest.raises(Unavailable, match="is still running"):
         await server.start(guard)
-    await guard.stop("fast", 20)
+    await guard.stop("fast", LIMIT_S)
     await guard.quit()
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(LIMIT_S):
         await guard.closed.wait()
-    await until(lambda: state_of(guard_pid) in (None, "Z"))
+    await eventually("the guard is gone", lambda: state_of(guard_pid) in (None, "Z"))
     with pytest.raises(Unavailable, match="closed"):
         await guard.status()
 
@@ -601,7 +605,7 @@ async def test_a_killed_guard_takes_busy_sessions_along(site: Site) -> None:
     def session_has_ended() -> bool:
         return state_of(backend) in (None, "Z")
 
-    await until(session_has_ended)
+    await eventually("the session ends", session_has_ended, timeout=SIGNAL_S)
 
 
 async def test_killed_guard_is_replaced_after_killing_orphans(site: Site) -> None:
@@ -611,10 +615,10 @@ async def test_killed_guard_is_replaced_after_killing_orphans(site: Site) -> Non
     os.kill(guard.pid, signal.SIGSTOP)
     for pid in (started.pid, guard.pid):
         os.kill(pid, signal.SIGKILL)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(LIMIT_S):
         await guard.closed.wait()
     assert any(isinstance(event, GuardLost) for event in site.events)
-    await until(lambda: state_of(started.pid) in (None, "Z"))
+    await eventually("the postmaster is gone", lambda: state_of(started.pid) in (None, "Z"))
     assert state_of(writer.info.backend_pid) in ("R", "S", "D"), "no orphan to fence"
     assert await kill_data_dir_processes(site.server.data_dir) >= 1
     assert site.server.processes() == set()
@@ -630,7 +634,7 @@ async def test_spawning_a_guard_kills_old_processes_first(site: Site) -> None:
     writer = site.server.writer()
     os.kill(started.pid, signal.SIGSTOP)
     os.kill(guard.pid, signal.SIGKILL)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(LIMIT_S):
         await guard.closed.wait()
     successor = await site.guard()
     assert state_of(writer.info.backend_pid) in (None, "Z")
@@ -644,11 +648,11 @@ async def test_only_one_guard_for_a_directory(site: Site) -> None:
     command = [sys.executable, "-I", "-S", str(guard_client.GUARD_SCRIPT)]
     command += ["--state-dir", str(site.state_dir), "--data-dir", str(site.server.data_dir)]
     refused = spawn(*command, stderr=subprocess.PIPE)
-    _, message = refused.communicate(timeout=20)
+    _, message = refused.communicate(timeout=LIMIT_S)
     assert refused.returncode == 3
     assert f"another guard (pid {first.pid})".encode() in message
     await first.quit()
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(LIMIT_S):
         await second.closed.wait()
 
 
@@ -674,10 +678,13 @@ async def test_failed_start_reports_the_reason(site: Site) -> None:
     data_dir, log = site.server.data_dir, site.server.base / "s" / "log"
     with pytest.raises(Unavailable, match=r"argv /nowhere/postgres: .*No such file"):
         await guard.start(["/nowhere/postgres"], env={}, cwd=data_dir, log_file=log)
-    await until(site.empty)
+    await eventually("no process is left", site.empty)
     with pytest.raises(Unavailable, match=r"log_file /nowhere/log: .*No such file"):
         await guard.start(["/bin/true"], env={}, cwd=data_dir, log_file=Path("/nowhere/log"))
-    await until(lambda: sum(isinstance(event, Emptied) for event in site.events) == 2)
+    await eventually(
+        "both starts have ended",
+        lambda: sum(isinstance(event, Emptied) for event in site.events) == 2,
+    )
     await site.server.start(guard)
     await guard.close()
 
@@ -695,7 +702,7 @@ class Raw:
 
     def __init__(self, state_dir: Path) -> None:
         self.socket = socket.socket(socket.AF_UNIX)
-        self.socket.settimeout(5)
+        self.socket.settimeout(LIMIT_S)
         self.socket.connect(f"{state_dir}/guard.sock")
         self.lines = self.socket.makefile("rb")
         self.hello = json.loads(self.lines.readline())
@@ -743,7 +750,6 @@ async def test_slow_client_holds_nobody_up(site: Site) -> None:
     half.socket.sendall(b'{"version": 1')
     deaf = Raw(site.state_dir)
     deaf.socket.sendall(b'{"version": 1, "min_version": 1}\n')
-    deaf.socket.settimeout(0.5)
     with pytest.raises((BrokenPipeError, ConnectionResetError)):  # it is dropped
         for _ in range(200):
             deaf.socket.sendall(b'{"command": "status"}\n' * 100)
@@ -831,9 +837,9 @@ async def test_killing_processes_of_an_unused_directory(server: Server, tmp_path
 
 async def test_guard_is_small(site: Site) -> None:
     guard = await site.guard()
-    started = await site.server.start(guard, deadline=boottime() + 60)
+    started = await site.server.start(guard, deadline=boottime() + 600)
     for _ in range(50):
-        await guard.set_deadline(started.start, boottime() + 60)
+        await guard.set_deadline(started.start, boottime() + 600)
         await guard.status()
     rollup = Path(f"/proc/{guard.pid}/smaps_rollup").read_text()
     pss_kb = int(rollup.partition("\nPss:")[2].split()[0])

@@ -1,6 +1,5 @@
 """pg_hba.conf: which logins it accepts, normally and while the server is closed to clients."""
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -15,12 +14,6 @@ from tests.conformance import pg
 REJECTS = ("local all all reject", "host all all all reject")
 
 pytestmark = pytest.mark.postgresql(15, 18)
-
-
-@pytest.fixture
-def servers(bin_dir: Path) -> Iterator[pg.Servers]:
-    with pg.servers_of(bin_dir) as made:
-        yield made
 
 
 def test_a_record_is_read_as_postgresql_does() -> None:

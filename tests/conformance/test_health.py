@@ -14,10 +14,10 @@ from pgregent.core.types.problem_kinds import DURABILITY_REDUCED, MEMBER_UNFIT
 from tests.cluster.chaos.disks import Disk
 from tests.cluster.chaos.net import run as run_program
 from tests.conformance import pg
-from tests.conformance.test_liveness import primary, run, soon
-from tests.conformance.test_settings import NOBODY, Members, members, shown
+from tests.conformance.members import NOBODY, Members, run, shown
+from tests.conformance.test_liveness import primary, soon
 
-__all__ = ["members", "soon"]
+__all__ = ["soon"]
 
 
 @pytest.fixture(autouse=True)

@@ -22,9 +22,9 @@ from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState
 from pgregent.ports.postgres import Answer
 from tests.conformance import pg
-from tests.conformance.test_reconfigure import members  # noqa: F401 (a fixture)
-from tests.conformance.test_settings import SMALL, Members, shown, streams
+from tests.conformance.members import SMALL, Members, run, shown, streams
 from tests.ports import free_port
+from tests.waiting import LIMIT_S
 
 NOT_THE_AGENT = ("host all shop all scram-sha-256", "host replication all all scram-sha-256")
 
@@ -35,18 +35,12 @@ def soon(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(observer, "LOGIN_EVERY", 0.2)
 
 
-async def primary(members: Members, **parameters: str) -> LocalServer:  # noqa: F811
+async def primary(members: Members, **parameters: str) -> LocalServer:
     server = await members.add("n1", postgresql={"parameters": {**SMALL, **parameters}})
     await members.start_primary(server)
     await server.admit()
     assert (await server.observe()).state is PgState.PRIMARY
     return server
-
-
-async def run(server: LocalServer, statement: str) -> None:
-    conn = await sql.connect(server.config.local, server.config.superuser, timeout=5)
-    await conn.execute(statement.encode())
-    await sql.close(conn)
 
 
 async def stays_alive(server: LocalServer, why: str) -> None:
@@ -71,7 +65,7 @@ async def wait_for_login(server: LocalServer) -> None:
     await pg.eventually("it gets in again", gets_in)
 
 
-async def test_a_server_whose_connections_are_all_in_use_is_alive(members: Members) -> None:  # noqa: F811
+async def test_a_server_whose_connections_are_all_in_use_is_alive(members: Members) -> None:
     server = await primary(members, max_connections="12")
     clients: list[sql.Connection] = []
     try:
@@ -85,7 +79,7 @@ async def test_a_server_whose_connections_are_all_in_use_is_alive(members: Membe
     await wait_for_login(server)
 
 
-async def test_reload_applies_new_superuser_password(members: Members) -> None:  # noqa: F811
+async def test_reload_applies_new_superuser_password(members: Members) -> None:
     server = await primary(members)
     await run(server, "ALTER ROLE admin PASSWORD 'of this quarter'")
     await stays_alive(server, "password authentication failed")
@@ -94,7 +88,7 @@ async def test_reload_applies_new_superuser_password(members: Members) -> None: 
     assert (await server.observe()).login_error == ""
 
 
-async def test_a_password_may_be_in_the_file_before_the_role_has_it(members: Members) -> None:  # noqa: F811
+async def test_a_password_may_be_in_the_file_before_the_role_has_it(members: Members) -> None:
     server = await primary(members)
     new = sql.Credentials("admin", "of this quarter")
     await server.reconfigure(replace(server.config, superuser=new, rewind=new))
@@ -106,7 +100,7 @@ async def test_a_password_may_be_in_the_file_before_the_role_has_it(members: Mem
 
 @pytest.mark.parametrize("file_first", [True, False], ids=["the-file-first", "the-role-first"])
 async def test_a_standby_streams_again_with_a_new_replication_password(
-    members: Members,  # noqa: F811
+    members: Members,
     file_first: bool,
 ) -> None:
     """Its connection is cut at the worst moment: when only one of the two has the new password."""
@@ -123,7 +117,7 @@ async def test_a_standby_streams_again_with_a_new_replication_password(
     await streams(standby)
 
 
-async def test_reload_fixes_pg_hba_that_locks_the_agent_out(members: Members) -> None:  # noqa: F811
+async def test_reload_fixes_pg_hba_that_locks_the_agent_out(members: Members) -> None:
     server = await primary(members)
     before = server.config
     await server.reconfigure(replace(before, pg_hba=NOT_THE_AGENT))
@@ -132,7 +126,7 @@ async def test_reload_fixes_pg_hba_that_locks_the_agent_out(members: Members) ->
     assert (await server.observe()).login_error == ""
 
 
-async def test_without_the_database_postgres_it_works_in_another(members: Members) -> None:  # noqa: F811
+async def test_without_the_database_postgres_it_works_in_another(members: Members) -> None:
     server = await primary(members)
     conn = await sql.connect(
         server.config.local, pg.ADMIN, timeout=5, dbname="template1", superuser=True
@@ -147,13 +141,10 @@ async def test_without_the_database_postgres_it_works_in_another(members: Member
     assert (await successor.observe()).state is PgState.PRIMARY
 
 
-async def test_a_stopped_postmaster_is_silent_though_its_sessions_go_on(members: Members) -> None:  # noqa: F811
+async def test_a_stopped_postmaster_is_silent_though_its_sessions_go_on(members: Members) -> None:
     server = await primary(members)
     _, postmaster = server.processes()
     assert postmaster is not None
-
-    async def is_stopped() -> bool:
-        return liveness.is_stopped(postmaster)
 
     async def silent() -> bool:
         return (await server.observe()).state is PgState.UNKNOWN
@@ -161,9 +152,9 @@ async def test_a_stopped_postmaster_is_silent_though_its_sessions_go_on(members:
     os.kill(postmaster, signal.SIGSTOP)
     try:
         # Another CPU may run the process a moment longer.
-        await pg.eventually("it is stopped", is_stopped)
+        await pg.eventually("it is stopped", lambda: liveness.is_stopped(postmaster))
         stopped_at = observer.now()
-        await pg.eventually("it is silent", silent, timeout=8.0)
+        await pg.eventually("it is silent", silent)
         assert (await server.observe()).answered_at <= stopped_at
     finally:
         os.kill(postmaster, signal.SIGCONT)
@@ -175,7 +166,7 @@ async def is_primary(server: LocalServer) -> bool:
 
 
 async def test_late_response_is_tolerated_under_cpu_load(
-    members: Members,  # noqa: F811
+    members: Members,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The session is held up by a lock on what it reads, as it is by a machine that is too busy."""
@@ -193,13 +184,13 @@ async def test_late_response_is_tolerated_under_cpu_load(
     assert before.state is after.state is PgState.PRIMARY
     assert after.answered_at > before.answered_at
     monkeypatch.setattr(observer.liveness, "machine_is_busy", lambda: False)
-    await pg.eventually("it is silent", lambda: is_silent(server), timeout=10.0)
+    await pg.eventually("it is silent", lambda: is_silent(server))
     held.set()
     await pg.eventually("it answers", lambda: is_primary(server))
 
 
 async def test_busy_monitoring_connection_is_not_a_failure(
-    members: Members,  # noqa: F811
+    members: Members,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A seal or a promotion has the session for as long as replay takes."""
@@ -215,8 +206,9 @@ async def test_busy_monitoring_connection_is_not_a_failure(
     assert set(states) == {PgState.PRIMARY}
 
 
+@pytest.mark.timing
 async def test_promotion_waits_while_replay_progresses(
-    members: Members,  # noqa: F811
+    members: Members,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """If it were cancelled, another member would be elected and replay would start over. The other
@@ -253,7 +245,7 @@ async def is_silent(server: LocalServer) -> bool:
     return (await server.observe()).state is PgState.UNKNOWN
 
 
-async def test_no_default_of_the_users_changes_a_session_of_the_agent(members: Members) -> None:  # noqa: F811
+async def test_no_default_of_the_users_changes_a_session_of_the_agent(members: Members) -> None:
     defaults = {
         "default_transaction_isolation": "serializable",
         "default_transaction_read_only": "on",
@@ -283,7 +275,7 @@ def test_no_transaction_timeout_ends_what_an_agent_does(bin_dir: Path) -> None:
 
 
 async def test_monitoring_adds_almost_nothing_to_the_server_log(
-    members: Members,  # noqa: F811
+    members: Members,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.undo()
@@ -298,7 +290,7 @@ async def test_monitoring_adds_almost_nothing_to_the_server_log(
     assert not [line for line in added if "pg_is_in_recovery" in line]
 
 
-async def test_ipv6_wildcard_is_reached_on_loopback(members: Members) -> None:  # noqa: F811
+async def test_ipv6_wildcard_is_reached_on_loopback(members: Members) -> None:
     server = await members.add(
         "n1", postgresql={"listen": f"[::]:{free_port()}", "connect_address": "[::1]:1"}
     )
@@ -308,7 +300,7 @@ async def test_ipv6_wildcard_is_reached_on_loopback(members: Members) -> None:  
 
 
 async def test_start_fails_if_postmaster_exits_before_its_pid_is_known(
-    members: Members,  # noqa: F811
+    members: Members,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     server = await members.add("n1", postgresql={"parameters": {**SMALL, "port": "1"}})
@@ -328,7 +320,7 @@ async def test_start_fails_if_postmaster_exits_before_its_pid_is_known(
 
     monkeypatch.setattr(Guard, "start", returns_late)
     with pytest.raises(Unavailable, match="exited during startup"):
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(LIMIT_S):
             await server.start("", "", None, False, members.deadline)
 
 

@@ -4,9 +4,7 @@ from dataclasses import replace
 
 from pgregent.adapters.postgres import sql
 from tests.conformance import pg
-from tests.conformance.test_settings import Members, members, shown
-
-__all__ = ["members"]
+from tests.conformance.members import Members, shown
 
 
 async def test_automatic_replay_pause_is_distinguished_from_manual(

@@ -6,8 +6,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import sql
 from tests.conformance import pg
-from tests.conformance.test_reconfigure import members  # noqa: F401 (a fixture)
-from tests.conformance.test_settings import Members
+from tests.conformance.members import Members
 
 OWN = Path("/proc/self/oom_score_adj")
 
@@ -31,7 +30,7 @@ def other_score() -> Iterator[int]:
         OWN.write_text(before)
 
 
-async def test_only_guard_and_postmaster_keep_their_score(members: Members) -> None:  # noqa: F811
+async def test_only_guard_and_postmaster_keep_their_score(members: Members) -> None:
     with other_score() as score:
         server = await members.add("n1")
         await members.start_primary(server)

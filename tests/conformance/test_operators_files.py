@@ -21,17 +21,10 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from tests.config.test_load import MINIMAL
 from tests.conformance import pg
+from tests.conformance.members import NOBODY, SMALL, Members, shown, streams, upstream
 from tests.conformance.refusals import refused
-from tests.conformance.test_settings import (
-    NOBODY,
-    SMALL,
-    Members,
-    members,  # noqa: F401  # pyright: ignore[reportUnusedImport]
-    shown,
-    streams,
-    upstream,
-)
 from tests.conformance.trio import label
+from tests.waiting import LIMIT_S
 
 pytestmark = pytest.mark.postgresql(18)
 
@@ -67,7 +60,7 @@ async def client_can_connect(server: LocalServer) -> bool:
 
 
 @pytest.mark.postgresql(15, 18)
-async def test_operators_hba_survives_closing_and_opening(members: Members) -> None:  # noqa: F811
+async def test_operators_hba_survives_closing_and_opening(members: Members) -> None:
     n1, n2 = await members.add("n1"), await members.add("n2")
     await members.start_primary(n1)
     async with sql.session(n1.config.local, pg.ADMIN, timeout=5) as conn:
@@ -164,7 +157,7 @@ def test_a_lost_file_does_not_bring_trust_back(config: ServerConfig) -> None:
 
 
 async def test_the_logging_collector_writes_where_it_can(
-    members: Members,  # noqa: F811
+    members: Members,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     logs = members.root / "n1" / "missing" / "logs"
@@ -181,7 +174,7 @@ async def test_the_logging_collector_writes_where_it_can(
 
 
 async def test_pgpass_keeps_its_lines_and_does_not_break_a_seal(
-    members: Members,  # noqa: F811
+    members: Members,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     pgpass, others = members.root / "pgpass0", "*:*:*:reports:secret\n"
@@ -199,11 +192,10 @@ async def test_pgpass_keeps_its_lines_and_does_not_break_a_seal(
     # A walreceiver that recovery still starts with the old primary_conninfo.
     role.write_bytes(following)
     await shown(n2, "SELECT pg_reload_conf()")
-
-    async def kept_out() -> bool:
-        return "no password supplied" in n2.config.log_file.read_text()
-
-    await pg.eventually("the walreceiver has no password", kept_out)
+    await pg.eventually(
+        "the walreceiver has no password",
+        lambda: "no password supplied" in n2.config.log_file.read_text(),
+    )
     await n2.follow(label("n2"), NOBODY, upstream(n1))
     await streams(n2)
     assert stat.S_IMODE(pgpass.stat().st_mode) == 0o600
@@ -215,17 +207,13 @@ async def test_a_command_ends_before_its_child_which_may_go_on_writing(tmp_path:
     os.mkfifo(go)
     script = f"(cat {go}; echo later && touch {done}) & printf 'a\\nb'; exit 3"
     with pytest.raises(tools.CommandFailed):
-        await tools.run_command(["sh", "-c", script], {}, None, output_file=words, timeout=20)
+        await tools.run_command(["sh", "-c", script], {}, None, output_file=words, timeout=LIMIT_S)
     assert words.read_text() == "a\nb\n"
     await asyncio.to_thread(go.write_text, "go\n")
-
-    async def has_written() -> bool:
-        return done.exists()
-
-    await pg.eventually("the child has written", has_written)
+    await pg.eventually("the child has written", done.exists)
 
 
-async def test_a_failed_clone_leaves_no_task(members: Members) -> None:  # noqa: F811
+async def test_a_failed_clone_leaves_no_task(members: Members) -> None:
     method: dict[str, object] = {
         "create_replica_methods": ["m"],
         "m": {"command": "sleep 0.3", "no_params": True},
@@ -244,7 +232,7 @@ async def test_statements_reach_postgres_without_memfd_create(
     monkeypatch.delattr(os, "memfd_create", raising=False)
     (tmp_path / "postgres").write_text("#!/bin/sh\nwc -c\n")
     (tmp_path / "postgres").chmod(0o755)
-    said = await tools.run_postgres(tmp_path, (), None, timeout=20, statements="x" * 300_000)
+    said = await tools.run_postgres(tmp_path, (), None, timeout=LIMIT_S, statements="x" * 300_000)
     assert said == (0, ("300000",))
 
 

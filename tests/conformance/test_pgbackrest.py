@@ -15,16 +15,14 @@ from pgregent.hosts import cluster_file
 from pgregent.hosts.services import PGBACKREST
 from pgregent.hosts.templates import host_files
 from tests.conformance import pg
+from tests.conformance.members import SMALL, Members, run, shown
 from tests.conformance.test_from_backup import documented_bootstraps
-from tests.conformance.test_restore_command import NO_SLOTS, recycle_wal, rows, run
-from tests.conformance.test_settings import SMALL, Members, members, shown
+from tests.conformance.test_restore_command import NO_SLOTS, recycle_wal, rows
 
 PROGRAM = shutil.which("pgbackrest")
 PAGE = Path(__file__).parents[2] / "docs" / "backup.md"
 
 pytestmark = pytest.mark.needs("pgbackrest")
-
-__all__ = ["members"]
 
 
 def blocks() -> list[str]:
@@ -112,11 +110,9 @@ async def test_a_replica_and_a_new_cluster_come_from_its_backup(
     ((at,),) = await shown(n1, "SELECT clock_timestamp()")
     await run(n1, "INSERT INTO public.t VALUES (666)")
     ((last,),) = await shown(n1, "SELECT pg_walfile_name(pg_switch_wal())")
-
-    async def archived() -> bool:
-        return bool(list((root / "backup").rglob(f"{last}-*")))
-
-    await pg.eventually("pgBackRest has all", archived)
+    await pg.eventually(
+        "pgBackRest has all", lambda: bool(list((root / "backup").rglob(f"{last}-*")))
+    )
     created = documented_bootstraps("A new cluster from a backup", {"2026-12-18 16:52:00+00": at})[
         1
     ]

@@ -28,13 +28,16 @@ REAL = [on(version, partial(real_trio, bin_dir_of(version)), "real-") for versio
 
 
 @pytest.fixture(params=[*FAKES, *REAL])
-async def trio(
-    request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
-) -> AsyncGenerator[Trio]:
-    monkeypatch.setattr(real, "BARRIER_TIMEOUT", 0.5)
+async def trio(request: pytest.FixtureRequest) -> AsyncGenerator[Trio]:
     make: Maker = request.param
     async with make() as made:
         yield made
+
+
+async def barrier_fails(trio: Trio, name: str, names: str) -> None:
+    with pytest.MonkeyPatch.context() as patch, pytest.raises(Unavailable):
+        patch.setattr(real, "BARRIER_TIMEOUT", 0.5)
+        await trio.servers[name].barrier(names)
 
 
 async def streams(trio: Trio, name: str, of: str) -> bool:
@@ -131,8 +134,7 @@ async def test_a_clone_without_its_slot_does_not_stream(trio: Trio) -> None:
     await trio.servers["n2"].follow(label("n2"), NOBODY, trio.upstream("n1"))
     # Time enough for an attempt: an acknowledgement that needs it stays away.
     await trio.servers["n1"].apply_names(any_of("n2"), True)
-    with pytest.raises(Unavailable):
-        await trio.servers["n1"].barrier(any_of("n2"))
+    await barrier_fails(trio, "n1", any_of("n2"))
 
     async def idle() -> bool:
         # Each attempt shows as streaming for a moment, until the primary refuses it.
@@ -264,10 +266,8 @@ async def test_a_barrier_returns_only_when_its_names_are_satisfied(trio: Trio) -
     await make_cluster(trio, "n2")
     n1 = trio.servers["n1"]
     await n1.apply_names(NOBODY, True)
-    with pytest.raises(Unavailable):
-        await n1.barrier(NOBODY)
-    with pytest.raises(Unavailable):
-        await n1.barrier(any_of("n2"))  # Not what is in force.
+    await barrier_fails(trio, "n1", NOBODY)
+    await barrier_fails(trio, "n1", any_of("n2"))  # Not what is in force.
     await n1.apply_names(any_of("n3", "n2"), True)
     await n1.barrier(any_of("n3", "n2"))
 

@@ -37,6 +37,7 @@ from tests.conformance.pg import (
     streams,
 )
 from tests.conformance.refusals import refused
+from tests.waiting import LIMIT_S
 
 pytestmark = pytest.mark.postgresql(15, 18)
 
@@ -60,7 +61,7 @@ async def set_names(pg: Pg, names: str) -> None:
     pg.set_role(conf_format.Role(synchronous_standby_names=names))
     async with pg.session() as conn:
         await conn.execute("SELECT pg_reload_conf()")
-        await promotion_queries.checkpoint(conn, timeout=10)
+        await promotion_queries.checkpoint(conn, timeout=LIMIT_S)
 
 
 async def barrier_done(pg: Pg, names: str) -> int:
@@ -96,7 +97,7 @@ async def test_observe_both_sides(servers: Servers) -> None:
     assert primary.version // 10000 == installation.postgres_version(servers.bin_dir).major
     assert primary.flush_lsn >= lsn and standby.receive_lsn >= lsn
     assert (primary.receive_lsn, standby.flush_lsn) == (0, 0)
-    assert time.time() - 60 < primary.started_at < time.time() + 1
+    assert time.time() - 600 < primary.started_at < time.time() + 1
     assert primary.synchronous_standby_names == ANY_1_B
     (sender,) = primary.walsenders
     assert (sender.application_name, sender.user) == ("b", SUPERUSER)
@@ -171,7 +172,7 @@ async def test_queries_to_a_frozen_server_time_out(servers: Servers) -> None:
 
 async def test_connect_to_closed_port_fails_immediately() -> None:
     with pytest.raises(Unavailable, match=r"127\.0\.0\.1:1"):
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(LIMIT_S):
             await sql.connect(sql.Server("127.0.0.1", 1), ADMIN, timeout=600)
 
 
@@ -205,19 +206,23 @@ async def test_barrier(servers: Servers) -> None:
     await a.execute("ALTER ROLE admin SET client_min_messages = error")
     await approach_wraparound(a)
     with pytest.raises(Unavailable, match="is still ''"):
-        await barrier_queries.commit_barrier(a.server, ADMIN, names=ANY_1_B, timeout=5)
+        await barrier_queries.commit_barrier(a.server, ADMIN, names=ANY_1_B, timeout=LIMIT_S)
     await set_names(a, ANY_1_B)
     lsn = await barrier_done(a, ANY_1_B)
     assert (await b.status()).receive_lsn >= lsn
 
     b.signal_all(signal.SIGSTOP)
-    for _ in range(3):
+
+    async def left_by_a_barrier() -> int:
         with pytest.raises(Unavailable):
             await barrier_queries.commit_barrier(a.server, ADMIN, names=ANY_1_B, timeout=0.4)
-    assert await waiting_barriers(a) == 1  # still in the server, but they do not pile up
+        return await waiting_barriers(a)
+
+    for _ in range(3):  # They stay in the server, but do not pile up.
+        assert await eventually("a barrier waits", left_by_a_barrier) == 1
 
     waiting = asyncio.create_task(
-        barrier_queries.commit_barrier(a.server, ADMIN, names=ANY_1_B, timeout=10)
+        barrier_queries.commit_barrier(a.server, ADMIN, names=ANY_1_B, timeout=LIMIT_S)
     )
 
     async def cut_short() -> bool:
@@ -299,11 +304,10 @@ async def test_without_its_password_file_a_walreceiver_does_not_come_back(server
         )
         await a.execute("CREATE TABLE t ()")
         log_at = len(b.log.read_text())
-
-        async def refused() -> bool:
-            return b.log.read_text()[log_at:].count("no password supplied") >= 1
-
-        await eventually("recovery tried again", refused)
+        await eventually(
+            "recovery tried again",
+            lambda: b.log.read_text()[log_at:].count("no password supplied") >= 1,
+        )
         status, there = await status_queries.observe(conn), await a.status()
         assert status.walreceiver is None and there.walsenders == ()
         assert status.receive_lsn < there.flush_lsn
@@ -365,9 +369,9 @@ async def test_failover_to_term_4_over_stubs(servers: Servers) -> None:
     winner.set_role(conf_format.Role(synchronous_standby_names=sync_names))
     async with winner.session() as conn:
         await conn.execute("SELECT pg_reload_conf()")
-        assert await promotion_queries.promote(conn, timeout=10) == 4
+        assert await promotion_queries.promote(conn, timeout=LIMIT_S) == 4
         with pytest.raises(Refused, match="recovery is not in progress"):
-            await promotion_queries.promote(conn, timeout=10)
+            await promotion_queries.promote(conn, timeout=LIMIT_S)
     follower.set_role(conf_format.Role(upstream=follower.upstream(winner)))
     async with follower.session() as conn:
         await conn.execute("SELECT pg_reload_conf()")

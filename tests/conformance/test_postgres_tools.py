@@ -5,7 +5,6 @@ import os
 import shutil
 import signal
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -20,18 +19,13 @@ from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.core.errors import Refused, Unavailable
 from tests.cluster.servers import bin_dir_of
 from tests.conformance import pg as fixture
-from tests.conformance.pg import Pg, Servers, eventually, servers_of
+from tests.conformance.pg import Pg, Servers, eventually
 from tests.conformance.refusals import refused
+from tests.waiting import LIMIT_S
 
 pytestmark = pytest.mark.postgresql(15, 18)
 
 EMBEDDED = bin_dir_of(18)
-
-
-@pytest.fixture
-def servers(bin_dir: Path) -> Iterator[Servers]:
-    with servers_of(bin_dir) as servers:
-        yield servers
 
 
 def fake_install(folder: Path, version: str, *missing: str) -> Path:
@@ -160,6 +154,7 @@ async def test_basebackup_and_its_failures(servers: Servers) -> None:
             await tools.basebackup(bin_dir, Path("/root/clone"), source, owner=owner)
 
 
+@pytest.mark.timing
 async def test_basebackup_of_a_frozen_server_is_bounded(servers: Servers) -> None:
     primary = await servers.primary("a")
     primary.signal_all(signal.SIGSTOP)
@@ -197,9 +192,13 @@ async def test_a_clone_ends_with_the_agent_that_made_it(servers: Servers) -> Non
     try:
 
         async def tool() -> int:
-            return next(iter(fixture.descendants(agent.pid)), 0)
+            pids = fixture.descendants(agent.pid)
+            return next(
+                (p for p in pids if "pg_basebackup" in Path(f"/proc/{p}/comm").read_text()), 0
+            )
 
-        pid = await eventually("pg_basebackup runs", tool)
+        pid = await eventually("pg_basebackup runs", tool, ignoring=OSError)
+        os.kill(pid, signal.SIGSTOP)  # Otherwise its connect_timeout would end it, too.
     finally:
         agent.kill()
         await agent.wait()
@@ -210,8 +209,7 @@ async def test_a_clone_ends_with_the_agent_that_made_it(servers: Servers) -> Non
         except FileNotFoundError:
             return True
 
-    # Left alone it would give up after its connect_timeout of 3 s.
-    await eventually("pg_basebackup is gone", gone, timeout=1.5)
+    await eventually("pg_basebackup is gone", gone)
 
 
 async def diverged(servers: Servers) -> tuple[Pg, Pg]:
@@ -227,7 +225,7 @@ async def diverged(servers: Servers) -> tuple[Pg, Pg]:
     async with new.session() as conn:
         await conn.execute("SELECT pg_reload_conf()")
         await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn))
-        assert await promotion_queries.promote(conn, timeout=10) == 2
+        assert await promotion_queries.promote(conn, timeout=LIMIT_S) == 2
     await old.execute("INSERT INTO t VALUES ('old')")
     await new.execute("INSERT INTO t VALUES ('new')")
     return old, new
@@ -253,7 +251,7 @@ async def test_rewind_of_a_diverged_primary(servers: Servers, ending: int) -> No
         assert not await rewind()
     os.kill(await checkpointer(new), signal.SIGCONT)
     async with new.session() as conn:
-        await promotion_queries.checkpoint(conn, timeout=10)
+        await promotion_queries.checkpoint(conn, timeout=LIMIT_S)
     assert await rewind()
     await servers.start_standby(old, new)
     assert await old.execute("SELECT who FROM t") == [("new",)]

@@ -16,10 +16,9 @@ from pgregent.adapters.postgres import promotion, sql
 from pgregent.adapters.postgres.postmaster import children_titled
 from pgregent.adapters.postgres.process import progress, tools
 from pgregent.core.errors import Unavailable
-from tests.conformance.test_liveness import primary, run
-from tests.conformance.test_settings import Members, members
-
-__all__ = ["members"]
+from tests.conformance.members import Members, run
+from tests.conformance.test_liveness import primary
+from tests.waiting import LIMIT_S
 
 
 @pytest.fixture(autouse=True)
@@ -44,7 +43,9 @@ async def test_a_slow_checkpoint_outlasts_the_limit(members: Members) -> None:
         await asyncio.wait({waiting})
 
 
-@pytest.mark.parametrize("limit", [{"stop_timeout": 1.0}, {"stop_timeout": 99, "stop_limit": 0.5}])
+@pytest.mark.parametrize(
+    "limit", [{"stop_timeout": 1.0}, {"stop_timeout": 3600, "stop_limit": 0.5}]
+)
 async def test_a_shutdown_is_killed_without_progress_or_at_the_operators_limit(
     members: Members, limit: dict[str, float]
 ) -> None:
@@ -52,14 +53,15 @@ async def test_a_shutdown_is_killed_without_progress_or_at_the_operators_limit(
     server.config = replace(server.config, **limit)
     (checkpointer,) = children_titled(server.processes()[1] or 0, b"postgres: n1: checkpointer")
     os.kill(checkpointer, signal.SIGSTOP)
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(LIMIT_S):
         await server.stop(immediate=False)
     assert not (await server.observe()).clean
 
 
-def writing(chunk_bytes: int) -> list[str]:
-    """The arguments with which Python prints nothing for 1.5 s, and writes chunks meanwhile."""
-    loop = f"for _ in range(150): time.sleep(0.01); file.write(bytes({chunk_bytes}))"
+def writing(chunk_bytes: int, seconds: float = 1.5) -> list[str]:
+    """The arguments with which Python prints nothing, and writes chunks for so long."""
+    chunks = round(100 * seconds)
+    loop = f"for _ in range({chunks}): time.sleep(0.01); file.write(bytes({chunk_bytes}))"
     return ["-S", "-c", f"import time; file = open('/dev/null', 'wb', 0)\n{loop}"]
 
 
@@ -69,11 +71,13 @@ async def test_a_busy_walsender_does_not_hide_a_checkpoint_that_hangs(
     monkeypatch.setattr(promotion, "CHECKPOINT_IDLE_TIMEOUT", 0.4)
     monkeypatch.setattr(promotion.promotion_queries, "checkpoint", hang)
     conn: Any = None
-    with await titled("walsender", writing(100)) as walsender:
-        with pytest.raises(Unavailable):
-            await promotion.checkpoint(conn, os.getpid())
-        assert walsender.poll() is None
-        walsender.kill()
+    with await titled("walsender", writing(100, seconds=3600)) as walsender:
+        try:
+            with pytest.raises(Unavailable):
+                await promotion.checkpoint(conn, os.getpid())
+            assert walsender.poll() is None
+        finally:
+            walsender.kill()
 
 
 async def hang(*_: object, **__: object) -> None:
@@ -86,6 +90,7 @@ async def titled(title: str, arguments: list[str]) -> subprocess.Popen[bytes]:
     return await asyncio.to_thread(partial(subprocess.Popen, argv, executable=sys.executable))
 
 
+@pytest.mark.timing
 async def test_a_silent_program_is_killed_only_if_it_does_not_work() -> None:
     works, hangs = await asyncio.gather(
         tools.run([sys.executable, *writing(1)], owner=None, timeout=60, idle=0.7),
@@ -107,6 +112,7 @@ RESTORING = ["-S", "-c", f"import os\nfor _ in range(10): os.system({RESTORE!r})
         pytest.param("waiting for", RESTORING, False, id="restoring a segment again"),
     ],
 )
+@pytest.mark.timing
 async def test_only_the_work_on_a_record_is_progress_within_a_segment(
     state: str, work: list[str], is_progress: bool
 ) -> None:

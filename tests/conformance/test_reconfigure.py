@@ -1,33 +1,16 @@
 """Changing parameters and pg_hba.conf of a running server."""
 
-import asyncio
-from collections.abc import AsyncIterator
 from dataclasses import replace
-from pathlib import Path
-
-import pytest
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
 from tests.conformance import pg
-from tests.conformance.test_settings import SMALL, Members, shown
-from tests.conformance.trio import end
+from tests.conformance.members import SMALL, Members, shown
 
 CLIENT = sql.Credentials("client", "c")
 HBA = ("host all all 127.0.0.1/32 scram-sha-256", "host replication all all scram-sha-256")
 OTHER_HBA = (*HBA, "host all all ::1/128 scram-sha-256")
-
-
-@pytest.fixture
-async def members(bin_dir: Path) -> AsyncIterator[Members]:
-    owner = (await asyncio.to_thread(pg.template_of, bin_dir))[2]
-    with pg.folder(owner) as root:
-        made = Members(root, bin_dir)
-        try:
-            yield made
-        finally:
-            await asyncio.gather(*(end(server) for server in made.made))
 
 
 async def reconfigure(server: LocalServer, **parameters: str) -> None:

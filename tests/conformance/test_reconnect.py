@@ -30,7 +30,8 @@ from tests.conformance import beating_peer, etcd_servers, zookeeper_servers
 from tests.conformance import test_dcs_etcd as etcd
 from tests.conformance import test_dcs_zookeeper as zookeeper
 from tests.conformance.dcs_faults import read_when_back
-from tests.conformance.test_peers import KEY, Node, open_sockets, until
+from tests.conformance.test_peers import KEY, Node, open_sockets
+from tests.waiting import eventually
 
 PORT = 8008
 BEFORE_REDIALING = "7fdf951"
@@ -122,6 +123,7 @@ async def beating(
 
 
 @pytest.mark.needs("root", "namespaces", "git")
+@pytest.mark.timing
 async def test_peers_and_the_gate_are_heard_soon_after_a_blackout(net: Net, tmp_path: Path) -> None:
     places = {"gate": ("here", 1), "n1": ("here", 2), "n2": ("there", 3), "n3": ("there", 4)}
     earlier = releases.source_of(BEFORE_REDIALING, tmp_path)
@@ -136,10 +138,12 @@ async def test_peers_and_the_gate_are_heard_soon_after_a_blackout(net: Net, tmp_
             here = all(peer.has_heard("n2", "n3", since=since) for peer in (gate, one))
             return here and all(peer.has_heard("n1", since=since) for peer in (two, three))
 
-        await until(all_heard, "all are connected", 60)
+        await eventually("all are connected", all_heard)
         ended = await black_out(net)
-        await until(lambda: all_heard(ended), "all are heard again", SOON_S)
-        await until(lambda: all_heard(ended + 1.0), "the old connections are closed")
+        await eventually(
+            "all are heard again", lambda: all_heard(ended), timeout=SOON_S, every=0.01
+        )
+        await eventually("the old connections are closed", lambda: all_heard(ended + 1.0))
         for peer in (gate, one, two, three):
             assert not {"PEER_CLOSED", "PEER_LEFT"} & set(peer.evidence)
             assert all(beats == sorted(beats) for beats in peer.beats.values())
@@ -168,8 +172,11 @@ class Accepted:
 
 
 @pytest.fixture
-async def dialer() -> AsyncIterator[tuple[Node, list[Accepted]]]:
-    """n1, and its connections to a peer that answers hellos only when the test says so."""
+async def dialer(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[tuple[Node, list[Accepted]]]:
+    """n1, and its connections to a peer that answers hellos only when the test says so. No time
+    limit ends a connection, so only redialing can open another."""
+    for name in ("CONNECT_S", "HANDSHAKE_S", "PEER_SILENCE_S"):
+        monkeypatch.setattr(channel, name, 3600.0)
     accepted: list[Accepted] = []
 
     async def accept(request: web.Request) -> web.WebSocketResponse:
@@ -196,11 +203,11 @@ async def test_a_reset_that_overtakes_the_welcome_is_no_crash(
     dialer: tuple[Node, list[Accepted]],
 ) -> None:
     node, accepted = dialer
-    await until(lambda: accepted, "n1 dials")
+    await eventually("n1 dials", lambda: accepted)
     await accepted[0].welcome(b"old")
-    await until(lambda: accepted[1:], "n1 dials again after a silence", SOON_S)
+    await eventually("n1 dials again after a silence", lambda: accepted[1:])
     accepted[0].reset()
-    await until(node.closed, "n1 sees the reset")
+    await eventually("n1 sees the reset", node.closed)
     assert node.closed() == [("n2", Evidence.LOCAL)]
 
 
@@ -209,13 +216,13 @@ async def test_a_reset_after_a_long_silence_is_no_crash(
 ) -> None:
     """The peer has given up on the connection a moment before this agent would."""
     node, accepted = dialer
-    await until(lambda: accepted, "n1 dials")
+    await eventually("n1 dials", lambda: accepted)
     await accepted[0].welcome(b"last")
-    await until(lambda: node.payloads("n2"), "n1 is connected")
+    await eventually("n1 is connected", lambda: node.payloads("n2"))
     (link,) = node.channel._links.values()
     link.received_at -= channel.PEER_SILENCE_S - 1
     accepted[0].reset()
-    await until(node.closed, "n1 sees the reset")
+    await eventually("n1 sees the reset", node.closed)
     assert node.closed()[0][1] is not Evidence.PEER_CLOSED
 
 
@@ -224,12 +231,12 @@ async def test_a_late_welcome_delivers_nothing_and_is_not_hung_up_on(
 ) -> None:
     """The peer may have kept that connection, and would take its end for a crash."""
     node, accepted = dialer
-    await until(lambda: accepted[1:], "n1 sends another hello", SOON_S)
+    await eventually("n1 sends another hello", lambda: accepted[1:])
     await accepted[-1].welcome(b"newer")
-    await until(lambda: node.payloads("n2"), "n1 uses the newer connection")
+    await eventually("n1 uses the newer connection", lambda: node.payloads("n2"))
     count = len(accepted)
     await accepted[0].welcome(b"stale")
-    await until(lambda: accepted[count:], "n1 dials again after a silence")
+    await eventually("n1 dials again after a silence", lambda: accepted[count:])
     assert node.payloads("n2") == [b"newer"]
     assert not accepted[0].ended
 
@@ -246,10 +253,10 @@ async def test_redialing_does_not_repeat_the_last_heartbeat_of_a_stalled_agent(
         two.channel.publish(b"last")
         two.know(n1=1)
         one.know(n2=two.port)
-        await until(lambda: len(one.closed()) >= 3, "n1 replaces its silent connections")
+        await eventually("n1 replaces its silent connections", lambda: len(one.closed()) >= 3)
         assert one.payloads("n2") == [b"last"]
         two.channel.publish(b"next")
-        await until(lambda: one.payloads("n2") == [b"last", b"next"], "n2 is heard again")
+        await eventually("n2 is heard again", lambda: one.payloads("n2") == [b"last", b"next"])
     finally:
         await asyncio.gather(one.stop(), two.stop())
 
@@ -263,9 +270,9 @@ async def test_an_address_that_changes_as_the_welcome_arrives_is_dialed(
         moved.know(n1=1)
         moved.channel.publish(b"moved")
         monkeypatch.setattr(auth, "check_welcome", lambda *_: node.know(n2=moved.port))
-        await until(lambda: accepted, "n1 dials")
+        await eventually("n1 dials", lambda: accepted)
         await accepted[0].welcome(b"old")
-        await until(lambda: b"moved" in node.payloads("n2"), "n1 dials the new address", SOON_S)
+        await eventually("n1 dials the new address", lambda: b"moved" in node.payloads("n2"))
     finally:
         await moved.stop()
 
@@ -290,6 +297,7 @@ async def test_attempts_on_a_frozen_peer_overlap_and_end(monkeypatch: pytest.Mon
 
 
 @pytest.mark.needs("root", "namespaces")
+@pytest.mark.timing
 async def test_a_probe_waits_for_a_distant_member(net: Net) -> None:
     async def postgres(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(1)
@@ -304,7 +312,7 @@ async def test_a_probe_waits_for_a_distant_member(net: Net) -> None:
         try:
             two.know(n1=1)
             one.channel.set_peers({"n2": (address, PORT)})
-            await until(lambda: one.connected("n2"), "the agents connect")
+            await eventually("the agents connect", lambda: one.connected("n2"))
             user = sql.Credentials("postgres", "")
             assert await probe(sql.Server(address, 5432), user) is Answer.ANSWERED
             assert await probe(sql.Server(address, 5433), user) is Answer.REFUSED
@@ -380,13 +388,14 @@ async def test_the_server_on_this_host_is_used_whenever_it_works(
             changes = dcs.watch(etcd.KEY)
             await anext(changes)
             passing.set()
-            await until(is_local, "the client returns")
+            await eventually("the client returns", is_local)
             await etcd.next_of(changes)
             assert isinstance(await dcs.cas(etcd.KEY, 0, b"x"), CasDone)
-            await etcd.next_of(changes, SOON_S)
+            await etcd.next_of(changes)
 
 
 @pytest.mark.needs("etcd")
+@pytest.mark.timing
 async def test_a_server_that_lost_the_first_requests_is_used_soon() -> None:
     """As an etcd member does while it has no leader."""
     with etcd_servers.running() as server:
@@ -438,6 +447,7 @@ async def test_a_token_outlives_its_connection_but_not_a_restore() -> None:
 
 
 @pytest.mark.needs("zookeeper")
+@pytest.mark.timing
 async def test_a_call_of_many_round_trips_succeeds_on_a_long_link() -> None:
     server, key = zookeeper_servers.shared(), "/a/b/c/d/e"
     async with zookeeper.client(server.host) as near:

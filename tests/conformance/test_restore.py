@@ -24,10 +24,7 @@ from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from tests.conformance import pg
 from tests.conformance.refusals import refused
 from tests.conformance.restores import ROWS, Site
-from tests.conformance.test_from_backup import servers
 from tests.conformance.test_wal_archive import write_program
-
-__all__ = ["servers"]
 
 REPLICATOR = sql.Credentials("replicator", "the new one")
 embedded = pytest.mark.postgresql(18)
@@ -276,16 +273,10 @@ async def test_a_restore_harms_nothing_on_the_member(
     hanging = ReplicaMethod("mine", ("sh", "-c", f"sleep 60 & echo $! > {pid_file}; wait"), False)
     cluster.config = replace(config, restoration=BackupBootstrap(hanging, {}, False))
     task = asyncio.create_task(cluster.prepare(backups=(), method="mine"))
-
-    async def started() -> str:
-        return pid_file.read_text().strip() if pid_file.exists() else ""
-
-    pid = await pg.eventually("the command runs", started)
+    pid = await pg.eventually(
+        "the command runs", lambda: pid_file.read_text().strip() if pid_file.exists() else ""
+    )
     task.cancel()
     await asyncio.wait({task})
-
-    async def is_killed() -> bool:
-        return not os.path.exists(f"/proc/{pid}/exe")
-
-    await pg.eventually("its child is killed", is_killed)
+    await pg.eventually("its child is killed", lambda: not os.path.exists(f"/proc/{pid}/exe"))
     assert not cluster.leftovers()

@@ -6,29 +6,18 @@ from dataclasses import replace
 from pathlib import Path
 from typing import LiteralString
 
-from pgregent.adapters.postgres import conf_format, sql
+from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Position
 from tests.conformance import pg
+from tests.conformance.members import NOBODY, SMALL, Members, run, shown, upstream
 from tests.conformance.refusals import refused
-from tests.conformance.test_settings import NOBODY, SMALL, Members, members, shown, upstream
 from tests.conformance.trio import any_of, label
 
-__all__ = ["members"]
-
 NO_SLOTS: dict[str, object] = {"dcs": {"postgresql": {"use_slots": False}}}
-
-
-async def run(server: LocalServer, *commands: LiteralString) -> None:
-    conn = await sql.connect(sql.Server("127.0.0.1", server.config.port), pg.ADMIN, timeout=5)
-    try:
-        for command in commands:
-            await conn.execute(command)
-    finally:
-        await sql.close(conn)
 
 
 async def rows(server: LocalServer) -> list[object]:
@@ -184,11 +173,7 @@ async def archived(server: LocalServer, archive: Path, at: Position) -> str:
     """Wait until the segment with this position is in the archive; returns its name."""
     number = at.lsn // 16777216
     name = f"{at.timeline:08X}{number // 256:08X}{number % 256:08X}"
-
-    async def there() -> bool:
-        return (archive / name).exists()
-
-    await pg.eventually(f"{server.config.name} archives {name}", there)
+    await pg.eventually(f"{server.config.name} archives {name}", (archive / name).exists)
     return name
 
 

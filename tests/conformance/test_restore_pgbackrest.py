@@ -9,12 +9,10 @@ import pytest
 from pgregent.adapters.postgres.restore import workspace
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from tests.conformance import pg
+from tests.conformance.members import SMALL, Members
 from tests.conformance.restores import ROWS, Site
-from tests.conformance.test_settings import SMALL, Members, members
 
 pytestmark = pytest.mark.needs("pgbackrest")
-
-__all__ = ["members"]
 
 
 async def test_pgbackrest_restores_and_then_finds_the_new_timeline(members: Members) -> None:
@@ -64,7 +62,7 @@ async def test_pgbackrest_restores_and_then_finds_the_new_timeline(members: Memb
         await server.observe()
         return len(list(root.glob("repo/archive/main/*/*.history"))) == 10
 
-    await pg.eventually("the agent archives the placeholders", has_placeholders, timeout=60)
+    await pg.eventually("the agent archives the placeholders", has_placeholders)
     side = (f"--pg1-path={root}/side", f"--tablespace-map-all={root}/side-space", "--no-delta")
     await site.run(*call, *side, "restore")
     assert await site.query(root / "side", ROWS) == "1 2 10"

@@ -8,7 +8,6 @@ import asyncio
 import os
 import pwd
 import signal
-from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -26,21 +25,16 @@ from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
 from pgregent.adapters.postgres.wal.segment_files import NewSegment
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg as fixture
-from tests.conformance.pg import Pg, Servers, eventually, servers_of, streams
+from tests.conformance.pg import Pg, Servers, eventually, streams
 from tests.conformance.refusals import refused
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.trio import end
+from tests.waiting import LIMIT_S
 
 pytestmark = [pytest.mark.postgresql(14, 18), pytest.mark.every_version]
 
 MESSAGE = 0x20000
 """Bytes: a walsender sends no more at once, and a walreceiver may be stopped after each."""
-
-
-@pytest.fixture
-def servers(bin_dir: Path) -> Iterator[Servers]:
-    with servers_of(bin_dir) as servers:
-        yield servers
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +78,7 @@ class Pair:
         """Rewind without checking the source's timeline first."""
         os.kill(self.checkpointer, signal.SIGCONT)
         async with self.primary.session() as conn:
-            await promotion_queries.checkpoint(conn, timeout=10)
+            await promotion_queries.checkpoint(conn, timeout=LIMIT_S)
         source = self.standby.upstream(self.primary)
         data, owner = self.standby.data_dir, self.servers.owner
         return await run_pg_rewind(self.servers.bin_dir, data, source, owner)
@@ -146,7 +140,7 @@ async def forked(servers: Servers) -> Pair:
     assert isinstance(checkpointer, int)
     os.kill(checkpointer, signal.SIGSTOP)
     async with new.session() as conn:
-        assert await promotion_queries.promote(conn, timeout=10) == 2
+        assert await promotion_queries.promote(conn, timeout=LIMIT_S) == 2
     await new.execute("INSERT INTO t VALUES ('new')")
     return Pair(servers, new, late, checkpointer)
 
@@ -160,12 +154,10 @@ async def test_a_standby_on_the_timeline_of_its_source_gets_no_records_of_its_ow
     before = pair.control()
     monkeypatch.setattr("pgregent.adapters.postgres.datadir.rewind.WARN_EVERY", 0.05)
     rewinding = asyncio.create_task(replace(pair, checkpointer=os.getpid()).rewind())
-
-    async def warns_again() -> bool:
-        return caplog.text.count("checkpoint on b") > 1
-
     try:
-        await eventually("it warns of the frozen checkpointer", warns_again)
+        await eventually(
+            "it warns of the frozen checkpointer", lambda: caplog.text.count("checkpoint on b") > 1
+        )
     finally:
         os.kill(pair.checkpointer, signal.SIGCONT)
         await rewinding
@@ -202,7 +194,7 @@ async def test_recovery_after_a_rewind_has_the_wal_that_its_source_has_removed(
     old = await servers.standby("a", first, **settings)
     first.stop()
     async with old.session() as conn:
-        assert await promotion_queries.promote(conn, timeout=10) == 2
+        assert await promotion_queries.promote(conn, timeout=LIMIT_S) == 2
     await old.execute("CREATE TABLE t (who text)")
     new = await servers.standby("b", old, wal_keep_size=0)
     await old.execute("CREATE TABLE many AS SELECT n FROM generate_series(1, 10000) n")
@@ -225,7 +217,7 @@ async def test_recovery_after_a_rewind_has_the_wal_that_its_source_has_removed(
         await eventually("sealed", lambda: status_queries.is_walreceiver_gone(conn))
         await old.execute("INSERT INTO t VALUES ('lost')")
         old.stop(signal.SIGKILL)
-        assert await promotion_queries.promote(conn, timeout=10) == 3
+        assert await promotion_queries.promote(conn, timeout=LIMIT_S) == 3
     await new.execute("CHECKPOINT")
     await new.execute("SELECT pg_create_physical_replication_slot('a', true)")
     for _ in range(2):

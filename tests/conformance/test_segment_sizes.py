@@ -40,11 +40,11 @@ from pgregent.adapters.postgres.wal.timelines import (
 from pgregent.core.errors import Refused
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING, ARCHIVE_GAP
 from tests.conformance import pg
+from tests.conformance.members import shown
 from tests.conformance.refusals import refused
 from tests.conformance.segments import fake_data_dir
 from tests.conformance.test_archiving import promote, switch_wal
 from tests.conformance.test_clone import NOBODY, configure, directory, follow, member, session
-from tests.conformance.test_settings import shown
 from tests.conformance.trio import RealTrio, any_of, real_trio
 
 MB = 1 << 20
@@ -126,7 +126,6 @@ async def trio(
     """Members that create a cluster with such segments, and do not use initdb's postgresql.conf."""
     monkeypatch.setattr(completeness, "PASS_EVERY", 0.1)
     async with real_trio(bin_dir) as made:
-        assert isinstance(made, RealTrio)
         options = ("--no-sync", f"--wal-segsize={size // MB}")
         for server in (member(made, "n1"), member(made, "n2")):
             server.config = replace(server.config, initdb=options, custom_conf=b"")
@@ -218,7 +217,7 @@ async def test_a_new_primary_archives_what_the_old_one_had_not(
         at = await shown(n2, "SELECT slot_name, restart_lsn::text FROM pg_replication_slots")
         return at == [(ARCHIVE_SLOT, after)]
 
-    await pg.eventually("the slot follows the archiver", slot_follows, timeout=30)
+    await pg.eventually("the slot follows the archiver", slot_follows)
     assert "has removed WAL" not in caplog.text
     (archive / "down").touch()
     there, lacking = await switch_wal(n1), await switch_wal(n1)

@@ -29,20 +29,10 @@ from pgregent.config.schema import AgentConfig, Credentials
 from pgregent.core.errors import Refused, Unavailable
 from tests.api.certificates import Authority
 from tests.conformance import pg
+from tests.conformance.members import NOBODY, SMALL, Members, run, shown, streams, upstream
 from tests.conformance.refusals import refused
-from tests.conformance.test_settings import (
-    NOBODY,
-    SMALL,
-    Members,
-    members,
-    shown,
-    streams,
-    upstream,
-)
 from tests.conformance.trio import label
 from tests.ports import free_port
-
-__all__ = ["members"]
 
 HBA = ["host all all 127.0.0.1/32 scram-sha-256", "host replication all all scram-sha-256"]
 ME = pwd.getpwuid(os.geteuid()).pw_name
@@ -52,12 +42,6 @@ async def values(server: LocalServer) -> dict[str, str]:
     """All of its parameters."""
     query: LiteralString = "SELECT name, current_setting(name) FROM pg_settings"
     return {str(name): str(value) for name, value in await shown(server, query)}
-
-
-async def run(server: LocalServer, command: LiteralString) -> None:
-    address = sql.Server("127.0.0.1", server.config.port)
-    async with sql.session(address, pg.ADMIN, timeout=5) as conn:
-        await conn.execute(command)
 
 
 async def test_pg_ident_maps_users(members: Members) -> None:

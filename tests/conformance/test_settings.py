@@ -5,108 +5,20 @@ import os
 import signal
 import stat
 import time
-from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
 from typing import LiteralString
 
 import pytest
-import yaml
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.datadir import roles
-from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.agent import settings as agent_settings
-from pgregent.agent.settings import build_server_config, load_custom_conf
-from pgregent.config.load import check_config
-from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Unavailable
-from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.core.types.observation import PgState
-from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
-from tests.conformance.trio import SERVERS_END_AFTER, end, label
-from tests.ports import free_port
-
-NOBODY = placeholder_names()
-SMALL = {
-    "fsync": "off",
-    "shared_buffers": "16MB",
-    "max_wal_size": "256MB",
-    "unix_socket_directories": "",
-}
-
-
-class Members:
-    """Servers as the agents of a cluster would run them; nothing runs at first."""
-
-    def __init__(self, root: Path, bin_dir: Path) -> None:
-        self.bin_dir, self.template, self.owner = pg.template_of(bin_dir)
-        self.root = root
-        self.made: list[LocalServer] = []
-        self.configs: dict[str, AgentConfig] = {}
-        self.deadline = time.clock_gettime(time.CLOCK_BOOTTIME) + SERVERS_END_AFTER
-
-    async def add(
-        self,
-        name: str,
-        *,
-        postgresql: dict[str, object] | None = None,
-        bootstrap: dict[str, object] | None = None,
-    ) -> LocalServer:
-        """Add a member with these configuration sections, and start its guard."""
-        place = self.root / name
-        for folder in (place, place / "log"):
-            folder.mkdir(mode=0o711)
-            if self.owner is not None:
-                os.chown(folder, self.owner.uid, self.owner.gid)
-        (place / "data.pgregent").mkdir(mode=0o711)
-        content = {
-            "scope": "demo",
-            "name": name,
-            "restapi": {"listen": "127.0.0.1:1"},
-            "local": {"path": str(self.root / "dcs.sqlite")},
-            "bootstrap": bootstrap or {},
-            "postgresql": {
-                "listen": f"127.0.0.1:{free_port()}",
-                "data_dir": str(place / "data"),
-                "authentication": {
-                    "superuser": {"username": pg.SUPERUSER, "password": pg.PASSWORD},
-                    "replication": {"username": "replicator", "password": "r'e p"},
-                },
-                "parameters": SMALL,
-                **(postgresql or {}),
-            },
-        }
-        config, found = check_config(yaml.safe_dump(content), {})
-        assert config is not None, found
-        self.configs[name] = config
-        server = LocalServer(
-            build_server_config(
-                config, config.bootstrap.dcs, self.bin_dir, load_custom_conf(config)
-            ),
-            lambda path, size: None,
-        )
-        self.made.append(server)
-        await server.open(lambda why: None)
-        return server
-
-    async def start_primary(self, server: LocalServer) -> None:
-        pg.copy_tree(self.template, server.config.data_dir)
-        roles.request_creation(server.config.data_dir, self.owner)
-        await server.start("", "", None, False, self.deadline)
-        await server.ensure_roles()
-
-    async def start_standby(self, server: LocalServer, of: LocalServer) -> None:
-        """Clone it and wait until it streams."""
-        await server.clone(upstream(of))
-        await self.restart_standby(server, of)
-
-    async def restart_standby(self, server: LocalServer, of: LocalServer) -> None:
-        """Start it and wait until it streams."""
-        await server.start(label(server.config.name), NOBODY, upstream(of), True, self.deadline)
-        await streams(server)
+from tests.conformance.members import SMALL, Members, shown, upstream
+from tests.waiting import LIMIT_S
 
 
 async def test_a_server_started_as_a_primary_is_closed_to_clients_until_it_admits_them(
@@ -131,36 +43,6 @@ async def test_a_server_started_as_a_primary_is_closed_to_clients_until_it_admit
         await sql.connect(address, client, timeout=5)
     await server.admit()
     await sql.close(await sql.connect(address, client, timeout=5))
-
-
-def upstream(of: LocalServer) -> Upstream:
-    return Upstream(of.config.name, "127.0.0.1", of.config.port)
-
-
-async def streams(server: LocalServer) -> None:
-    async def now() -> bool:
-        return (await server.observe()).streaming
-
-    await pg.eventually(f"{server.config.name} streams", now)
-
-
-async def shown(server: LocalServer, query: LiteralString) -> list[tuple[object, ...]]:
-    conn = await sql.connect(sql.Server("127.0.0.1", server.config.port), pg.ADMIN, timeout=5)
-    try:
-        return [tuple(row.values()) for row in await (await conn.execute(query)).fetchall()]
-    finally:
-        await sql.close(conn)
-
-
-@pytest.fixture
-async def members(bin_dir: Path) -> AsyncIterator[Members]:
-    owner = (await asyncio.to_thread(pg.template_of, bin_dir))[2]
-    with pg.folder(owner) as root:
-        made = Members(root, bin_dir)
-        try:
-            yield made
-        finally:
-            await asyncio.gather(*(end(server) for server in made.made))
 
 
 async def test_without_slots_a_standby_streams_and_none_is_kept(members: Members) -> None:
@@ -212,7 +94,8 @@ async def test_standby_lowers_a_setting_only_after_its_primary(members: Members)
 
 async def test_a_hanging_stop_becomes_an_immediate_shutdown(members: Members) -> None:
     """As when a restart takes long: a standby that does not answer holds a fast shutdown up."""
-    n1, n2 = await members.add("n1"), await members.add("n2")
+    endless = {"parameters": {**SMALL, "wal_sender_timeout": 0}, "pg_ctl_timeout": 3600}
+    n1, n2 = await members.add("n1", postgresql=endless), await members.add("n2")
     await members.start_primary(n1)
     await n1.keep_slots(("n2",))
     await members.start_standby(n2, n1)
@@ -222,17 +105,14 @@ async def test_a_hanging_stop_becomes_an_immediate_shutdown(members: Members) ->
     try:
         log = n1.config.log_file
         fast = asyncio.create_task(n1.stop(False))
-
-        async def begun() -> bool:
-            return "received fast shutdown request" in log.read_text()
-
-        await pg.eventually("it shuts down", begun)
+        await pg.eventually(
+            "it shuts down", lambda: "received fast shutdown request" in log.read_text()
+        )
         done, _ = await asyncio.wait({fast}, timeout=1.0)
         assert not done, "nothing held it up"
         fast.cancel()
-        began = time.monotonic()
-        await n1.stop(True)
-        assert time.monotonic() - began < 5.0, "it waited for the standby"
+        async with asyncio.timeout(LIMIT_S):
+            await n1.stop(True)
         assert (await n1.observe()).state is PgState.STOPPED
     finally:
         os.kill(receiver, signal.SIGCONT)

@@ -4,8 +4,6 @@ import asyncio
 import os
 import signal
 import subprocess
-import time
-from collections.abc import AsyncGenerator
 from dataclasses import replace
 from pathlib import Path
 
@@ -23,14 +21,8 @@ from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState
 from tests.conformance import pg
 from tests.conformance.test_clone import NOBODY, configure, directory, follow, member, session
-from tests.conformance.trio import RealTrio, real_trio
-
-
-@pytest.fixture
-async def trio(bin_dir: Path) -> AsyncGenerator[RealTrio]:
-    async with real_trio(bin_dir) as made:
-        assert isinstance(made, RealTrio)
-        yield made
+from tests.conformance.trio import RealTrio
+from tests.waiting import LIMIT_S
 
 
 def unarchived(data_dir: Path) -> set[str]:
@@ -39,22 +31,18 @@ def unarchived(data_dir: Path) -> set[str]:
 
 async def test_it_does_not_wait_for_an_archive_command_that_hangs(trio: RealTrio) -> None:
     n1 = member(trio, "n1")
-    configure(n1, {"archive_mode": "on", "archive_command": "sleep 100; false %f"})
+    configure(n1, {"archive_mode": "on", "archive_command": "sleep 3600; false %f"})
+    n1.config = replace(n1.config, stop_timeout=3600)
     await trio.make_primary("n1")
     conn = await session(trio, "n1")
     await conn.execute("SELECT pg_switch_wal()")
     archiving = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'archiver'"
     row = await (await conn.execute(archiving)).fetchone()
     assert row is not None
-
-    async def hangs() -> bool:
-        return bool(pg.descendants(row["pid"]))
-
-    await pg.eventually("the command runs", hangs)
+    await pg.eventually("the command runs", lambda: bool(pg.descendants(row["pid"])))
     await sql.close(conn)
-    began = time.monotonic()
-    await n1.stop(False)
-    assert time.monotonic() - began < 5
+    async with asyncio.timeout(LIMIT_S):
+        await n1.stop(False)
     assert controldata(n1.config.bin_dir, n1.config.data_dir).state == "shut down"
     assert len(unarchived(n1.config.data_dir)) >= 1
 
@@ -65,6 +53,7 @@ async def test_a_handover_waits_for_the_walsenders_but_not_for_the_postmasters_e
 ) -> None:
     n1, exits = member(trio, "n1"), list[str]()
     configure(n1, {"logging_collector": "on"})
+    n1.config = replace(n1.config, stop_timeout=3600)
     await n1.open(lambda why, **_: exits.append(why))
     await trio.make_primary("n1")
     postmaster = n1.processes()[1]
@@ -77,27 +66,27 @@ async def test_a_handover_waits_for_the_walsenders_but_not_for_the_postmasters_e
         async def streams() -> bool:
             return any(sender.streaming for sender in (await n1.observe()).walsenders)
 
-        async def has_checkpoint() -> bool:
-            return not children_titled(postmaster, b"postgres: n1: checkpointer")
-
         await pg.eventually("it streams", streams)
         stopping = asyncio.create_task(n1.stop(False, hands_over=True))
-        await pg.eventually("the shutdown checkpoint is written", has_checkpoint)
+        await pg.eventually(
+            "the shutdown checkpoint is written",
+            lambda: not children_titled(postmaster, b"postgres: n1: checkpointer"),
+        )
         assert not (await asyncio.wait({stopping}, timeout=0.1))[0]
         if lease_ends:
-            await n1.set_deadline(now(), 60.0)
+            await n1.set_deadline(now(), 3600.0)
             await n1.suspend_at(now())
         else:
             os.kill(postmaster, signal.SIGSTOP)
         os.kill(silent.info.backend_pid, signal.SIGKILL if lease_ends else signal.SIGTERM)
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(LIMIT_S):
             await stopping
     assert (await n1.observe()).checkpoint_lsn
     starting = asyncio.create_task(n1.start("", NOBODY, None, True, None))
     if not lease_ends:
         assert not (await asyncio.wait({starting}, timeout=0.3))[0]
         os.kill(postmaster, signal.SIGCONT)
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(LIMIT_S):
         await starting
     assert (await n1.observe()).state is PgState.STANDBY and not exits
 
@@ -143,7 +132,7 @@ def restart_manually(server: LocalServer) -> int:
         group=None if owner is None else owner.gid,
         extra_groups=None if owner is None else [],
         stdout=subprocess.DEVNULL,
-        timeout=60,
+        timeout=LIMIT_S,
     )
     return int((config.data_dir / "postmaster.pid").read_text().splitlines()[0])
 
@@ -200,9 +189,5 @@ async def test_what_a_primary_had_not_archived_is_archived_by_the_standby_that_i
     await n2.keep_slots(("n1",))
     (archive / "works").touch()
     await follow(trio, "n1", "n2")
-
-    async def archived() -> bool:
-        return not unarchived(n1.config.data_dir)
-
-    await pg.eventually("nothing is left", archived)
+    await pg.eventually("nothing is left", lambda: not unarchived(n1.config.data_dir))
     assert left <= {path.name for path in archive.iterdir()}

@@ -27,11 +27,12 @@ from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import CATALOG_LOCKED, WRAPAROUND
 from tests.conformance import pg
+from tests.conformance.members import NOBODY, Members, run, shown, streams
 from tests.conformance.test_health import has_fault, reports
-from tests.conformance.test_liveness import error, primary, run, soon, wait_for_login
-from tests.conformance.test_settings import NOBODY, Members, members, shown, streams
+from tests.conformance.test_liveness import error, primary, soon, wait_for_login
+from tests.waiting import LIMIT_S
 
-__all__ = ["members", "soon"]
+__all__ = ["soon"]
 
 
 @pytest.fixture(autouse=True)
@@ -87,7 +88,7 @@ async def test_a_primary_that_died_with_a_catalog_lock_finds_its_end_of_wal(
     holder = await lock(server, "pg_authid")
     await server.stop(immediate=True)
     await sql.close(holder)
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(LIMIT_S):
         await server.start("", NOBODY, None, True, None)
     seen = await server.observe()
     assert seen.state is PgState.STARTING and seen.position is not None
@@ -115,7 +116,7 @@ async def test_a_statement_that_meets_a_lock_does_not_cost_the_connection(member
     with pytest.raises(Exception, match="lock"):
         async with monitor.connection() as conn:
             await sql.fetch(conn, "SELECT FROM pg_roles", timeout=5)
-    async with asyncio.timeout(5), monitor.connection() as conn:
+    async with asyncio.timeout(LIMIT_S), monitor.connection() as conn:
         assert await sql.fetch(conn, "SELECT 1", timeout=5)
     await sql.close(holder)
 
@@ -239,7 +240,7 @@ async def test_a_busy_machine_does_not_excuse_queries_that_always_hang(
     monkeypatch.setattr(observer, "BUSY_LIMIT", 1.5)
 
     async def hang(conn: sql.Connection, timeout: float) -> None:
-        await sql.fetch(conn, "SELECT pg_sleep(60)", timeout=60)
+        await sql.fetch(conn, "SELECT pg_sleep(3600)", timeout=3600)
 
     async def is_unresponsive() -> bool:
         return observer.now() - (await server.observe()).answered_at > 4.0

@@ -10,11 +10,10 @@ import pytest
 from pgregent.adapters.postgres import sql
 from tests.cluster.command import run_cli
 from tests.conformance import pg
-from tests.conformance.test_agent_post_bootstrap import agents, serves
-from tests.conformance.test_agent_settings import Agents, _run
-from tests.conformance.test_from_backup import LIMIT, ROOT, ROWS, fail_over, run_query, start
-
-__all__ = ["agents"]
+from tests.conformance.agents import Agents, _run
+from tests.conformance.test_agent_post_bootstrap import serves
+from tests.conformance.test_from_backup import ROOT, ROWS, fail_over, run_query, start
+from tests.waiting import LIMIT_S
 
 CLIENT = sql.Credentials("client", "c")
 
@@ -44,7 +43,7 @@ async def test_a_standalone_server_gets_a_standby(agents: Agents, alone: pg.Pg) 
     here = {"listen": f"127.0.0.1:{alone.port}", "data_dir": str(alone.data_dir)}
     first = start(agents, "n1", {}, **here)
     # An agent that is started too soon refuses, and touches nothing.
-    assert await asyncio.to_thread(first.process.wait, LIMIT) == 1
+    assert await asyncio.to_thread(first.process.wait, LIMIT_S) == 1
     assert "see `pgregent adopt --help`" in first.log.read_text()
 
     done = await asyncio.to_thread(run_cli, "adopt", "--standalone", str(first.file))
@@ -53,7 +52,7 @@ async def test_a_standalone_server_gets_a_standby(agents: Agents, alone: pg.Pg) 
     assert again.code == 0, again.message
     assert await alone.execute(ROWS) == [(1,)], "it serves until its agent starts"
     first.process = _run(first.file, first.log)
-    await pg.eventually("n1 serves", lambda: serves(first), timeout=LIMIT)
+    await pg.eventually("n1 serves", lambda: serves(first))
     assert await run_query(first, ROWS, CLIENT) == [1]
     shown = [await run_query(first, q) for q in ("SHOW work_mem", "SHOW max_connections")]
     assert shown == [["5MB"], ["123"]]
@@ -69,7 +68,7 @@ async def test_unsuitable_servers_are_refused(agents: Agents, alone: pg.Pg) -> N
     await alone.start()
     here = {"listen": f"127.0.0.1:{alone.port}", "data_dir": str(alone.data_dir)}
     agent = start(agents, "n1", {}, **here)
-    assert await asyncio.to_thread(agent.process.wait, LIMIT) == 1
+    assert await asyncio.to_thread(agent.process.wait, LIMIT_S) == 1
 
     async def refused(why: str) -> None:
         before = {path: path.stat().st_mtime_ns for path in alone.data_dir.glob("*.*")}

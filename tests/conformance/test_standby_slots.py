@@ -1,10 +1,9 @@
 """A standby's copies of the primary's slots, which advance along with the originals."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 
 import pytest
 
@@ -20,17 +19,11 @@ from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.test_clone import NOBODY, configure, follow, member, session
-from tests.conformance.trio import RealTrio, label, real_trio
+from tests.conformance.trio import RealTrio, label
 from tests.ports import free_port
+from tests.waiting import LIMIT_S
 
 CDC = {"cdc": LogicalSlotConfig("postgres", "pgoutput")}
-
-
-@pytest.fixture
-async def trio(bin_dir: Path) -> AsyncGenerator[RealTrio]:
-    async with real_trio(bin_dir) as made:
-        assert isinstance(made, RealTrio)
-        yield made
 
 
 def sync_slots(server: LocalServer, slots: Mapping[str, LogicalSlotConfig]) -> None:
@@ -101,7 +94,7 @@ async def test_parsing_a_slot_state_file(trio: RealTrio) -> None:
     conn = await session(trio, "n1")
     try:
         for _ in range(3):  # Decoding stores a snapshot at what a checkpoint writes into WAL.
-            await promotion_queries.checkpoint(conn, timeout=30)
+            await promotion_queries.checkpoint(conn, timeout=LIMIT_S)
             await trio.write("n1")
             await consume(trio, "n1")
         since = await slot_queries.pin_logical_slot(conn, "cdc")
@@ -395,7 +388,7 @@ async def test_the_primary_holds_a_slot_for_a_cascading_standby_only_briefly(
     async def released() -> bool:
         return not await query(trio, "n1", temporary)
 
-    await pg.eventually("the slot is released", released, timeout=20)
+    await pg.eventually("the slot is released", released)
 
 
 @pytest.mark.postgresql(18)

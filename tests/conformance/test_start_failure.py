@@ -21,9 +21,8 @@ from pgregent.core.types.durable import Durable
 from pgregent.core.types.register import Incarnation
 from pgregent.core.types.settings import Settings
 from tests.conformance import pg
-from tests.conformance.test_settings import SMALL, Members, members
-
-__all__ = ["members"]
+from tests.conformance.members import SMALL, Members
+from tests.waiting import LIMIT_S
 
 
 async def exit_of(server: LocalServer, deadline: float | None) -> tuple[str, bool]:
@@ -36,7 +35,7 @@ async def exit_of(server: LocalServer, deadline: float | None) -> tuple[str, boo
     await server.open(on_exit)
     starting = asyncio.create_task(server.start("", "", None, False, deadline))
     try:
-        async with asyncio.timeout(60):
+        async with asyncio.timeout(LIMIT_S):
             return await exits.get()
     finally:
         starting.cancel()
@@ -143,7 +142,7 @@ async def test_a_busy_agent_forgets_a_server_that_ended_at_once(members: Members
         for busy in (0.002, 0.004, 0.006, 0.008, 0.012, 0.016, 0.024, 0.032):
             ended.clear()
             starting = asyncio.create_task(server.start("", "", None, False, members.deadline))
-            async with asyncio.timeout(60):
+            async with asyncio.timeout(LIMIT_S):
                 while not ended.is_set():
                     time.sleep(busy)  # noqa: ASYNC251
                     await asyncio.sleep(0)

@@ -10,11 +10,11 @@ from pgregent.core.types.problem_kinds import TABLESPACE_STALLED
 from tests.cluster.chaos.disks import Disk
 from tests.cluster.chaos.net import run as run_program
 from tests.conformance import pg
+from tests.conformance.members import Members, run
 from tests.conformance.test_health import reports
-from tests.conformance.test_liveness import primary, run, soon
-from tests.conformance.test_settings import Members, members
+from tests.conformance.test_liveness import primary, soon
 
-__all__ = ["members", "soon"]
+__all__ = ["soon"]
 
 
 @pytest.mark.needs("namespaces")

@@ -5,11 +5,9 @@ import stat
 
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.atomic_files import write_file
+from tests.conformance.members import NOBODY, Members, run, upstream
 from tests.conformance.refusals import refused
-from tests.conformance.test_liveness import primary, run
-from tests.conformance.test_settings import NOBODY, Members, members, upstream
-
-__all__ = ["members"]
+from tests.conformance.test_liveness import primary
 
 
 async def test_a_member_keeps_its_certificate_through_a_clone_and_a_rewind(

@@ -2,11 +2,8 @@
 
 import os
 import shutil
-from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
-
-import pytest
 
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.adoption import patroni_files, unmanaged
@@ -20,14 +17,9 @@ from pgregent.adapters.postgres.wal.timelines import STUB, history_name
 from pgregent.core.migration.adoption import DataDir, EndedTimeline
 from pgregent.core.types.observation import PgState
 from tests.conformance import pg
-from tests.conformance.test_settings import NOBODY
+from tests.conformance.members import NOBODY
 from tests.conformance.trio import end
-
-
-@pytest.fixture
-def servers(bin_dir: Path) -> Iterator[pg.Servers]:
-    with pg.servers_of(bin_dir) as made:
-        yield made
+from tests.waiting import LIMIT_S
 
 
 def configured(server: pg.Pg) -> ServerConfig:
@@ -126,7 +118,7 @@ async def test_agent_cleanly_stops_only_an_unguarded_server(
     server = LocalServer(configured(primary), lambda path, size: None)
     try:
         await server.open(lambda why: None)
-        assert primary.process.wait(5) == 0, "a fast shutdown, and no kill"
+        assert primary.process.wait(LIMIT_S) == 0, "a fast shutdown, and no kill"
         control = controldata(primary.bin_dir, primary.data_dir)
         assert control.state == "shut down"
         await server.start("", "", None, False, None)

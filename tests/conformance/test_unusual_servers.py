@@ -11,8 +11,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.problem_kinds import DURABILITY_REDUCED, LOCALE_MISSING
 from tests.conformance import pg
-from tests.conformance.test_reconfigure import members  # noqa: F401 (a fixture)
-from tests.conformance.test_settings import NOBODY, SMALL, Members, shown, upstream
+from tests.conformance.members import NOBODY, SMALL, Members, shown, upstream
 from tests.conformance.trio import any_of
 
 pytestmark = pytest.mark.postgresql(15)
@@ -47,7 +46,7 @@ async def problem_texts(server: LocalServer, kind: str) -> list[str]:
     return [one.text for one in (await server.observe()).problems if one.kind == kind]
 
 
-async def test_a_failover_and_a_rewind_under_unusual_defaults(members: Members) -> None:  # noqa: F811
+async def test_a_failover_and_a_rewind_under_unusual_defaults(members: Members) -> None:
     parameters = {**SMALL, "archive_mode": "on", "archive_command": " true # for now"}
     n1 = await members.add("n1", postgresql={"parameters": parameters})
     n2 = await members.add("n2", postgresql={"parameters": parameters})
@@ -86,7 +85,7 @@ async def test_a_failover_and_a_rewind_under_unusual_defaults(members: Members) 
 
 
 async def test_background_queries_do_not_wait_for_a_locked_catalog(
-    members: Members,  # noqa: F811
+    members: Members,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The monitoring connection must survive, because the same lock blocks every login."""
@@ -117,7 +116,7 @@ async def test_background_queries_do_not_wait_for_a_locked_catalog(
 
 
 async def test_a_missing_locale_is_reported_until_it_is_installed(
-    members: Members,  # noqa: F811
+    members: Members,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(locales, "LIST_EVERY", 0.0)
@@ -143,7 +142,7 @@ async def test_a_missing_locale_is_reported_until_it_is_installed(
     await run(server, database="shop")
 
 
-async def test_an_abandoned_wait_ends_for_a_lock_but_not_for_a_standby(members: Members) -> None:  # noqa: F811
+async def test_an_abandoned_wait_ends_for_a_lock_but_not_for_a_standby(members: Members) -> None:
     """The former would use up the connections. The latter would make the commit visible."""
     server = await members.add("n1")
     await members.start_primary(server)

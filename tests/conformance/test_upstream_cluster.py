@@ -16,15 +16,13 @@ from pgregent.core.divergence import diverged_at
 from pgregent.core.types.observation import NEEDS_CLONE
 from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_MISSING, STANDBY_STUCK
 from tests.conformance import pg
+from tests.conformance.members import NOBODY, Members, run, upstream
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.test_clone import configure
-from tests.conformance.test_restore_command import add, archived, recycle_wal, rows, run
-from tests.conformance.test_settings import NOBODY, Members, members, upstream
+from tests.conformance.test_restore_command import add, archived, recycle_wal, rows
 from tests.conformance.trio import label
 
 pytestmark = pytest.mark.postgresql(17)
-
-__all__ = ["members"]
 
 
 @pytest.fixture(autouse=True)
@@ -214,7 +212,7 @@ async def test_replaying_discarded_wal_from_the_archive_is_reported(
     async def reports() -> bool:
         return await kinds(b1) == [STANDBY_STUCK]
 
-    await pg.eventually("b1 reports it", reports, timeout=30)
+    await pg.eventually("b1 reports it", reports)
 
 
 async def test_slots_that_a_site_does_not_list_are_reported_before_and_after_its_promotion(

@@ -23,6 +23,7 @@ from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.timelines import STUB, history_name, write_stubs
 from tests.conformance.pg import Pg, Servers, copy_tree, eventually, servers_of, streams
 from tests.conformance.segments import SEGMENT_SIZE
+from tests.waiting import LIMIT_S
 
 MB16 = SEGMENT_SIZE
 STOP_RECOVERY = 200
@@ -94,7 +95,7 @@ class Archive:
     def run(self, pg: Pg, *arguments: str | Path, **env: str) -> tuple[int, str]:
         """Return the exit code and standard error; nothing ever goes to standard output."""
         with self.spawn(pg, *arguments, **env) as process:
-            out, err = process.communicate(timeout=20)
+            out, err = process.communicate(timeout=LIMIT_S)
         assert out == ""
         assert err.count("\n") <= 1, err
         return process.returncode, err.strip()
@@ -136,7 +137,7 @@ def write_program(servers: Servers) -> Path:
             check=False,
             capture_output=True,
             cwd="/",
-            timeout=20,
+            timeout=LIMIT_S,
             user=None if owner is None else owner.uid,
             group=None if owner is None else owner.gid,
         )
@@ -173,11 +174,10 @@ async def switch(pg: Pg, rows: int = 10) -> str:
 
 
 async def archived(pg: Pg, *names: str, folder: Path) -> None:
-    async def done() -> bool:
-        return all((folder / name).exists() for name in names)
-
     try:
-        await eventually(f"{pg.name} archives {names}", done)
+        await eventually(
+            f"{pg.name} archives {names}", lambda: all((folder / name).exists() for name in names)
+        )
     except AssertionError as error:
         raise AssertionError(f"{error}\n{pg.log.read_text()[-3000:]}") from error
 
@@ -189,12 +189,8 @@ async def failures(pg: Pg) -> tuple[int, str]:
 
 async def nothing_waits(pg: Pg) -> None:
     status = pg.data_dir / "pg_wal" / "archive_status"
-
-    async def done() -> bool:
-        return not list(status.glob("*.ready"))
-
     try:
-        await eventually(f"{pg.name} has archived all", done)
+        await eventually(f"{pg.name} has archived all", lambda: not list(status.glob("*.ready")))
     except AssertionError as error:
         raise AssertionError(f"{error}\n{pg.log.read_text()[-3000:]}") from error
 
@@ -313,13 +309,12 @@ async def test_killed_while_it_copies(archive: Archive) -> None:
         target.unlink(missing_ok=True)
         before = set(incoming.iterdir()) if incoming.exists() else set[Path]()
         process = archive.spawn(pg, "push", "--archive", archive.root, f"pg_wal/{first}")
-        deadline = time.monotonic() + 10
-        while time.monotonic() < deadline and process.poll() is None:
+        while process.poll() is None:
             new = set(incoming.iterdir()) - before if incoming.exists() else set[Path]()
             if new:
                 process.kill()
                 break
-        process.communicate(timeout=10)
+        process.communicate(timeout=LIMIT_S)
         left = set(incoming.iterdir()) - before
         interrupted += any(path.stat().st_size < MB16 for path in left)
         assert not target.exists() or target.read_bytes() == segment(pg, first)
@@ -343,7 +338,7 @@ async def test_many_servers_archive_the_same_at_once(archive: Archive) -> None:
             archive.give(target, existing)
         arguments = ("push", "--archive", archive.root, f"pg_wal/{first}")
         processes = [archive.spawn(pg, *arguments) for _ in range(8)]
-        stderr = [process.communicate(timeout=30)[1] for process in processes]
+        stderr = [process.communicate(timeout=LIMIT_S)[1] for process in processes]
         assert [process.returncode for process in processes] == [0] * 8, stderr
         assert target.read_bytes() == ours
         asides = [path.read_bytes() for path in archive.folder.glob("*.short-*")]
@@ -455,7 +450,7 @@ async def test_fetch_distinguishes_missing_from_failed(archive: Archive) -> None
     # Mistakes in the command itself are not the end of the archive either.
     for arguments in (("fetch", "--archve", "x"), ("fetch",), ("ftch",)):
         with archive.spawn(pg, *arguments) as process:
-            process.communicate(timeout=20)
+            process.communicate(timeout=LIMIT_S)
         assert process.returncode == STOP_RECOVERY
     # A standby asks again; it must not be stopped for that.
     (pg.data_dir / "standby.signal").touch()
@@ -488,11 +483,7 @@ async def count(pg: Pg) -> object:
 
 async def failure_log(pg: Pg) -> str:
     """Return the log of a server that exits with an error."""
-
-    async def gone() -> bool:
-        return pg.process is None or pg.process.poll() is not None
-
-    await eventually(f"{pg.name} ends", gone)
+    await eventually(f"{pg.name} ends", lambda: pg.process is None or pg.process.poll() is not None)
     return pg.log.read_text()
 
 
@@ -539,18 +530,16 @@ async def test_standby_follows_a_promotion_through_the_archive_alone(archive: Ar
     await eventually("c replays", lambda: has(100))
     a.stop()
     async with b.session() as conn:
-        assert await promotion_queries.promote(conn, timeout=10) == 2
+        assert await promotion_queries.promote(conn, timeout=LIMIT_S) == 2
     await switch(b, 50)
     await eventually("c follows", lambda: has(150))
 
     # The archive goes away for a while: the standby goes on, and says what is wrong.
     away = archive.root.with_name("away")
     archive.root.rename(away)
-
-    async def has_logged_it() -> bool:
-        return f"{archive.root} is not a directory" in c.log.read_text()
-
-    await eventually("c logs the error", has_logged_it)
+    await eventually(
+        "c logs the error", lambda: f"{archive.root} is not a directory" in c.log.read_text()
+    )
     away.rename(archive.root)
     await switch(b, 1)
     await eventually("c goes on", lambda: has(151))
@@ -565,7 +554,7 @@ def overwrite_tail(path: Path) -> None:
 
 async def promote_manually(pg: Pg, timeline: int) -> None:
     async with pg.session() as conn:
-        assert await promotion_queries.promote(conn, timeout=10) == timeline
+        assert await promotion_queries.promote(conn, timeout=LIMIT_S) == timeline
 
 
 def plain(folder: Path, copy: str = "cp %p {}") -> str:

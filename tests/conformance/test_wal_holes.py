@@ -20,6 +20,7 @@ from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.trio import Trio, any_of, label, real_standbys, real_trio
+from tests.waiting import LIMIT_S
 
 NOBODY = placeholder_names()
 MESSAGES = 750
@@ -99,7 +100,7 @@ async def halfway(bin_dir: Path) -> AsyncGenerator[Halfway]:
         lets_through = votes[1].lsn % SEGMENT_SIZE + (1 << 20)
         async with cable(trio.upstream("n2").port, lets_through) as (port, network):
             await n3.follow(label("n3"), NOBODY, Upstream("n2", "127.0.0.1", port))
-            async with asyncio.timeout(20.0):
+            async with asyncio.timeout(LIMIT_S):
                 await network.used_up.wait()
             name = f"00000002{0:08X}{votes[1].lsn // SEGMENT_SIZE:08X}"
 
@@ -144,7 +145,7 @@ async def test_promoted_without_a_restart(halfway: Halfway) -> None:
 async def test_after_a_clean_shutdown(halfway: Halfway) -> None:
     n3 = halfway.n3
     await n3.stop(False)
-    async with asyncio.timeout(20.0):
+    async with asyncio.timeout(LIMIT_S):
         await n3.start(label("n3"), NOBODY, None, True, halfway.trio.deadline)
     await halfway.vote_has_all()
     assert await halfway.trio.held("n3") >= halfway.acked

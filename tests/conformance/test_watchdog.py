@@ -16,11 +16,12 @@ from pgregent.config.load import load
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT
-from tests.conformance.test_clone import follow, member, trio
-from tests.conformance.test_guard import Site, boottime, server, site, until
+from tests.conformance.test_clone import follow, member
+from tests.conformance.test_guard import Site, boottime, server, site, state_of
 from tests.conformance.trio import RealTrio
+from tests.waiting import eventually
 
-__all__ = ["server", "site", "trio"]
+__all__ = ["server", "site"]
 
 STAND_IN = """
 import fcntl, os, runpy, struct, sys
@@ -73,27 +74,28 @@ async def test_the_device_is_fed_while_the_server_has_a_deadline(
     assert device.written() == b"V", "it was tried"
     started = await site.server.start(guard)
     assert not device.written(), "nobody takes over from a server without a deadline"
-    await guard.set_deadline(started.start, boottime() + 60.0)
+    await guard.set_deadline(started.start, boottime() + 600.0)
     seen = bytearray()
 
     def fed() -> bool:
         seen.extend(device.written())
         return len(seen) >= 3
 
-    await until(fed)
+    await eventually("the device is fed", fed)
     assert set(seen) == set(b"1")
     pid = site.pid()
     assert pid is not None
     os.kill(pid, signal.SIGSTOP)
+    await eventually("the guard is frozen", lambda: state_of(pid) == "T")
     device.written()
     await asyncio.sleep(1.0)
     assert not device.written(), "the machine would be reset"
     os.kill(pid, signal.SIGCONT)
     await guard.set_deadline(started.start, None)
-    await until(lambda: device.written().endswith(b"V"))
+    await eventually("the device is disarmed", lambda: device.written().endswith(b"V"))
     await guard.set_deadline(started.start, boottime() + 0.3, grace_s=3600)
-    await until(site.empty)
-    await until(lambda: device.written().endswith(b"V"))
+    await eventually("no process is left", site.empty)
+    await eventually("the device is disarmed", lambda: device.written().endswith(b"V"))
     await guard.close()
 
 
@@ -103,10 +105,10 @@ async def test_no_deadline_without_the_device(site: Site, device: Device) -> Non
     await guard.set_watchdog(device.path, 2)
     device.path.unlink()
     with pytest.raises(Unavailable, match=r"No such file or directory: .*watchdog"):
-        await site.server.start(guard, deadline=boottime() + 60.0)
+        await site.server.start(guard, deadline=boottime() + 600.0)
     started = await site.server.start(guard)
     with pytest.raises(Unavailable, match="No such file or directory"):
-        await guard.set_deadline(started.start, boottime() + 60.0)
+        await guard.set_deadline(started.start, boottime() + 600.0)
     assert (await guard.status()).deadline is None
     await guard.close()
 
@@ -121,8 +123,8 @@ async def test_a_device_that_cannot_be_used_changes_nothing(site: Site, device: 
     }.items():
         with pytest.raises(Unavailable, match=why):
             await guard.set_watchdog(path, 2)
-    started = await site.server.start(guard, deadline=boottime() + 60.0)
-    await guard.set_deadline(started.start, boottime() + 70.0)
+    started = await site.server.start(guard, deadline=boottime() + 600.0)
+    await guard.set_deadline(started.start, boottime() + 700.0)
     await guard.close()
 
 

@@ -33,10 +33,11 @@ from tests.sim.cluster import Cluster
 from tests.sim.node import Guard, Node
 from tests.sim.port import Port
 from tests.sim.world import Proc, Task, Work
+from tests.waiting import LIMIT_S, eventually
 
 T = TypeVar("T")
 NAMES = ("n1", "n2", "n3")
-SERVERS_END_AFTER = 120.0
+SERVERS_END_AFTER = 600.0
 """Seconds; the guards then stop their servers, should the tests have been killed."""
 
 
@@ -231,20 +232,13 @@ class RealTrio(Trio):
 async def end(server: LocalServer) -> None:
     pids = [pid for pid in server.processes() if pid is not None]
     try:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(LIMIT_S):
             await server.quit()
-        await pg.eventually("the guard ends", _gone(pids))
+        await eventually("the guard ends", lambda: not any(map(_runs, pids)))
     except (Unavailable, TimeoutError, AssertionError):
         await server.close()
     finally:
         _kill(pids)
-
-
-def _gone(pids: list[int]) -> Callable[[], Awaitable[bool]]:
-    async def gone() -> bool:
-        return not any(_runs(pid) for pid in pids)
-
-    return gone
 
 
 def _runs(pid: int) -> bool:
@@ -263,7 +257,7 @@ def _kill(pids: list[int]) -> None:
 
 
 @asynccontextmanager
-async def real_trio(bin_dir: Path) -> AsyncGenerator[Trio]:
+async def real_trio(bin_dir: Path) -> AsyncGenerator[RealTrio]:
     """Real servers in a folder of their own; all gone at the end."""
     bin_dir, template, owner = await asyncio.to_thread(pg.template_of, bin_dir)
     with pg.folder(owner) as root:

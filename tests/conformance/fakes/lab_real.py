@@ -29,6 +29,7 @@ from pgregent.core.errors import Refused, Unavailable
 from tests.conformance import pg
 from tests.conformance.fakes.lab import Commit, Lab, Part, Rewind, Session, Stop
 from tests.conformance.pg import Pg, Servers
+from tests.waiting import LIMIT_S
 
 T = TypeVar("T")
 SETTINGS: Mapping[str, conf_format.Value] = {
@@ -241,7 +242,7 @@ class RealLab(Lab):
             await server.execute("SELECT pg_terminate_backend(%s)", pid)
         else:
             await server.execute("SELECT pg_cancel_backend(%s)", pid)
-        await asyncio.wait({task}, timeout=10)
+        await asyncio.wait({task}, timeout=LIMIT_S)
 
     async def orphan_commits(self, name: str) -> set[int]:
         server = self._pgs[name]
@@ -262,7 +263,7 @@ class RealLab(Lab):
 
         await self.eventually("a client commits all the time", committed)
         server.process.kill()
-        server.process.wait(10)
+        server.process.wait()
         confirmed.clear()
         await self.eventually("it commits still", committed)
         after = confirmed.copy()
@@ -286,7 +287,7 @@ class RealLab(Lab):
 
     async def checkpoint(self, name: str) -> None:
         async with self._pgs[name].session() as conn:
-            await promotion_queries.checkpoint(conn, timeout=10)
+            await promotion_queries.checkpoint(conn, timeout=LIMIT_S)
 
     async def _set_role(self, name: str, role: conf_format.Role) -> None:
         self._pgs[name].set_role(role)
