@@ -32,8 +32,9 @@ from bench.workloads import EMPTY, Application, Workload, value
 from pgregent.adapters.faults import kill_at_once
 from pgregent.drill.writers import Pace
 from tests.cluster.plain import PlainCluster, PlainServer, names
-from tests.cluster.processes import send, wait_for
+from tests.cluster.processes import send
 from tests.cluster.writers import Writers
+from tests.waiting import until
 
 _PARAMETERS = {
     "shared_buffers": "128MB",
@@ -70,7 +71,7 @@ class Script(StrEnum):
 
 
 def _wait_until(conn: psycopg.Connection, query: str) -> None:
-    wait_for(query, lambda: value(conn, query), timeout=TIMEOUT_S, every=_POLL_S)
+    until(query, lambda: value(conn, query), timeout=TIMEOUT_S, every=_POLL_S)
 
 
 def _follow(standbys: Sessions, primary: PlainServer) -> None:
@@ -102,7 +103,7 @@ def _shut_down(primary: PlainServer, standbys: Sessions) -> float:
         end = value(conn, "SELECT pg_current_wal_flush_lsn()")
     replayed = f"SELECT pg_last_wal_replay_lsn() >= '{end}'"
     caught_up = lambda: any(value(conn, replayed) for conn in standbys.values())  # noqa: E731
-    wait_for("a standby has caught up", caught_up, timeout=TIMEOUT_S, every=_POLL_S)
+    until("a standby has caught up", caught_up, timeout=TIMEOUT_S, every=_POLL_S)
     send([primary.postmaster()], signal.SIGINT)
     return began
 

@@ -8,7 +8,6 @@ import compileall
 import sys
 import time
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -16,9 +15,9 @@ import pgregent
 from bench.tables import markdown, print_progress, show_logs_on_failure
 from tests.cluster import servers
 from tests.cluster.cluster import Cluster
-from tests.cluster.processes import pss_bytes, read_process, wait_for
-from tests.cluster.site import Site
-from tests.conformance.etcd_servers import EtcdServer
+from tests.cluster.configured import ConfiguredCluster
+from tests.cluster.processes import pss_bytes, read_process
+from tests.waiting import until
 
 TARGET_MB, TARGET_PERCENT = 50.0, 1.5
 """For one agent with its guard."""
@@ -99,16 +98,11 @@ def _measure_up(bin_dir: Path, seconds: float, idle: Idle) -> None:
 def _measure_agents(bin_dir: Path, seconds: float, case: str) -> dict[str, Cost]:
     store, mode = case.split("-")
     dynamic = {"synchronous_mode": "quorum" if mode == "sync" else False}
-    with Site(bin_dir, _NAMES, dynamic) as site, ExitStack() as stack:
-        if store == "etcd":
-            etcd = EtcdServer(site.base / "etcd")
-            stack.callback(etcd.kill)
-            etcd.start()
-            etcd.wait_ready()
-            site.store = {"etcd3": {"hosts": [etcd.host]}}
-        site.start()
-        wait_for("two standbys", lambda: len(site.passes("/replica")) == 2, timeout=60)
-        members = {name: site.get(name, "/pgregent/status")[1]["processes"] for name in _NAMES}
+    dcs = "etcd" if store == "etcd" else "local"
+    with ConfiguredCluster(bin_dir, _NAMES, dynamic, dcs=dcs) as cluster:
+        cluster.start()
+        until("two standbys", lambda: len(cluster.passes("/replica")) == 2, timeout=60)
+        members = {name: cluster.get(name, "/pgregent/status")[1]["processes"] for name in _NAMES}
         return measure(_of_members(members), seconds)
 
 

@@ -24,7 +24,7 @@ from pgregent.up.prepare import prepare
 from pgregent.up.processes import member_processes
 from tests.cluster.cluster import Cluster
 from tests.cluster.nodes import NodeProcesses
-from tests.cluster.processes import wait_for
+from tests.waiting import until
 
 _SHORT_LEASE = re.compile(r"^pgregent_short_lease_standbys\S* (\d+)$", re.MULTILINE)
 _TIMEOUT_S = 120.0
@@ -89,7 +89,7 @@ class ManagedCluster(Cluster):
             return found == [(synchronous, len(self.members) - 1)]
 
         everywhere = lambda: all(map(is_complete, self.members))  # noqa: E731
-        wait_for("all standbys are in the register", everywhere, timeout=_TIMEOUT_S)
+        until("all standbys are in the register", everywhere, timeout=_TIMEOUT_S)
         return primary
 
     def has_short_lease(self, primary: str) -> bool | None:
@@ -100,4 +100,4 @@ class ManagedCluster(Cluster):
     def wait_short_lease(self, primary: str) -> None:
         """Wait until the short lease is in force, if the primary reports it."""
         in_force = lambda: self.has_short_lease(primary) is not False  # noqa: E731
-        wait_for("every standby can use the short lease", in_force, timeout=30)
+        until("every standby can use the short lease", in_force, timeout=30)

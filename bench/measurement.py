@@ -17,8 +17,8 @@ from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.history import Attempt, acknowledged
 from pgregent.drill.verdict import LOST, lost_or_repeated
 from pgregent.drill.writers import ENTRY
-from tests.cluster.processes import wait_for
 from tests.cluster.writers import CREATE, TABLE, Writers
+from tests.waiting import until
 
 TIMEOUT_S = 30.0
 _COMMITS = 100
@@ -91,7 +91,7 @@ def wait_replayed(primary: str, standby: str) -> None:
         end = value(conn, "SELECT pg_current_wal_flush_lsn() - '0/0'")
     with connect(standby) as conn:
         while (replayed := _replayed(conn)) < end:
-            wait_for(
+            until(
                 f"the standby on port {conn.info.port} replays WAL",
                 lambda before=replayed: _replayed(conn) > before,
                 timeout=_STALLED_S,
@@ -107,7 +107,7 @@ def wait_commits(writers: Writers, workload: Workload, since: float = -math.inf)
     """Wait until enough inserts that began after `since` are acknowledged."""
     count = min(_COMMITS, _DELAYED_MS // max(1, workload.round_trip_ms))
     enough = lambda: writers.acknowledged_since(since) >= count  # noqa: E731
-    wait_for(f"{count} commits are acknowledged", enough, timeout=TIMEOUT_S, every=0.05)
+    until(f"{count} commits are acknowledged", enough, timeout=TIMEOUT_S, every=0.05)
 
 
 def seconds_until_streaming(primary: str, standbys: int, since: float) -> float:
@@ -117,7 +117,7 @@ def seconds_until_streaming(primary: str, standbys: int, since: float) -> float:
         " WHERE state = 'streaming' AND application_name <> 'pg_basebackup'"
     )
     with connect(primary) as conn:
-        wait_for("all standbys stream", lambda: value(conn, query), timeout=90, every=0.05)
+        until("all standbys stream", lambda: value(conn, query), timeout=90, every=0.05)
     return round(time.monotonic() - since, 2)
 
 

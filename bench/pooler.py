@@ -28,7 +28,8 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.command import clean_environment
 from tests.cluster.faults import kill_node, some
 from tests.cluster.pooler import Pooler
-from tests.cluster.processes import send, wait_for
+from tests.cluster.processes import send
+from tests.waiting import until
 
 TIMEOUT_S = 120.0
 SETTLE_S = 1.5
@@ -154,7 +155,7 @@ def failover_delay(cluster: Cluster, dsn: str) -> float:
         killed = kill_node(cluster, primary)
         event = cluster.events.wait(lambda e: e.name == "primary", TIMEOUT_S, mark)
         now = time.monotonic()
-        wait_for("a write", lambda: writers.acknowledged_since(now), timeout=TIMEOUT_S)
+        until("a write", lambda: writers.acknowledged_since(now), timeout=TIMEOUT_S)
     term = event.body["term"]
     first = min(a.end for a in writers.history if a.end > killed and a.timeline == term)
     return first + time.time() - time.monotonic() - event.body["ts"]
@@ -175,7 +176,7 @@ def run(bin_dir: Path, names: list[str], rounds: int) -> str:
                 conn.execute(create_table("pooled").encode())
             primary = cluster.wait_healthy(TIMEOUT_S)
             known = lambda: second.name in cluster.status(primary)["poolers"]  # noqa: E731
-            wait_for("the second pooler", known, timeout=TIMEOUT_S)
+            until("the second pooler", known, timeout=TIMEOUT_S)
             rows = [planned(cluster, dsns, name, rounds) for name in names if name in CHANGES]
             if "failover" in names:
                 stop_damping(cluster)

@@ -23,8 +23,8 @@ from bench.tables import markdown, print_progress, show_logs_on_failure
 from tests.cluster import servers
 from tests.cluster.cluster import Cluster
 from tests.cluster.command import clean_environment
-from tests.cluster.processes import wait_for
 from tests.ports import free_port
+from tests.waiting import until
 
 CLIENTS = (8, 64)
 _TPS = re.compile(r"^tps = ([0-9.]+)", re.MULTILINE)
@@ -108,7 +108,7 @@ def run_haproxy(directory: Path, primary_port: int) -> Generator[int | None]:
     config.write_text(_HAPROXY.format(port=port, primary=primary_port))
     process = subprocess.Popen([binary, "-db", "-f", str(config)], stderr=subprocess.DEVNULL)
     try:
-        wait_for("HAProxy listens", lambda: _is_listening(port), timeout=10)
+        until("HAProxy listens", lambda: _is_listening(port), timeout=10)
         yield port
     finally:
         process.kill()

@@ -60,7 +60,7 @@ def _switch_over(trial: Trial[Pair]) -> float:
 
 
 def _stop_zookeeper(trial: Trial[Pair]) -> float:
-    zookeeper = trial.cluster.zookeeper
+    zookeeper = trial.cluster.dcs_server
     fault = time.monotonic()
     zookeeper.kill(signal.SIGTERM)
     time.sleep(max(0.0, fault + ZOOKEEPER_OUTAGE_S - time.monotonic()))

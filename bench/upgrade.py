@@ -20,7 +20,7 @@ from bench.tables import describe_machine, show_logs_on_failure
 from tests.cluster.cluster import Cluster
 from tests.cluster.command import clean_environment
 from tests.cluster.plain import as_servers_user, own
-from tests.cluster.processes import wait_for
+from tests.waiting import until
 
 _ROW_BYTES = 1170
 """On disk, with its index entry."""
@@ -134,7 +134,7 @@ def _verify(cluster: Cluster, new: Path, before: list[object], count: int) -> No
     expected = _digests(cluster, primary, busy)
 
     def check(name: str) -> None:
-        wait_for(name, lambda: _digests(cluster, name, busy) == expected, timeout=60, every=1)
+        until(name, lambda: _digests(cluster, name, busy) == expected, timeout=60, every=1)
         assert _digests(cluster, name, tables) == before, f"the tables on {name} differ"
         dsn = _superuser(cluster, name)
         _output(_client(new / "pg_amcheck", dsn, "--heapallindexed", cwd=cluster.base))

@@ -22,7 +22,7 @@ from psycopg import pq
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from tests.cluster.command import clean_environment
-from tests.cluster.processes import wait_for
+from tests.waiting import until
 
 EMPTY, IN_USE, BULK_LOAD = NAMES = ("empty", "in-use", "bulk-load")
 DELAYS = {f"delay-{ms}": ms for ms in (2, 30, 80)}
@@ -179,7 +179,7 @@ class Workload:
         copies = ["TABLE pgbench_accounts"] * math.ceil(SCALE / self.scale)
         copier.pgconn.send_query(f"INSERT INTO {_COPY} {' UNION ALL '.join(copies)}".encode())
         enough = f"SELECT pg_relation_size('{_COPY}') >= {self.scale * _COPIED_BYTES_PER_SCALE}"
-        wait_for("the bulk load is under way", lambda: value(conn, enough), timeout=60, every=0.02)
+        until("the bulk load is under way", lambda: value(conn, enough), timeout=60, every=0.02)
 
 
 def connect(dsn: str) -> psycopg.Connection:
@@ -197,6 +197,6 @@ def value(conn: psycopg.Connection, query: str) -> Any:
 def _warm_up(conn: psycopg.Connection, application: Application, transactions: int) -> None:
     warm = f"SELECT count(*) >= {transactions} FROM pgbench_history"
     try:
-        wait_for("pgbench has warmed up", lambda: value(conn, warm), timeout=60)
+        until("pgbench has warmed up", lambda: value(conn, warm), timeout=60)
     except AssertionError as error:
         raise AssertionError(f"{error}: {application.last_error}") from None

@@ -23,7 +23,8 @@ from bench.race.competitor import STREAMING, write
 from tests.cluster.chaos.net import Host, on, processes_in, run
 from tests.cluster.command import COMMAND
 from tests.cluster.plain import as_servers_user, own
-from tests.cluster.processes import send, wait_for
+from tests.cluster.processes import send
+from tests.waiting import until
 
 T = TypeVar("T")
 TIMERS = {"ttl": 30, "loop_wait": 10, "retry_timeout": 10}
@@ -46,7 +47,7 @@ def wait(what: str, condition: Callable[[], T | None], timeout: float) -> T:
             return condition()
         return None
 
-    return wait_for(what, attempt, timeout=timeout, every=1.0)
+    return until(what, attempt, timeout=timeout, every=1.0)
 
 
 def connect(host: Host) -> psycopg.Connection:

@@ -10,7 +10,7 @@ from bench.harm.cluster import Cluster
 from bench.harm.history import History
 from bench.harm.results import SITES
 from tests.cluster.chaos.net import Host
-from tests.cluster.processes import wait_for
+from tests.waiting import until
 
 _LENGTHS_S = (0.5, 2, 5, 9, 15, 60)
 _FLAP_DOWN_S, _FLAP_UP_S = 3, 12
@@ -112,7 +112,7 @@ def _lose_power(scene: Scene, seconds: float) -> None:
     _power_off(scene, hosts)
     dead_by = time.monotonic() + 1.0
     with suppress(AssertionError):
-        wait_for("a commit", lambda: history.commits[-1].time > dead_by, timeout=seconds, every=0.5)
+        until("a commit", lambda: history.commits[-1].time > dead_by, timeout=seconds, every=0.5)
     _boot_after(scene, hosts, 2.0)
 
 

@@ -18,7 +18,7 @@ from pgregent.up.cluster_dir import APP, HOST
 from tests.cluster.chaos.net import Host
 from tests.cluster.command import COMMAND
 from tests.cluster.nodes import Event, Events, Member
-from tests.cluster.processes import wait_for
+from tests.waiting import until
 
 _ROOT = Path(__file__).resolve().parents[2]
 _START_S = 90.0
@@ -57,7 +57,7 @@ class HostedCluster(ManagedCluster):
             command = self.etcd.command(host, self.base / f"etcd-{name}")
             self._spawn((*host.prefix, *command), self.dir / f"etcd-{name}.log")
         self._follow_events()
-        wait_for("etcd has a leader", self.etcd.leader, timeout=timeout)
+        until("etcd has a leader", self.etcd.leader, timeout=timeout)
         for name in self.hosts:
             self._start_agent(name)
         addresses = [host.address for host in self.hosts.values()]

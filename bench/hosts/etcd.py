@@ -9,7 +9,7 @@ from pathlib import Path
 
 from tests.cluster.chaos.net import Host, on
 from tests.cluster.command import clean_environment
-from tests.cluster.processes import wait_for
+from tests.waiting import until
 
 _NO_PROXY = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
@@ -70,7 +70,7 @@ class Etcd:
                     request(leader, self.port, "POST", "/v3/maintenance/transfer-leadership", body)
             return self.leader() == host
 
-        wait_for(f"etcd's leader is on {host.name}", is_moved, timeout=60)
+        until(f"etcd's leader is on {host.name}", is_moved, timeout=60)
 
     def rotate_leader(self, turn: int, primary: str) -> Host:
         """Give the leader to each standby's host, then to the one named `primary`, as `turn` counts

@@ -19,8 +19,9 @@ from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.history import acknowledged
 from pgregent.drill.writers import ENTRY, Pace
 from tests.cluster.command import Finished
-from tests.cluster.processes import titled, wait_for
+from tests.cluster.processes import titled
 from tests.cluster.writers import TABLE, Writers
+from tests.waiting import until
 
 LIMIT_S = 3 * 3600.0
 _SAMPLE_S = 0.05
@@ -54,7 +55,7 @@ class Operations:
         query = f"SELECT pg_last_wal_replay_lsn() >= '{end}'"
         for name in cluster.members.keys() - {primary}:
             with connect(cluster.superuser(name)) as conn:
-                wait_for(f"{name} replays", lambda: value(conn, query), timeout=LIMIT_S)
+                until(f"{name} replays", lambda: value(conn, query), timeout=LIMIT_S)
                 conn.execute("CHECKPOINT")
         os.sync()
         return primary
@@ -121,7 +122,7 @@ class Operations:
             members = self._cluster.status(name).get("members", ())
             return any((m["name"], m["state"]) == (name, "streaming") for m in members)
 
-        wait_for(f"{name} streams", streams, timeout=LIMIT_S, every=0.1)
+        until(f"{name} streams", streams, timeout=LIMIT_S, every=0.1)
 
     @contextmanager
     def _writers(self) -> Generator[Writers]:
@@ -145,7 +146,7 @@ class Operations:
 
 def _wait_commits(writers: Writers) -> None:
     since = time.monotonic()
-    wait_for("clients commit", lambda: writers.acknowledged_since(since) >= 40, timeout=LIMIT_S)
+    until("clients commit", lambda: writers.acknowledged_since(since) >= 40, timeout=LIMIT_S)
 
 
 class _Stopwatch:

@@ -18,8 +18,9 @@ from bench.race.packages import Packages
 from bench.tables import print_progress
 from tests.cluster.chaos.net import Host
 from tests.cluster.plain import SUPERUSER, as_servers_user, make_directory, own
-from tests.cluster.processes import belonging_to, kill_all_of, send, wait_for, working_in
+from tests.cluster.processes import belonging_to, kill_all_of, send, working_in
 from tests.ports import free_port
+from tests.waiting import until
 
 T = TypeVar("T")
 HOST = "127.0.0.1"
@@ -254,7 +255,7 @@ class Competitor(ABC):
             self._check_open()
             return condition()
 
-        return wait_for(what, checked, timeout=self._timeout_s, every=every)
+        return until(what, checked, timeout=self._timeout_s, every=every)
 
     def wait_healthy(self) -> Node:
         """Wait until the cluster is fully redundant, and return its primary."""

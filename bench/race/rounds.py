@@ -14,8 +14,9 @@ from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.history import Attempt, acknowledged
 from pgregent.drill.verdict import LOST, lost_or_repeated
 from pgregent.drill.writers import ENTRY, Client, Pace, Writers
-from tests.cluster.processes import send, wait_for
+from tests.cluster.processes import send
 from tests.cluster.writers import CREATE, TABLE
+from tests.waiting import until
 
 WORKLOADS = {
     EMPTY: "empty database",
@@ -188,5 +189,5 @@ def _acknowledges_when_thawed(competitor: Competitor, node: Node, writers: Write
         return {attempt.outcome for attempt in writers.since(since) if attempt.path == node.name}
 
     with suppress(AssertionError):
-        wait_for("a refusal", lambda: "fail" in outcomes(thawed_at), timeout=THAWED_S, every=0.02)
+        until("a refusal", lambda: "fail" in outcomes(thawed_at), timeout=THAWED_S, every=0.02)
     return outcomes(thawed_at + 0.8 * THAWED_S) == {"ok"}

@@ -15,10 +15,11 @@ from pgregent.adapters.faults import kill_at_once
 from pgregent.up.cluster_dir import write_file
 from tests.cluster.command import COMMAND, clean_environment
 from tests.cluster.plain import own
-from tests.cluster.processes import belonging_to, kill_all_of, wait_for
+from tests.cluster.processes import belonging_to, kill_all_of
 from tests.conformance.etcd_servers import EtcdServer
 from tests.places import make_directory
 from tests.ports import free_ports
+from tests.waiting import until
 
 HOST = "127.0.0.1"
 SCOPE = "scale"
@@ -80,7 +81,7 @@ class RealCluster:
         self.etcd.wait_ready()
         for number, node in enumerate(self.nodes):
             if number % JOIN_AT_ONCE == 0:
-                wait_for("the members so far", lambda: all(map(_runs, self.agents)), timeout=60)
+                until("the members so far", lambda: all(map(_runs, self.agents)), timeout=60)
             node.folder.mkdir()
             own(node.folder)
             write_file(node.file, yaml.safe_dump(self._configuration(node)))

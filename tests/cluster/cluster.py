@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import signal
 import subprocess
 import time
@@ -13,9 +12,9 @@ from typing import Any
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from tests.cluster.command import COMMAND, Finished, clean_environment, run_cli
-from tests.cluster.nodes import Event, Events, Member, NodeProcesses, Nodes
-from tests.cluster.processes import belonging_to, kill_all_of, send
+from tests.cluster.nodes import Event, Member, NodeProcesses, Nodes
 from tests.places import make_directory
+from tests.waiting import LIMIT_S
 
 
 class Cluster(Nodes):
@@ -45,7 +44,7 @@ class Cluster(Nodes):
         assert self._up, "`up` was not started"
         return self._up.pid
 
-    def start(self, timeout: float = 90.0) -> Event:
+    def start(self, timeout: float = LIMIT_S) -> Event:
         """Run `up` and wait for `ready`."""
         started = time.monotonic()
         with (self.base / "up.stderr").open("ab") as errors:
@@ -57,13 +56,8 @@ class Cluster(Nodes):
                 stderr=errors,
                 start_new_session=True,
             )
-        assert self._up.stdout
-        self.events = Events(self._up.stdout)
-        self._streams.append(self.events)
-        try:
-            ready = self.events.wait(lambda e: e.name == "ready", timeout, what="ready")
-        except AssertionError as error:
-            raise AssertionError(f"{error}\n{self.tail()}") from None
+        self._read_events(self._up)
+        ready = self.events.wait(lambda e: e.name == "ready", timeout, what="ready")
         self.ready_after = ready.at - started
         self._adopt(ready.body)
         return ready
@@ -81,26 +75,18 @@ class Cluster(Nodes):
             for m in ready["members"]
         }
 
-    def stop(self, timeout: float = 60.0) -> int:
+    def stop(self, timeout: float = LIMIT_S) -> int:
         """Ctrl-C and wait; return the exit code of `up`."""
         assert self._up, "`up` was not started"
         os.killpg(self._up.pid, signal.SIGINT)
         return self._up.wait(timeout)
 
-    def reap_up(self, timeout: float = 10.0) -> None:
+    def reap_up(self) -> None:
         """Wait for an `up` that was killed."""
         assert self._up, "`up` was not started"
-        self._up.wait(timeout)
+        self._up.wait(LIMIT_S)
 
-    def close(self) -> None:
-        """Kill whatever is left, prove that nothing is, and remove the directory."""
-        send(belonging_to(self.base), signal.SIGCONT)
-        kill_all_of(self.base)
-        if self._up:
-            self._up.wait(10)
-        shutil.rmtree(self.base)
-
-    def cli(self, *arguments: str, timeout: float = 30.0) -> Finished:
+    def cli(self, *arguments: str, timeout: float = LIMIT_S) -> Finished:
         """Run a command of the product on this directory (`-d` goes after its name)."""
         name, *rest = arguments
         return run_cli(name, "-d", str(self.dir), *rest, timeout=timeout)

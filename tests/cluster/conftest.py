@@ -2,7 +2,6 @@
 
 from collections.abc import Generator, Iterator
 from pathlib import Path
-from typing import cast
 
 import pytest
 
@@ -10,23 +9,24 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.nodes import Nodes
 from tests.cluster.plain import PlainCluster
 from tests.cluster.production.demo import Demo
-from tests.cluster.trial import Keeper, Trials
+from tests.cluster.trial import Trials
 
 
 @pytest.fixture(scope="module")
-def keeper(request: pytest.FixtureRequest, bin_dir: Path) -> Iterator[Keeper]:
-    """Three nodes, or as many as the module's NODES says."""
-    module = cast(object, request.module)  # pyright: ignore[reportUnknownMemberType]
-    nodes = int(getattr(module, "NODES", 3))
-    found = Keeper(lambda: Cluster(bin_dir, nodes))
-    yield found
-    found.close()
+def cluster(request: pytest.FixtureRequest, bin_dir: Path) -> Iterator[Nodes]:
+    """The healthy cluster that the tests of a file share; after a failure, the next gets a new one.
+
+    It is `pgregent up` with three nodes, unless the file has a `CLUSTER` that makes another one
+    from `bin_dir`."""
+    with getattr(request.module, "CLUSTER", Cluster)(bin_dir) as found:
+        found.wait_healthy()
+        yield found
 
 
-@pytest.fixture
-def trials(keeper: Keeper) -> Trials:
-    """The module's healthy cluster, with the history of what was written to it."""
-    return keeper.trials()
+@pytest.fixture(scope="module")
+def trials(cluster: Nodes) -> Trials[Nodes]:
+    """That cluster, with the history of what was written to it."""
+    return Trials(cluster)
 
 
 @pytest.fixture
@@ -43,10 +43,10 @@ def pytest_runtest_makereport(
     report = yield
     if report.when == "call" and report.failed:
         arguments: dict[str, object] = getattr(item, "funcargs", {})
-        for argument in arguments.values():
-            cluster = getattr(argument, "cluster", argument)
-            if isinstance(cluster, Nodes):
-                report.sections.append(("logs of the cluster", cluster.tail()))
-            elif isinstance(argument, Demo):
-                report.sections.append(("logs of the hosts", argument.logs()))
+        values = [v for a in arguments.values() for v in (a if type(a) is tuple else (a,))]
+        for found in {id(c): c for c in (getattr(v, "cluster", v) for v in values)}.values():
+            if isinstance(found, Nodes):
+                report.sections.append(("logs of the cluster", found.tail()))
+            elif isinstance(found, Demo):
+                report.sections.append(("logs of the hosts", found.logs()))
     return report

@@ -3,15 +3,16 @@
 import re
 import signal
 import subprocess
-from collections.abc import Generator, Mapping
-from contextlib import contextmanager
 
 import psycopg
 
 from pgregent.adapters.faults import frozen, kill_at_once
+from pgregent.config.schema import Pgregent
+from tests import patience
 from tests.cluster.cluster import Cluster
 from tests.cluster.nodes import Nodes
-from tests.cluster.processes import send, titled, wait_for
+from tests.cluster.processes import titled
+from tests.waiting import LIMIT_S, until
 
 KILL, STOP, CONT, TERM = signal.SIGKILL, signal.SIGSTOP, signal.SIGCONT, signal.SIGTERM
 
@@ -75,7 +76,7 @@ def lose_wal(cluster: Nodes, name: str, keep_recovery: bool) -> int:
             env={"LC_ALL": "C"},
             capture_output=True,
             text=True,
-            timeout=10,
+            timeout=LIMIT_S,
             check=True,
         ).stdout
         (needed,) = re.findall(r"REDO WAL file: +([0-9A-F]{24})$", control, re.MULTILINE)
@@ -90,7 +91,7 @@ class HeldSession:
     """A session that must not be cut: its backend stays the same."""
 
     def __init__(self, conninfo: str) -> None:
-        self._conn = psycopg.connect(conninfo, autocommit=True, connect_timeout=10)
+        self._conn = psycopg.connect(conninfo, autocommit=True, connect_timeout=round(LIMIT_S))
         self._backend = self._ask()
 
     def _ask(self) -> int:
@@ -112,29 +113,16 @@ class HeldSession:
             return False
 
 
-@contextmanager
-def patient(cluster: Cluster) -> Generator[None]:
-    """Where an agent may start for longer than the lease: a busy machine must not fail a run."""
-    files = {name: cluster.dir / "nodes" / name / "agent.yml" for name in cluster.members}
-    before = {name: file.read_text() for name, file in files.items()}
-
-    def have(texts: Mapping[str, str]) -> None:
-        for name, text in texts.items():
-            files[name].write_text(text)
-            send([some(cluster.node(name).agent, "agent")], signal.SIGHUP)
-
-    have({n: t.replace("\npgregent:\n", "\npgregent:\n  lease: 60\n") for n, t in before.items()})
-    try:
-        yield
-    finally:
-        have(before)
+def longer_than_the_lease() -> float:
+    """Return the seconds after which a fault has outlasted the lease and the election's timers."""
+    return patience.cluster_timing().get("lease", Pgregent().lease) + 7.0
 
 
-def wait_new_agent(cluster: Nodes, name: str, old: int, timeout: float = 30.0) -> int:
+def wait_new_agent(cluster: Nodes, name: str, old: int) -> int:
     """Wait until the member has another agent than `old`; return its pid."""
 
     def new() -> int | None:
         pid = cluster.node(name).agent
         return pid if pid != old else None
 
-    return wait_for(f"{name} has a new agent", new, timeout=timeout, every=0.2)
+    return until(f"{name} has a new agent", new, every=0.2)

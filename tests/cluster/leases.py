@@ -3,11 +3,13 @@
 import re
 import urllib.request
 
+from pgregent.ports.time_limits import time_limit
+
 
 def short_lease_standbys(api_url: str) -> int | None:
     """Return the value of that metric; None if the agent does not respond, or lacks it."""
     try:
-        with urllib.request.urlopen(f"{api_url}/metrics", timeout=2) as answer:
+        with urllib.request.urlopen(f"{api_url}/metrics", timeout=time_limit(2)) as answer:
             text = answer.read().decode()
     except OSError:
         return None

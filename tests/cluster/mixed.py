@@ -2,14 +2,16 @@
 
 import os
 import signal
-import subprocess
 from pathlib import Path
 
-from tests import preloaded
+import yaml
+
+from tests import patience, preloaded
 from tests.cluster.cluster import Cluster
 from tests.cluster.command import COMMAND, clean_environment
-from tests.cluster.nodes import Event, Events
-from tests.cluster.processes import alive, environment, wait_for
+from tests.cluster.nodes import Event
+from tests.cluster.processes import environment
+from tests.waiting import LIMIT_S
 
 
 class Mixed(Cluster):
@@ -17,31 +19,23 @@ class Mixed(Cluster):
 
     def __init__(self, bin_dir: Path, source: Path) -> None:
         super().__init__(bin_dir, command=("env", f"PYTHONPATH={source}", *COMMAND))
-        self._children: list[preloaded.Process] = []
 
-    def start(self, timeout: float = 90.0) -> Event:
+    def start(self, timeout: float = LIMIT_S) -> Event:
         """Start them; from then on nobody starts again what ends."""
         ready = super().start(timeout)
         os.kill(self.up_pid, signal.SIGKILL)
         self.reap_up()
-        files = [self.members[n].data_dir.with_name("data.pgregent") for n in self.members]
-        follow = ["tail", "-n", "+1", "-q", "-F", *(f"{f}/events.jsonl" for f in files)]
-        tail = subprocess.Popen(follow, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
-        self._children.append(tail)
-        assert tail.stdout
-        self.events = Events(tail.stdout)
-        self._streams.append(self.events)
-        self._allow_slow_starts()
+        self.follow_events()
+        self._lengthen_timers()
         return ready
 
-    def _allow_slow_starts(self) -> None:
-        """On a busy machine an agent starts for longer than the lease, and its primary is stopped
-        meanwhile."""
+    def _lengthen_timers(self) -> None:
+        """The `up` of an earlier release writes the default timers, however patient the test is."""
         for name in self.members:
             file = self._agent_file(name)
-            file.write_text(
-                file.read_text().replace("\npgregent:\n", "\npgregent:\n  lease: 120\n")
-            )
+            content = yaml.safe_load(file.read_text())
+            content["pgregent"] |= patience.cluster_timing()
+            file.write_text(yaml.safe_dump(content))
         done = self.cli("reload", "--force")
         assert done.code == 0, done.message
 
@@ -59,19 +53,10 @@ class Mixed(Cluster):
         before = self.node(name).agent
         if before is not None:
             os.kill(before, signal.SIGUSR1)
-            wait_for(f"the agent of {name} ends", lambda: self._ended(before), timeout=20)
+            self.wait_gone({before})
+            for process in self._started:
+                process.poll()  # Reaps it.
         command = [*COMMAND, "agent", str(self._agent_file(name))]
         with (self.dir / "agents.log").open("ab") as log:
             env = clean_environment(PYTHONPATH=str(source))
-            self._children.append(preloaded.start(command, env, log, cwd="/"))
-
-    def _ended(self, pid: int) -> bool:
-        for child in self._children:
-            child.poll()
-        return not alive(pid)
-
-    def close(self) -> None:
-        """See Cluster."""
-        super().close()
-        for child in self._children:
-            child.wait(10)
+            self._started.append(preloaded.start(command, env, log, cwd="/"))

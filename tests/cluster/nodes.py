@@ -2,19 +2,24 @@
 
 import http.client
 import json
+import shutil
+import subprocess
 import threading
 import time
 import urllib.request
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, Self
 
 import psycopg
 
+from pgregent.ports.time_limits import time_limit
+from tests import preloaded
 from tests.cluster.command import Finished
-from tests.cluster.processes import alive, descendants, wait_for, working_in
+from tests.cluster.processes import alive, descendants, kill_all_of, working_in
+from tests.waiting import LIMIT_S, until
 
 # What every standby says to the writers that ask it directly.
 _NOISE = ("in a read-only transaction", "STATEMENT:  INSERT INTO written")
@@ -40,60 +45,51 @@ class Events:
     """Reads JSON lines in a thread. Lines that are not JSON objects are kept in `foreign`."""
 
     def __init__(self, stream: IO[bytes]) -> None:
-        self._changed = threading.Condition()
         self._seen: list[Event] = []
-        self._ended = False
         self.foreign: list[str] = []
         self._thread = threading.Thread(target=self._read, args=(stream,), daemon=True)
         self._thread.start()
 
     def _read(self, stream: IO[bytes]) -> None:
-        for line in stream:
-            now = time.monotonic()
-            with self._changed:
+        with stream:
+            for line in stream:
                 try:
-                    body = json.loads(line)
-                    self._seen.append(Event(now, dict(body)))
+                    self._seen.append(Event(time.monotonic(), dict(json.loads(line))))
                 except (ValueError, TypeError):
                     self.foreign.append(line.decode(errors="replace"))
-                self._changed.notify_all()
-        stream.close()
-        with self._changed:
-            self._ended = True
-            self._changed.notify_all()
 
     def mark(self) -> int:
         """Return a place in the stream: `since` it, only later events count."""
-        with self._changed:
-            return len(self._seen)
+        return len(self._seen)
 
     def since(self, mark: int = 0) -> list[Event]:
         """Return the events after `mark`."""
-        with self._changed:
-            return self._seen[mark:]
+        return self._seen[mark:]
 
     def named(self, name: str, since: int = 0, **wanted: object) -> list[Event]:
         """Return the events of that name whose body holds `wanted`."""
         return [e for e in self.since(since) if e.name == name and e.has(**wanted)]
 
     def wait(
-        self, predicate: Callable[[Event], bool], timeout: float, since: int = 0, what: str = ""
+        self,
+        predicate: Callable[[Event], bool],
+        timeout: float = LIMIT_S,
+        since: int = 0,
+        what: str = "",
     ) -> Event:
-        """Return the first event after `since` that fits; AssertionError after `timeout` s."""
-        deadline = time.monotonic() + timeout
-        looked_at = since
-        with self._changed:
-            while True:
-                for event in self._seen[looked_at:]:
-                    if predicate(event):
-                        return event
-                looked_at = max(looked_at, len(self._seen))
-                left = deadline - time.monotonic()
-                if left <= 0 or self._ended:
-                    why = "the stream ended" if self._ended else f"not within {timeout:g} s"
-                    names = [e.name for e in self._seen[since:]]
-                    raise AssertionError(f"no event {what}: {why}; seen: {names}")
-                self._changed.wait(left)
+        """Return the first event after `since` that fits."""
+
+        def found() -> Event | None:
+            is_open = self._thread.is_alive()
+            event = next(filter(predicate, self.since(since)), None)
+            assert event or is_open, f"no event {what}: the stream ended"
+            return event
+
+        return until(f"an event {what}", found, timeout=timeout, every=0.01)
+
+    def wait_named(self, name: str, since: int = 0, **wanted: object) -> Event:
+        """Return the first event that `named` would return."""
+        return self.wait(lambda e: e.name == name and e.has(**wanted), since=since, what=name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,8 +117,6 @@ class Nodes(ABC):
 
     base: Path
     """Everything of the cluster is below it."""
-    dir: Path
-    """Holds nodes/NAME."""
     bin_dir: Path
     events: Events
     dsn: str
@@ -131,32 +125,45 @@ class Nodes(ABC):
     def __init__(self) -> None:
         self.members: dict[str, Member] = {}
         self._streams: list[Events] = []
+        self._started: list[preloaded.Process] = []
+        """The processes that `close` reaps."""
 
     def __enter__(self) -> Self:
         try:
-            self.start()
-        except BaseException:
-            self.close()
+            self._set_up()
+        except BaseException as error:
+            self.__exit__(type(error), error)
             raise
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    def __exit__(self, _: object = None, error: BaseException | None = None, *__: object) -> None:
+        try:
+            if error and not isinstance(error, KeyboardInterrupt | GeneratorExit):
+                error.add_note(self.tail())
+        finally:
+            self.close()
+
+    def _set_up(self) -> None:
+        """Start what runs at the beginning of the `with` block."""
+        self.start()
 
     @abstractmethod
     def start(self) -> object:
         """Start everything and wait until it serves."""
 
-    @abstractmethod
     def close(self) -> None:
         """Kill whatever is left, prove that nothing is, and remove the directory."""
+        kill_all_of(self.base)
+        for process in self._started:
+            process.wait(LIMIT_S)
+        shutil.rmtree(self.base)
 
     @abstractmethod
     def node(self, name: str) -> NodeProcesses:
         """Return the pids of a member."""
 
     @abstractmethod
-    def cli(self, *arguments: str, timeout: float = 30.0) -> Finished:
+    def cli(self, *arguments: str, timeout: float = LIMIT_S) -> Finished:
         """Run a command of the product on this cluster."""
 
     @abstractmethod
@@ -170,6 +177,23 @@ class Nodes(ABC):
     def other_entries(self) -> dict[str, str]:
         """Return connection strings through further entry points, by their names."""
         return {}
+
+    def follow_events(self) -> None:
+        """Read the events from the agents' files, for agents that no `pgregent up` supervises."""
+        # Relative paths keep `tail` from counting as a member's process.
+        folders = (member.data_dir.relative_to(self.base) for member in self.members.values())
+        command = ["tail", "-n", "+1", "-q", "-F", *(f"{f}.pgregent/events.jsonl" for f in folders)]
+        self._read_events(
+            subprocess.Popen(
+                command, cwd=self.base, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
+            )
+        )
+
+    def _read_events(self, process: subprocess.Popen[bytes]) -> None:
+        assert process.stdout
+        self.events = Events(process.stdout)
+        self._streams.append(self.events)
+        self._started.append(process)
 
     def ever(self, name: str, **wanted: object) -> list[Event]:
         """Return the events of that name from the first start on."""
@@ -210,6 +234,26 @@ class Nodes(ABC):
         """Return direct() of every member."""
         return {name: self.direct(name) for name in self.members}
 
+    def superuser(self, name: str) -> str:
+        """Return the superuser's connection string for one member."""
+        return self.direct(name)
+
+    def sql(self, name: str, query: str) -> list[tuple[Any, ...]]:
+        """Run a statement on a member, as the superuser."""
+        return execute(self.superuser(name), query)
+
+    def wait_sql(self, name: str, query: str, expected: Sequence[tuple[Any, ...]]) -> None:
+        """Wait until a query has this result on a member."""
+
+        def check() -> bool:
+            found = self.sql(name, query)
+            assert found == list(expected), found
+            return True
+
+        until(
+            f"{query} returns {expected} on {name}", check, ignoring=(AssertionError, psycopg.Error)
+        )
+
     def primary(self) -> str:
         """Return the one member that takes writes, by SQL; AssertionError unless it is one."""
         writable = self.writable(self.members)
@@ -228,7 +272,7 @@ class Nodes(ABC):
     def in_recovery(self, name: str) -> bool | None:
         """Return whether the member says so by SQL; None where it does not answer."""
         try:
-            with psycopg.connect(self.direct(name), connect_timeout=2) as conn:
+            with psycopg.connect(self.direct(name), connect_timeout=round(time_limit(2))) as conn:
                 row = conn.execute("SELECT pg_is_in_recovery()").fetchone()
                 return bool(row and row[0])
         except psycopg.Error:
@@ -238,7 +282,7 @@ class Nodes(ABC):
         """Return what the member's agent says of the cluster, {} where it does not answer."""
         try:
             url = f"{self.members[name].api_url}/pgregent/status"
-            with urllib.request.urlopen(url, timeout=2) as answer:
+            with urllib.request.urlopen(url, timeout=time_limit(2)) as answer:
                 return dict(json.load(answer))
         except (OSError, http.client.HTTPException):
             return {}
@@ -276,23 +320,26 @@ class Nodes(ABC):
             return f"not all others streaming on its timeline: {members}"
         return ""
 
-    def wait_healthy(self, timeout: float = 60.0, every: float = 0.25) -> str:
+    def wait_healthy(self, timeout: float = LIMIT_S, every: float = 0.25) -> str:
         """Wait until agents and SQL agree on one primary and all others streaming; return it."""
-        reasons = ["not asked yet"]
 
-        def healthy() -> bool:
-            reasons.append(self.unhealthy())
-            return not reasons[-1]
+        def healthy() -> str:
+            why = self.unhealthy()
+            assert not why, why
+            return self.primary()
 
-        try:
-            wait_for("one primary, all others streaming", healthy, timeout=timeout, every=every)
-        except AssertionError as error:
-            raise AssertionError(f"{error}: {reasons[-1]}\n{self.tail()}") from None
-        return self.primary()
+        return until(
+            "a healthy cluster", healthy, timeout=timeout, every=every, ignoring=AssertionError
+        )
 
-    def wait_gone(self, pids: set[int], timeout: float = 20.0) -> None:
+    def can_fail_over(self, primary: str) -> bool:
+        """Return whether the primary's agent says that a standby would take over from it."""
+        # The comma excludes "no standby would take over from ...".
+        return "would take over," in self.status(primary).get("if_dies", {}).get(primary, "")
+
+    def wait_gone(self, pids: set[int], timeout: float = LIMIT_S) -> None:
         """Wait until none of `pids` lives."""
-        wait_for(f"{pids} are gone", lambda: not any(map(alive, pids)), timeout=timeout)
+        until(f"{pids} are gone", lambda: not any(map(alive, pids)), timeout=timeout)
 
     def tail(self, lines: int = 25) -> str:
         """Return the ends of all logs, for the report of a failure."""
@@ -303,6 +350,13 @@ class Nodes(ABC):
             texts += [f"--- {log.relative_to(self.base)}", *output[-lines:]]
         events = [json.dumps(e.body) for stream in self._streams for e in stream.since()]
         return "\n".join([*texts, "--- last events", *events[-2 * lines :]])
+
+
+def execute(conninfo: str, query: str) -> list[tuple[Any, ...]]:
+    """Run a statement in a session of its own, and return its rows, if any."""
+    with psycopg.connect(conninfo, autocommit=True) as conn:
+        found = conn.execute(query.encode())
+        return found.fetchall() if found.description else []
 
 
 def _leads(role: str) -> bool:

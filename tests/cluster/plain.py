@@ -14,9 +14,10 @@ import psycopg
 
 from pgregent.adapters.postgres.process.installation import service_owner
 from tests.cluster.chaos.net import Host, on
-from tests.cluster.processes import alive, descendants, kill_all_of, send, wait_for, working_in
+from tests.cluster.processes import alive, descendants, kill_all_of, send, working_in
 from tests.places import make_directory
 from tests.ports import free_port
+from tests.waiting import LIMIT_S, until
 
 SUPERUSER = "postgres"
 
@@ -98,7 +99,7 @@ class PlainServer:
             env={"PATH": "/usr/bin:/bin", "LC_ALL": "C.UTF-8", "PGPASSWORD": self.password},
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
-            timeout=60,
+            timeout=LIMIT_S,
             check=False,
             user=identity.user,
             group=identity.group,
@@ -186,18 +187,18 @@ class PlainServer:
                 extra_groups=identity.extra_groups,
             )
         _postmasters.append(process)
-        wait_for(f"{self.name} answers", self.answers, timeout=30)
+        until(f"{self.name} answers", self.answers)
 
     def answers(self) -> bool:
         try:
-            with psycopg.connect(self.conninfo, connect_timeout=2) as conn:
+            with psycopg.connect(self.conninfo) as conn:
                 return conn.execute("SELECT 1").fetchone() == (1,)
         except psycopg.Error:
             return False
 
     def connect(self) -> psycopg.Connection:
         """Return a superuser's session in autocommit mode."""
-        return psycopg.connect(self.conninfo, autocommit=True, connect_timeout=5)
+        return psycopg.connect(self.conninfo, autocommit=True)
 
     def processes(self) -> set[int]:
         """Return the postmaster and everything it started, orphans too."""
@@ -209,7 +210,7 @@ class PlainServer:
 
     def wait_stopped(self) -> None:
         """Wait until every process has exited, and reap the postmaster."""
-        wait_for(f"{self.name} has stopped", lambda: not self.processes(), timeout=60)
+        until(f"{self.name} has stopped", lambda: not self.processes())
         reap()
 
     def kill(self) -> None:
@@ -285,4 +286,4 @@ def require(primary: PlainServer, standbys: list[PlainServer]) -> None:
             query = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'"
             return conn.execute(query).fetchone() == (len(standbys),)
 
-        wait_for("all standbys stream", all_stream, timeout=30)
+        until("all standbys stream", all_stream)

@@ -12,9 +12,10 @@ from pgregent.up.pooler import find_pgbouncer
 from tests import preloaded
 from tests.cluster.command import COMMAND, clean_environment, run_cli
 from tests.cluster.plain import as_servers_user, own
-from tests.cluster.processes import kill_all_of, wait_for
+from tests.cluster.processes import kill_all_of
 from tests.places import make_directory
 from tests.ports import free_port
+from tests.waiting import LIMIT_S, until
 
 HOST = "127.0.0.1"
 
@@ -52,7 +53,7 @@ class Pooler:
     def __exit__(self, *_: object) -> None:
         kill_all_of(self.base)
         for process in self._processes:
-            process.wait(10)
+            process.wait(LIMIT_S)
         shutil.rmtree(self.base)
 
     def spawn(self, name: str, command: Sequence[str]) -> preloaded.Process:
@@ -66,9 +67,7 @@ class Pooler:
         starts = self.log("pgbouncer").count("process up")
         command = [*as_servers_user(), find_pgbouncer(), "pgbouncer.ini"]
         self.pgbouncer = self.spawn("pgbouncer", command)
-        wait_for(
-            "PgBouncer", lambda: self.log("pgbouncer").count("process up") > starts, timeout=30
-        )
+        until("PgBouncer", lambda: self.log("pgbouncer").count("process up") > starts)
 
     def start_watcher(self) -> None:
         command = [*COMMAND, "pgbouncer", "watch", *self._words, "--name", self.name]

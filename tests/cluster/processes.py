@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
+from tests.waiting import until
+
 T = TypeVar("T")
 _CLOCK_TICKS = os.sysconf("SC_CLK_TCK")
 _SHARED_MEMORY_FILE = re.compile(r" (/dev/shm/PostgreSQL\.\d+)$", re.MULTILINE)
@@ -146,7 +148,7 @@ def shared_memory_files(pids: Iterable[int]) -> set[Path]:
     return found
 
 
-def kill_all_of(directory: Path, timeout: float = 10.0) -> None:
+def kill_all_of(directory: Path) -> None:
     """SIGKILL until nothing belongs to `directory`; AssertionError if something stays. Remove the
     servers' shared memory files, as only a start in the same data directory would."""
     files: set[Path] = set()
@@ -159,7 +161,7 @@ def kill_all_of(directory: Path, timeout: float = 10.0) -> None:
         send(rest, signal.SIGKILL)
         return not rest
 
-    wait_for(f"no process left of {directory}", empty, timeout=timeout)
+    until(f"no process left of {directory}", empty)
     for file in files:
         file.unlink(missing_ok=True)
 

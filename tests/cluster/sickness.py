@@ -9,7 +9,7 @@ from pathlib import Path
 
 import psycopg
 
-from tests.cluster.processes import wait_for
+from tests.waiting import until
 
 _PAGE = 8192
 
@@ -50,13 +50,13 @@ def damage_received_wal(primary: str, standby: str, data_dir: Path) -> None:
     ):
         reader.execute("SELECT pg_wal_replay_pause()")
         state = "SELECT pg_get_wal_replay_pause_state() = 'paused'"
-        wait_for("replay is paused", lambda: _value(reader, state), timeout=30)
+        until("replay is paused", lambda: _value(reader, state))
         writer.execute("SELECT pg_switch_wal()")
         end = _value(writer, "SELECT pg_logical_emit_message(true, 'pad', repeat('x', 100000))")
         inside = f"SELECT * FROM pg_walfile_name_offset('{end}'::pg_lsn - 50000)"
         ((name, offset),) = writer.execute(inside.encode()).fetchall()
         received = f"SELECT pg_last_wal_receive_lsn() >= '{end}'"
-        wait_for("the standby has the record", lambda: _value(reader, received), timeout=30)
+        until("the standby has the record", lambda: _value(reader, received))
         with (data_dir / "pg_wal" / name).open("r+b") as segment:
             segment.seek(offset // _PAGE * _PAGE + _PAGE // 2)
             segment.write(b"\xa5" * 64)

@@ -1,6 +1,7 @@
 """Asynchronous replication: a dead host costs at most its last commits, and those are kept."""
 
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import psycopg
@@ -10,10 +11,13 @@ from pgregent.adapters.faults import frozen
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import kill_node, kill_postgres
 from tests.cluster.leases import short_lease_standbys
-from tests.cluster.processes import titled, wait_for
+from tests.cluster.nodes import execute
+from tests.cluster.processes import titled
+from tests.waiting import until
 
 pytestmark = pytest.mark.postgresql(14)
 
+KEPT = "SELECT i FROM kept"
 FILL = (
     "SELECT pg_logical_emit_message(false, 'test', repeat(md5(n::text), 32768))"
     " FROM generate_series(1, 48) n"
@@ -33,14 +37,8 @@ def cluster(bin_dir: Path) -> Iterator[Cluster]:
         done = found.cli("edit-config", *options, "--force", "-q")
         assert done.code == 0, done.message
         expected = "commits wait for no standby"
-        wait_for("asynchronous commits", lambda: expected in found.cli("why").out, timeout=20.0)
+        until("asynchronous commits", lambda: expected in found.cli("why").out)
         yield found
-
-
-def execute(dsn: str, statement: str) -> list[tuple[object, ...]]:
-    with psycopg.connect(dsn, autocommit=True) as conn:
-        cursor = conn.execute(statement)
-        return cursor.fetchall() if cursor.description else []
 
 
 def test_the_last_commits_of_a_dead_host_are_lost_and_kept(cluster: Cluster) -> None:
@@ -48,10 +46,10 @@ def test_the_last_commits_of_a_dead_host_are_lost_and_kept(cluster: Cluster) -> 
     direct = cluster.direct(primary)
     execute(direct, "CREATE TABLE kept (i int)")
     execute(direct, "INSERT INTO kept VALUES (1)")
-    replicated = lambda: all(_has(cluster, name) for name in cluster.standbys())  # noqa: E731
-    wait_for("all standbys have it", replicated, timeout=10.0)
+    for name in cluster.standbys():
+        until("replication", partial(execute, cluster.direct(name), KEPT), ignoring=psycopg.Error)
     api_url = cluster.members[primary].api_url
-    wait_for("the short lease", lambda: short_lease_standbys(api_url) == 2, timeout=20.0)
+    until("the short lease", lambda: short_lease_standbys(api_url) == 2)
     receivers = _receivers(cluster)
     with frozen({cluster.up_pid}):
         with frozen(receivers):
@@ -59,10 +57,10 @@ def test_the_last_commits_of_a_dead_host_are_lost_and_kept(cluster: Cluster) -> 
             execute(direct, "INSERT INTO kept VALUES (2)")
             kill_node(cluster, primary)
         others = [name for name in cluster.members if name != primary]
-        wait_for("another primary", lambda: bool(cluster.writable(others)), timeout=30.0)
+        until("another primary", lambda: bool(cluster.writable(others)))
     new = cluster.wait_healthy()
     assert new != primary
-    assert execute(cluster.direct(new), "SELECT i FROM kept") == [(1,)]
+    assert execute(cluster.direct(new), KEPT) == [(1,)]
     (kept,) = cluster.members[primary].data_dir.parent.glob("*.lost-wal-*")
     assert any(kept.iterdir())
 
@@ -86,10 +84,3 @@ def _receivers(cluster: Cluster) -> set[int]:
         for name in cluster.standbys()
         for pid in titled(cluster.postgres_processes(name), "walreceiver")
     }
-
-
-def _has(cluster: Cluster, name: str) -> bool:
-    try:
-        return execute(cluster.direct(name), "SELECT i FROM kept") == [(1,)]
-    except psycopg.Error:
-        return False

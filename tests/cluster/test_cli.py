@@ -9,7 +9,6 @@ import signal
 import socket
 import stat
 import subprocess
-import time
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -34,24 +33,16 @@ from tests.cluster.processes import (
     environment,
     kill_all_of,
     send,
-    wait_for,
 )
 from tests.cluster.production.page import DOCS, blocks, output_differences
 from tests.places import make_directory
+from tests.waiting import LIMIT_S, until
 
 pytestmark = pytest.mark.postgresql(18)
 
 LEFT = b"\x1b[?1049l"
 """A terminal's command: show again what was there before."""
 OPERATIONS = blocks(DOCS / "operations.md")
-
-
-@pytest.fixture(scope="module")
-def cluster(bin_dir: Path) -> Iterator[Cluster]:
-    """Three nodes that run."""
-    with Cluster(bin_dir) as found:
-        found.wait_healthy()
-        yield found
 
 
 @pytest.fixture(scope="module")
@@ -86,7 +77,6 @@ def up(directory: Path, bin_dir: Path, *arguments: str) -> Finished:
     return run_cli(
         *("up", str(directory), "--nodes", "1", "--entry-port", "0", "--port-base", "0"),
         *("--bin-dir", str(bin_dir), "--json", *arguments),
-        timeout=40,
     )
 
 
@@ -102,7 +92,7 @@ def as_the_manual_says(cluster: Cluster, command: str) -> None:
     """Run a command of docs/operations.md; what it says is what the page shows."""
     block = next(block for block in OPERATIONS if block.text == f"{command}\n")
     _, *arguments = shlex.split(command)
-    done = cluster.cli(*arguments, timeout=60)
+    done = cluster.cli(*arguments)
     assert done.code == 0, done.message
     assert not output_differences(block.shown, done.out), done.out
 
@@ -117,7 +107,7 @@ def test_ready_says_what_a_user_needs(cluster: Cluster) -> None:
     version = [key for key in ready.body if key in ("v", "version", "format")]
     assert version, f"a format version is missing: {ready.body}"
     assert not cluster.foreign_lines()
-    with psycopg.connect(cluster.dsn_ro, connect_timeout=10) as conn:
+    with psycopg.connect(cluster.dsn_ro) as conn:
         assert conn.execute("SELECT pg_is_in_recovery()").fetchone() == (True,)
         assert conn.execute("SELECT rolsuper FROM pg_roles WHERE rolname = user").fetchone() == (
             False,
@@ -162,11 +152,11 @@ def test_dsn_with_and_without_the_password(cluster: Cluster) -> None:
     password = str(conninfo_to_dict(shown)["password"])
     assert len(password) >= 16
     assert password not in without
-    with psycopg.connect(shown, connect_timeout=10) as conn:
+    with psycopg.connect(shown) as conn:
         assert conn.execute("SELECT NOT pg_is_in_recovery()").fetchone() == (True,)
     wrong = cluster.with_password(password="wrong")
     with pytest.raises(psycopg.OperationalError, match="password authentication failed"):
-        psycopg.connect(wrong, connect_timeout=10)
+        psycopg.connect(wrong)
 
 
 def passwords(cluster: Cluster) -> dict[str, str]:
@@ -221,7 +211,7 @@ async def test_who_reaches_127_0_0_1_changes_nothing_without_the_password(
 ) -> None:
     url = f"{cluster.members[cluster.primary()].api_url}/reload"
     password = passwords(cluster)["restapi"]
-    limit = aiohttp.ClientTimeout(total=10)
+    limit = aiohttp.ClientTimeout(total=LIMIT_S)
     codes: list[int] = []
     async with aiohttp.ClientSession(timeout=limit) as session:
         for guess in ("", "a guess", password):
@@ -233,7 +223,7 @@ async def test_who_reaches_127_0_0_1_changes_nothing_without_the_password(
 
 def test_ctrl_c_and_up_again_keep_data_and_primary(cluster: Cluster) -> None:
     primary, dsn = cluster.primary(), cluster.dsn
-    with psycopg.connect(dsn, autocommit=True, connect_timeout=10) as conn:
+    with psycopg.connect(dsn, autocommit=True) as conn:
         conn.execute("CREATE TABLE kept AS SELECT 42 AS x")
     pids = belonging_to(cluster.base)
     assert cluster.stop() == 0
@@ -243,7 +233,7 @@ def test_ctrl_c_and_up_again_keep_data_and_primary(cluster: Cluster) -> None:
     cluster.start()
     assert cluster.dsn == dsn
     assert cluster.wait_healthy() == primary
-    with psycopg.connect(dsn, connect_timeout=10) as conn:
+    with psycopg.connect(dsn) as conn:
         assert conn.execute("SELECT x FROM kept").fetchone() == (42,)
     later = cluster.ever("primary")[len(elections) :]
     assert all(event.body["member"] == primary for event in later), "no switchover at Ctrl-C"
@@ -267,7 +257,7 @@ def test_list_why_and_history_answer(cluster: Cluster) -> None:
         members = json.loads(cluster.cli("why", "-f", "json").out)["members"]
         return {member["code"] for member in members.values()}
 
-    wait_for("each member's code", lambda: codes() == {"primary", "streaming"}, timeout=20.0)
+    until("each member's code", lambda: codes() == {"primary", "streaming"})
 
 
 # As patronictl does it
@@ -280,26 +270,13 @@ def stored(cluster: Cluster) -> Any:
     return yaml.safe_load(done.out)
 
 
-def wait_shown(cluster: Cluster, parameter: str, value: str) -> None:
-    """Until every member's PostgreSQL works with it."""
-
-    def shown() -> bool:
-        found: set[str] = set()
-        for name in cluster.members:
-            with psycopg.connect(cluster.direct(name), connect_timeout=10) as conn:
-                row = conn.execute("SELECT current_setting(%s)", (parameter,)).fetchone()
-                found.add(str(row and row[0]))
-        return found == {value}
-
-    wait_for(f"{parameter} = {value}", shown, timeout=30)
-
-
 def test_edit_config_by_options(cluster: Cluster) -> None:
     before, name = stored(cluster), cluster.listed()[0]["Cluster"]
     done = cluster.cli("edit-config", name, "--pg", "work_mem=9MB", "-s", "ttl=21", "--force")
     assert done.code == 0, done.message
     assert {"+ttl: 21", "Configuration changed"} <= set(done.out.splitlines())
-    wait_shown(cluster, "work_mem", "9MB")
+    for member in cluster.members:
+        cluster.wait_sql(member, "SHOW work_mem", [("9MB",)])
     after = stored(cluster)
     assert (after.pop("ttl"), after["postgresql"]["parameters"].pop("work_mem")) == (21, "9MB")
     file = cluster.base / "before.yml"
@@ -344,7 +321,7 @@ def test_reload_reports_each_agents_result(cluster: Cluster) -> None:
 def test_failover_and_switchover_print_their_steps(cluster: Cluster) -> None:
     primary, (candidate, other) = cluster.primary(), cluster.standbys()
     assert_refused(cluster.cli("failover", "--force", "--candidate", "n9"), "n9")
-    done = cluster.cli("failover", "--force", "--candidate", candidate, timeout=90)
+    done = cluster.cli("failover", "--force", "--candidate", candidate)
     assert done.code == 0, done.message
     assert f"Successfully failed over to {candidate!r} after " in done.out
     seconds = [float(line.split()[0]) for line in done.out.splitlines()[:-1]]
@@ -357,13 +334,13 @@ def test_failover_and_switchover_print_their_steps(cluster: Cluster) -> None:
     assert cluster.wait_healthy() == candidate
     file = cluster.dir / "nodes" / other / "agent.yml"
     arguments = ("--leader", candidate, "--candidate", primary, "--force")
-    done = run_cli("switchover", "-c", str(file), *arguments, timeout=90)
+    done = run_cli("switchover", "-c", str(file), *arguments)
     assert f"Successfully switched over to {primary!r} after " in done.out, done.message
     assert cluster.wait_healthy() == primary
 
 
 def test_top_shows_the_cluster_and_its_last_outage(cluster: Cluster) -> None:
-    assert cluster.cli("switchover", "--force", timeout=90).code == 0
+    assert cluster.cli("switchover", "--force").code == 0
     primary = cluster.wait_healthy()
     shown = cluster.cli("top").out
     assert f"{primary} accepts writes" in shown
@@ -381,7 +358,7 @@ def test_top_restores_the_terminal(cluster: Cluster) -> None:
         read_until(controller, b"accepts writes")
         top.send_signal(signal.SIGINT)
         shown = read_until(controller, LEFT)
-        assert top.wait(30) == 0, shown
+        assert top.wait(LIMIT_S) == 0, shown
     finally:
         top.kill()
         top.wait()
@@ -389,34 +366,32 @@ def test_top_restores_the_terminal(cluster: Cluster) -> None:
 
 
 def read_until(descriptor: int, wanted: bytes) -> bytes:
-    deadline, shown = time.monotonic() + 30, b""
-    while wanted not in shown:
-        left = deadline - time.monotonic()
-        assert left > 0 and select.select([descriptor], [], [], left)[0], f"no {wanted} in {shown}"
-        shown += os.read(descriptor, 1 << 16)
-    return shown
+    shown = bytearray()
+
+    def has_come() -> bool:
+        while wanted not in shown and select.select([descriptor], [], [], 0)[0]:
+            shown.extend(os.read(descriptor, 1 << 16))
+        return wanted in shown
+
+    until(f"the terminal shows {wanted}", has_come)
+    return bytes(shown)
 
 
 def started(cluster: Cluster) -> dict[str, str]:
     """When each member's PostgreSQL was started."""
-    found: dict[str, str] = {}
-    for name in cluster.members:
-        with psycopg.connect(cluster.direct(name), connect_timeout=5) as conn:
-            row = conn.execute("SELECT pg_postmaster_start_time()::text").fetchone()
-        assert row
-        found[name] = row[0]
-    return found
+    query = "SELECT pg_postmaster_start_time()::text"
+    return {name: cluster.sql(name, query)[0][0] for name in cluster.members}
 
 
 def test_restart_keeps_the_primary_and_prints_its_steps(cluster: Cluster) -> None:
     primary, standbys = cluster.primary(), cluster.standbys()
     before, mark = started(cluster), cluster.events.mark()
     as_the_manual_says(cluster, "pgregent restart --pg-version 15.13 --force")
-    done = cluster.cli("restart", "-r", "replica", "--force", timeout=60)
+    done = cluster.cli("restart", "-r", "replica", "--force")
     assert done.code == 0, done.message
     after = started(cluster)
     assert {n for n in after if after[n] != before[n]} == set(standbys)
-    done = cluster.cli("restart", primary, "--force", timeout=60)
+    done = cluster.cli("restart", primary, "--force")
     assert done.code == 0, done.message
     lines = done.out.splitlines()
     assert lines[0] == f"{primary}: restart requested"
@@ -426,7 +401,7 @@ def test_restart_keeps_the_primary_and_prints_its_steps(cluster: Cluster) -> Non
     assert not [e for e in cluster.events.since(mark) if e.name in ("election", "suspect")]
 
 
-@pytest.mark.postgresql(15)  # Too long for `make test`.
+@pytest.mark.postgresql(15)
 def test_a_restart_and_a_switchover_are_scheduled(cluster: Cluster) -> None:
     primary, (name, _) = cluster.primary(), cluster.standbys()
     before = started(cluster)
@@ -439,14 +414,14 @@ def test_a_restart_and_a_switchover_are_scheduled(cluster: Cluster) -> None:
     (row,) = [row for row in cluster.listed() if row["Member"] == name]
     assert row["Scheduled restart"] == far
     assert_refused(cluster.cli("restart", name, "--scheduled", far), "--force replaces it")
-    at = datetime.now(UTC) + timedelta(seconds=6)
+    at = datetime.now(UTC) + timedelta(seconds=15)
     done = cluster.cli("restart", name, "--scheduled", at.isoformat(), "--force")
     assert done.code == 0, done.message
-    wait_for("it restarts", lambda: name in restarted(cluster, before), timeout=30, every=0.2)
+    until("it restarts", lambda: name in restarted(cluster, before), every=0.2)
     assert datetime.now(UTC) >= at
     assert restarted(cluster, before) == {name}
     cluster.wait_healthy()
-    at = datetime.now(UTC) + timedelta(seconds=8)
+    at = datetime.now(UTC) + timedelta(seconds=20)
     arguments = ("--candidate", name, "--scheduled", at.isoformat(), "--force")
     done = cluster.cli("switchover", *arguments)
     assert done.code == 0, done.message
@@ -456,7 +431,7 @@ def test_a_restart_and_a_switchover_are_scheduled(cluster: Cluster) -> None:
         ["from:", primary],
         ["to:", name],
     ]
-    wait_for("it is done", lambda: cluster.writable(cluster.members) == [name], timeout=30)
+    until("it is done", lambda: cluster.writable(cluster.members) == [name])
     assert datetime.now(UTC) >= at
     assert cluster.wait_healthy() == name
 
@@ -469,7 +444,7 @@ def restarted(cluster: Cluster, before: dict[str, str]) -> set[str]:
         return set()
 
 
-@pytest.mark.postgresql(15)  # Too long for `make test`.
+@pytest.mark.postgresql(15)
 def test_restart_pending_restarts_only_members_that_need_it(cluster: Cluster) -> None:
     before = started(cluster)
     name = cluster.standbys()[0]
@@ -483,7 +458,7 @@ def test_restart_pending_restarts_only_members_that_need_it(cluster: Cluster) ->
     def waiting() -> set[str]:
         return {row["Member"] for row in cluster.listed() if row.get("Pending restart") == "*"}
 
-    wait_for("the others wait", lambda: waiting() == once.keys() - {name}, timeout=30, every=0.5)
+    until("the others wait", lambda: waiting() == once.keys() - {name}, every=0.5)
     as_the_manual_says(cluster, "pgregent restart --pending --force")
     after = started(cluster)
     assert after[name] == once[name]
@@ -491,7 +466,7 @@ def test_restart_pending_restarts_only_members_that_need_it(cluster: Cluster) ->
     undo = cluster.cli("edit-config", "-p", "max_connections=null", "--force", "-q")
     assert undo.code == 0, undo.message
     # A lower value takes effect on the standbys only after the primary's restart.
-    assert cluster.cli("restart", "--pending", "--force", timeout=60).code == 0
+    assert cluster.cli("restart", "--pending", "--force").code == 0
     lowered = started(cluster)
     assert cluster.cli("restart", "--pending", "--force").code == 0
     assert started(cluster) == lowered
@@ -503,14 +478,14 @@ def test_reinit_reclones_a_standby(cluster: Cluster) -> None:
     before = data.stat().st_ino
     assert_refused(cluster.cli("reinit", primary, "--force"), f"{primary} is the primary")
     assert_refused(cluster.cli("reinit", "--force"), "MEMBER: missing")
-    done = cluster.cli("reinit", name, "--force", "--wait", timeout=60)
+    done = cluster.cli("reinit", name, "--force", "--wait")
     assert done.code == 0, done.message
     assert f"{name}: rebuilt and streaming after " in done.out
     assert data.stat().st_ino != before
     assert cluster.wait_healthy() == primary
 
 
-@pytest.mark.postgresql(15)  # Too long for `make test`.
+@pytest.mark.postgresql(15)
 def test_pause_and_resume(cluster: Cluster) -> None:
     """A primary that crashes meanwhile is started in its place; one that is shut down stays down,
     and there is no failover until the cluster is resumed."""
@@ -519,18 +494,18 @@ def test_pause_and_resume(cluster: Cluster) -> None:
     assert_refused(cluster.cli("pause"), "already paused")
     assert "Maintenance mode: on" in cluster.cli("list").out
     kill_postgres(cluster, primary)
-    cluster.events.wait(lambda e: e.name == "primary", 20, mark, "it is started again")
+    cluster.events.wait_named("primary", mark)
     assert cluster.wait_healthy() == primary
     # PostgreSQL's fast shutdown, as by pg_ctl.
     send([cluster.postmaster(primary)], signal.SIGINT)
     said = "the cluster is paused: PostgreSQL stays stopped"
-    wait_for("it is left alone", lambda: said in cluster.cli("list").out, timeout=20, every=0.5)
-    done = cluster.cli("restart", primary, "--force", timeout=60)
+    until("it is left alone", lambda: said in cluster.cli("list").out, every=0.5)
+    done = cluster.cli("restart", primary, "--force")
     assert done.code == 0, done.message
     assert cluster.wait_healthy() == primary
     assert not [e for e in cluster.events.since(mark) if e.name in ("election", "suspect")]
     send([cluster.postmaster(primary)], signal.SIGINT)
-    wait_for("it is left alone", lambda: said in cluster.cli("list").out, timeout=20, every=0.5)
+    until("it is left alone", lambda: said in cluster.cli("list").out, every=0.5)
     as_the_manual_says(cluster, "pgregent resume --wait")
     assert_refused(cluster.cli("resume"), "not paused")
     cluster.wait_healthy()
@@ -611,7 +586,7 @@ def test_no_permission(base: Path, bin_dir: Path) -> None:
         ],
         env=clean_environment(),
         capture_output=True,
-        timeout=30,
+        timeout=LIMIT_S,
         check=False,
     )
     assert_refused(Finished(done.returncode, "", done.stderr.decode()), str(closed), "permission")
@@ -623,7 +598,7 @@ def test_disk_full(base: Path, bin_dir: Path) -> None:
     small = base / "small"
     small.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", "size=64k,mode=755", "none", str(small)]
-    subprocess.run(mount, timeout=10, check=True)
+    subprocess.run(mount, timeout=LIMIT_S, check=True)
     try:
         (small / "filler").write_bytes(b"x" * 60_000)
         before = snapshot(small)
@@ -631,7 +606,7 @@ def test_disk_full(base: Path, bin_dir: Path) -> None:
         assert snapshot(small).keys() == before.keys()
     finally:
         kill_at_once(sorted(belonging_to(base)))
-        subprocess.run(["umount", "-l", small], check=True, timeout=10)
+        subprocess.run(["umount", "-l", small], check=True, timeout=LIMIT_S)
 
 
 # Bad input to a cluster that exists
@@ -641,7 +616,7 @@ def test_disk_full(base: Path, bin_dir: Path) -> None:
 def broken(stopped: Cluster) -> Iterator[Cluster]:
     """The stopped cluster; what a test does to its directory is undone."""
     kept = stopped.base / "kept"
-    subprocess.run(["cp", "-a", stopped.dir, kept], check=True, timeout=30)
+    subprocess.run(["cp", "-a", stopped.dir, kept], check=True, timeout=LIMIT_S)
     yield stopped
     kill_all_of(stopped.dir)
     shutil.rmtree(stopped.dir)
@@ -699,7 +674,7 @@ def test_corrupt_register(broken: Cluster) -> None:
         path.unlink()
     path = broken.dir / "dcs.sqlite"
     path.write_bytes(b"this is no database " * 1000)
-    assert_refused(run_cli("up", str(broken.dir), "--json", timeout=60), "dcs.sqlite")
+    assert_refused(run_cli("up", str(broken.dir), "--json"), "dcs.sqlite")
     assert path.read_bytes() == b"this is no database " * 1000
 
 
@@ -716,7 +691,7 @@ def initdb(bin_dir: Path, target: Path) -> None:
         group=identity.group,
         extra_groups=identity.extra_groups,
         stdout=subprocess.DEVNULL,
-        timeout=60,
+        timeout=LIMIT_S,
         check=True,
     )
 
@@ -726,7 +701,7 @@ def test_data_directory_of_another_cluster(broken: Cluster, bin_dir: Path) -> No
     shutil.rmtree(data_dir)
     initdb(bin_dir, data_dir)
     before = {k: v[2] for k, v in snapshot(data_dir).items()}
-    done = run_cli("up", str(broken.dir), "--json", timeout=60)
+    done = run_cli("up", str(broken.dir), "--json")
     assert_refused(done, "system")
     assert {k: v[2] for k, v in snapshot(data_dir).items()} == before
 
@@ -736,7 +711,7 @@ def test_data_directory_that_holds_something_else(broken: Cluster) -> None:
     shutil.rmtree(data_dir)
     data_dir.mkdir(mode=0o700)
     (data_dir / "thesis.txt").write_text("mine")
-    assert_refused(run_cli("up", str(broken.dir), "--json", timeout=60), str(data_dir))
+    assert_refused(run_cli("up", str(broken.dir), "--json"), str(data_dir))
     assert (data_dir / "thesis.txt").read_text() == "mine"
     assert [p.name for p in data_dir.iterdir()] == ["thesis.txt"]
 

@@ -17,19 +17,14 @@ from pgregent.drill.table import APPLICATION, MARK
 from pgregent.drill.verdict import LOST
 from tests.cluster.cluster import Cluster
 from tests.cluster.command import COMMAND, clean_environment, run_cli
-from tests.cluster.processes import alive, wait_for
+from tests.cluster.nodes import execute
+from tests.cluster.processes import alive
+from tests.waiting import until
 
 pytestmark = pytest.mark.postgresql(18)
 
 LONG_S = 180.0
 """Seconds that a drill may take on a busy machine."""
-
-
-@pytest.fixture(scope="module")
-def cluster(bin_dir: Path) -> Iterator[Cluster]:
-    with Cluster(bin_dir) as found:
-        found.wait_healthy()
-        yield found
 
 
 @pytest.fixture
@@ -51,14 +46,8 @@ def start(cluster: Cluster, started: list[subprocess.Popen[str]], fault: str) ->
     return started[-1]
 
 
-def query(cluster: Cluster, text: str) -> list[Any]:
-    with psycopg.connect(cluster.dsn, autocommit=True, connect_timeout=20) as conn:
-        found = conn.execute(text.encode())
-        return found.fetchall() if found.description else []
-
-
 def schemas(cluster: Cluster) -> list[Any]:
-    return query(cluster, "SELECT nspname::text FROM pg_namespace WHERE nspname ~ 'drill'")
+    return execute(cluster.dsn, "SELECT nspname::text FROM pg_namespace WHERE nspname ~ 'drill'")
 
 
 def reports(cluster: Cluster) -> list[Path]:
@@ -91,14 +80,15 @@ def test_a_lost_row_is_reported(cluster: Cluster, started: list[subprocess.Popen
     def deleted() -> bool:
         one = "SELECT min(ctid) FROM pgregent_drill.written"
         try:
-            found = query(
-                cluster, f"DELETE FROM pgregent_drill.written WHERE ctid = ({one}) RETURNING key"
+            found = execute(
+                cluster.dsn,
+                f"DELETE FROM pgregent_drill.written WHERE ctid = ({one}) RETURNING key",
             )
         except psycopg.errors.UndefinedTable:
             return False
         return len(found) == 1
 
-    wait_for("the drill has written a row, which is deleted", deleted, timeout=LONG_S)
+    until("the drill has written a row, which is deleted", deleted, timeout=LONG_S)
     out, _ = drill.communicate(timeout=LONG_S)
     assert drill.returncode == 3, out
     assert "1 acknowledged row lost" in out
@@ -113,10 +103,10 @@ def test_ctrl_c_thaws_what_is_frozen(
     postmaster = cluster.postmaster(cluster.wait_healthy())
     drill = start(cluster, started, "freeze")
     frozen = lambda: alive(postmaster) and is_stopped(postmaster)  # noqa: E731
-    wait_for("the primary is frozen", frozen, timeout=LONG_S, every=0.01)
+    until("the primary is frozen", frozen, timeout=LONG_S, every=0.01)
     drill.send_signal(signal.SIGINT)
-    wait_for("the primary goes on, or is stopped", lambda: not frozen(), timeout=4)
     out, errors = drill.communicate(timeout=LONG_S)
+    assert not frozen()
     assert drill.returncode == 130, out + errors
     assert "Nothing was lost" in out
     assert schemas(cluster) == []
@@ -126,9 +116,9 @@ def test_ctrl_c_thaws_what_is_frozen(
 @pytest.fixture
 def schema(cluster: Cluster) -> Iterator[None]:
     """A schema with the name of a drill's."""
-    query(cluster, "CREATE SCHEMA pgregent_drill CREATE TABLE written (mine int)")
+    execute(cluster.dsn, "CREATE SCHEMA pgregent_drill CREATE TABLE written (mine int)")
     yield
-    query(cluster, "DROP SCHEMA IF EXISTS pgregent_drill CASCADE")
+    execute(cluster.dsn, "DROP SCHEMA IF EXISTS pgregent_drill CASCADE")
 
 
 @pytest.mark.usefixtures("schema")
@@ -136,8 +126,8 @@ def test_a_foreign_schema_or_another_drill_is_left_alone(cluster: Cluster) -> No
     done = cluster.cli("drill", "--fault", "postgres")
     assert (done.code, done.out) == (2, "")
     assert "[foreign_schema]" in done.err
-    assert query(cluster, "SELECT mine FROM pgregent_drill.written") == []
-    query(cluster, f"COMMENT ON SCHEMA pgregent_drill IS '{MARK}'")
+    assert execute(cluster.dsn, "SELECT mine FROM pgregent_drill.written") == []
+    execute(cluster.dsn, f"COMMENT ON SCHEMA pgregent_drill IS '{MARK}'")
     with psycopg.connect(cluster.dsn, application_name=APPLICATION):
         done = cluster.cli("drill", "--fault", "postgres")
     assert (done.code, done.out) == (2, "")
@@ -148,7 +138,7 @@ def test_a_foreign_schema_or_another_drill_is_left_alone(cluster: Cluster) -> No
 def test_agents_hit_their_own_members_only_if_their_files_allow_that(cluster: Cluster) -> None:
     """As on several hosts: the command knows one agent's file, and psql's variables. The schema is
     there as if a drill had been killed."""
-    query(cluster, f"COMMENT ON SCHEMA pgregent_drill IS '{MARK}'")
+    execute(cluster.dsn, f"COMMENT ON SCHEMA pgregent_drill IS '{MARK}'")
     primary = cluster.wait_healthy()
     postmaster = cluster.postmaster(primary)
     files = [cluster.dir / "nodes" / name / "agent.yml" for name in cluster.members]

@@ -10,6 +10,7 @@ from tests.cluster.chaos.cluster import ChaosCluster
 from tests.cluster.chaos.leftovers import NEEDS
 from tests.cluster.chaos.settings import PASSWORD, Settings
 from tests.cluster.command import COMMAND, clean_environment
+from tests.waiting import LIMIT_S
 
 
 @pytest.mark.needs(*NEEDS)
@@ -17,7 +18,7 @@ def test_the_primary_is_cut_off_from_the_others(bin_dir: Path, tmp_path: Path) -
     cluster = ChaosCluster(bin_dir, Settings())
     try:
         cluster.start()
-        first = asyncio.run(cluster.wait_redundant(60))
+        first = asyncio.run(cluster.wait_redundant(LIMIT_S))
         for name in cluster.names:
             file = cluster.base / f"{name}.yml"
             file.write_text(file.read_text().replace("pgregent:\n", "pgregent:\n  drill: true\n"))
@@ -35,7 +36,7 @@ def test_the_primary_is_cut_off_from_the_others(bin_dir: Path, tmp_path: Path) -
             check=False,
         )
         assert done.returncode == 0, done.stdout + done.stderr + cluster.tail()
-        assert asyncio.run(cluster.wait_redundant(60)) != first
+        assert asyncio.run(cluster.wait_redundant(LIMIT_S)) != first
         assert len(list((tmp_path / "drills").glob("*.json"))) == 1
     finally:
         cluster.close()

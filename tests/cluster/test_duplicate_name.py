@@ -6,8 +6,8 @@ import yaml
 
 from tests.cluster.cluster import Cluster
 from tests.cluster.command import run_cli
-from tests.cluster.processes import wait_for
 from tests.ports import free_ports
+from tests.waiting import until
 
 
 def standbys_in_rule(cluster: Cluster) -> int:
@@ -17,7 +17,7 @@ def standbys_in_rule(cluster: Cluster) -> int:
 def test_a_name_that_is_in_use_is_refused_and_nothing_changes(bin_dir: Path) -> None:
     with Cluster(bin_dir) as cluster:
         primary = cluster.wait_healthy()
-        wait_for("commits wait for both", lambda: standbys_in_rule(cluster) == 2, timeout=30)
+        until("commits wait for both", lambda: standbys_in_rule(cluster) == 2)
         name = next(n for n in cluster.members if n != primary)
         rule = cluster.events.mark()
         config = yaml.safe_load((cluster.dir / "nodes" / name / "agent.yml").read_text())
@@ -35,7 +35,7 @@ def test_a_name_that_is_in_use_is_refused_and_nothing_changes(bin_dir: Path) -> 
         }
         file = cluster.base / "copy" / "agent.yml"
         file.write_text(yaml.safe_dump(config))
-        done = run_cli("agent", str(file), timeout=60)
+        done = run_cli("agent", str(file))
         assert done.code == 2, done.message
         assert f"there is already a node named '{name}' running" in done.message
         assert not data_dir.exists()

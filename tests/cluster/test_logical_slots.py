@@ -16,8 +16,8 @@ from tests.cluster import servers
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import kill_node, kill_postgres
 from tests.cluster.plain import PlainCluster
-from tests.cluster.processes import wait_for
 from tests.suites.postgresql import on
+from tests.waiting import until
 
 SLOTS = "slots.cdc.type=logical", "slots.cdc.database=app", "slots.cdc.plugin=pgoutput"
 
@@ -43,7 +43,7 @@ class Writer:
         numbers = itertools.count(10)
         while not self._over.is_set():
             try:
-                with psycopg.connect(self._dsn, connect_timeout=2, autocommit=True) as conn:
+                with psycopg.connect(self._dsn, autocommit=True) as conn:
                     while not self._over.wait(0.01):
                         number = next(numbers)
                         conn.execute("INSERT INTO t VALUES (%s)", (number,))
@@ -54,7 +54,7 @@ class Writer:
     def more(self, rows: int) -> None:
         """Wait until so many more are acknowledged."""
         wanted = len(self.acknowledged) + rows
-        wait_for("rows", lambda: len(self.acknowledged) >= wanted, timeout=30)
+        until("rows", lambda: len(self.acknowledged) >= wanted)
 
 
 def has_slot(cluster: Cluster, name: str) -> bool:
@@ -69,7 +69,7 @@ def has_slot(cluster: Cluster, name: str) -> bool:
 
 def wait_for_slots(cluster: Cluster) -> None:
     for name in cluster.members:
-        wait_for(f"the slot of {name}", partial(has_slot, cluster, name), timeout=60)
+        until(f"the slot of {name}", partial(has_slot, cluster, name))
 
 
 @contextmanager
@@ -106,7 +106,7 @@ def lose_a_commit_that_no_standby_has(
 
     with psycopg.connect(cluster.superuser(old), dbname="app", autocommit=True) as conn:
         conn.execute("INSERT INTO t VALUES (1)")
-        wait_for("the first row", rows, timeout=30)
+        until("the first row", rows)
         senders = "SELECT active_pid FROM pg_replication_slots WHERE active AND plugin IS NULL"
         held = "SELECT FROM pg_stat_activity WHERE wait_event = 'WaitForStandbyConfirmation'"
         with frozen([pid for (pid,) in conn.execute(senders)]):
@@ -114,17 +114,17 @@ def lose_a_commit_that_no_standby_has(
             conn.execute("SELECT pg_logical_emit_message(true, 'x', repeat('x', 20000000))")
             conn.execute("INSERT INTO t VALUES (2)")
             if version < 17:
-                wait_for("the second row", lambda: 2 in rows(), timeout=30)
+                until("the second row", lambda: 2 in rows())
                 assert "receive commits before the standbys" in cluster.cli("why").out
             else:
-                wait_for("a waiting walsender", lambda: conn.execute(held).rowcount, timeout=30)
+                until("a waiting walsender", lambda: conn.execute(held).rowcount)
             kill_node(cluster, old)
         conn.close()
     cluster.wait_healthy()
     with psycopg.connect(cluster.dsn, autocommit=True) as conn:
         conn.execute("INSERT INTO t VALUES (3)")
         published = {n for (n,) in conn.execute("SELECT n FROM t")}
-    wait_for("the third row", lambda: 3 in rows(), timeout=30)
+    until("the third row", lambda: 3 in rows())
     assert rows() == (published | {2} if version < 17 else published)
 
 
@@ -173,7 +173,7 @@ def fail_over_under_writes(
         return writer.acknowledged - {n for (n,) in subscriber.execute("SELECT n FROM t")}
 
     try:
-        wait_for("the subscriber has every row", lambda: not missing(), timeout=30)
+        until("the subscriber has every row", lambda: not missing())
     except AssertionError as error:
         lacks = sorted(missing())
         raise AssertionError(
@@ -192,7 +192,7 @@ def _slot(cluster: Cluster) -> str:
     """What each member says of the slot."""
     output: list[str] = []
     for name in cluster.members:
-        with psycopg.connect(cluster.superuser(name), connect_timeout=5) as conn:
+        with psycopg.connect(cluster.superuser(name)) as conn:
             found = conn.execute("SELECT to_jsonb(s) FROM pg_replication_slots s").fetchall()
             output.append(f"{name}: {found}")
     return "\n".join(output)

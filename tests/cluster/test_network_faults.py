@@ -15,11 +15,10 @@ from tests.cluster.chaos.cluster import ChaosCluster
 from tests.cluster.chaos.settings import Settings
 from tests.cluster.chaos.side_by_side import SideBySide
 from tests.cluster.faults import HeldSession
-from tests.cluster.processes import wait_for
+from tests.waiting import LIMIT_S, until
 
-pytestmark = pytest.mark.needs("namespaces", "etcd", "haproxy")
+pytestmark = [pytest.mark.timing, pytest.mark.needs("namespaces", "etcd", "haproxy")]
 
-WITHIN = 60.0
 COMMIT = "SELECT pg_logical_emit_message(true, 'test', '')"
 
 
@@ -39,14 +38,14 @@ def events(cluster: ChaosCluster, name: str) -> list[str]:
 @contextmanager
 def suspended_and_resumed(cluster: ChaosCluster) -> Generator[str]:
     """Yield the primary. Afterwards it is in the same term, with the same sessions."""
-    primary = asyncio.run(cluster.wait_redundant(2 * WITHIN))
+    primary = asyncio.run(cluster.wait_redundant(LIMIT_S))
     term, seen = cluster.status(primary)["term"], len(events(cluster, primary))
     with HeldSession(cluster.direct(primary)) as session:
         yield primary
-        wait_for("a resume", lambda: "suspended" in events(cluster, primary)[seen:], timeout=WITHIN)
+        until("a resume", lambda: "suspended" in events(cluster, primary)[seen:])
         with psycopg.connect(cluster.direct(primary), autocommit=True) as conn:
             conn.execute(COMMIT)
-        assert asyncio.run(cluster.wait_redundant(WITHIN)) == primary
+        assert asyncio.run(cluster.wait_redundant(LIMIT_S)) == primary
         assert cluster.status(primary)["term"] == term
         assert session.intact()
 
@@ -74,7 +73,7 @@ def test_a_cut_off_asynchronous_primary_serves_first_and_waits_then(clusters: Si
             time.sleep(6.0)
             cluster.net.mend()
         for conninfo in cluster.direct_all().values():
-            wait_for("the table is replicated", lambda at=conninfo: has_table(at), timeout=WITHIN)
+            until("the table is replicated", lambda at=conninfo: has_table(at))
 
     clusters.each(run)
 

@@ -7,8 +7,8 @@ import yaml
 from tests.cluster.cluster import Cluster
 from tests.cluster.command import run_cli
 from tests.cluster.faults import kill_postgres
-from tests.cluster.processes import wait_for
 from tests.cluster.trial import Trials
+from tests.waiting import until
 
 
 def test_a_key_is_introduced_in_a_running_cluster(bin_dir: Path) -> None:
@@ -29,10 +29,9 @@ def test_a_key_is_introduced_in_a_running_cluster(bin_dir: Path) -> None:
             done = cluster.cli("agent-restart", name)
             assert done.code == 0, done.message
         # An agent revokes the previous key only once the others have answered to the new one.
-        wait_for(
+        until(
             "the previous key is refused",
             lambda: "not signed" in run_cli("reload", "-c", str(earlier), "--force").message,
-            timeout=30,
         )
         assert run_cli("reload", "-c", str(files[0]), "--force").code == 0
         with Trials(cluster).trial() as trial:

@@ -8,7 +8,7 @@ from psycopg.conninfo import make_conninfo
 
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import kill_postgres
-from tests.cluster.processes import wait_for
+from tests.waiting import until
 
 NEW = {"superuser": "of-this-\ufb01rst-quarter", "replication": "of-this-quarter"}
 """SASLprep changes the first one."""
@@ -47,7 +47,7 @@ def test_the_roles_get_new_passwords_once_all_members_have_them(bin_dir: Path) -
             assert done.code == 0, done.message
 
         def write() -> None:
-            with psycopg.connect(cluster.dsn, connect_timeout=20, autocommit=True) as conn:
+            with psycopg.connect(cluster.dsn, autocommit=True) as conn:
                 conn.execute(b"CREATE TABLE written (n int); DROP TABLE written")
 
         # One member is left out. The others go through a restart, a failover and a rewind.
@@ -56,9 +56,9 @@ def test_the_roles_get_new_passwords_once_all_members_have_them(bin_dir: Path) -
         run("reload", first, "--force")
         run("agent-restart", restarted)
         log = cluster.dir / "nodes" / first / "log/agent.log"
-        wait_for("the wait", lambda: f"{last} has not reloaded" in log.read_text(), timeout=20)
+        until("the wait", lambda: f"{last} has not reloaded" in log.read_text())
         kill_postgres(cluster, first)
-        wait_for("a failover", lambda: cluster.wait_healthy() != first, timeout=60)
+        until("a failover", lambda: cluster.wait_healthy() != first)
         write()
         assert all(logs_in(cluster, last, role, old[role]) for role in NEW)
         assert auth_file.read_text().startswith(f'{OTHER_USER}"postgres" "{old["superuser"]}" ')
@@ -66,10 +66,10 @@ def test_the_roles_get_new_passwords_once_all_members_have_them(bin_dir: Path) -
         edit(last)
         run("reload", last, "--force")
         for role, password in NEW.items():
-            wait_for(role, lambda r=role, p=password: logs_in(cluster, last, r, p), timeout=20)
+            until(role, lambda r=role, p=password: logs_in(cluster, last, r, p))
             assert not logs_in(cluster, last, role, old[role])
         expected = f'{OTHER_USER}"postgres" "{NEW["superuser"]}" '
-        wait_for("PgBouncer's file", lambda: auth_file.read_text().startswith(expected), timeout=20)
+        until("PgBouncer's file", lambda: auth_file.read_text().startswith(expected))
 
         # Restarted agents accept only the new key, which the entry point has to find.
         for name in cluster.members:

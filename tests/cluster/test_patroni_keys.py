@@ -3,7 +3,6 @@ check_patroni. The configuration that they are given is a member's own file."""
 
 import json
 import sys
-from base64 import b64decode
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -20,18 +19,15 @@ from psycopg.conninfo import conninfo_to_dict
 from tests.cluster.command import COMMAND, Finished, run_command
 from tests.cluster.faults import kill_node
 from tests.cluster.pair import Pair
-from tests.cluster.processes import wait_for
-from tests.cluster.test_etcd import EtcdPair
 from tests.cluster.vip_manager import VipManager
 from tests.conformance import etcd_servers, zookeeper_servers
-from tests.conformance.etcd_servers import EtcdServer, to_base64
 from tests.suites.stores import each_store
+from tests.waiting import until
 
 pytestmark = pytest.mark.needs("haproxy")
 
 SCOPE = "my_cluster"
 BASE = f"/service/{SCOPE}"
-SOON_S = 30.0
 # What patronictl does where no agent answers it: Patroni's own words, by Patroni's own code.
 REQUEST = """
 import sys
@@ -57,10 +53,7 @@ class Patronis:
                 return self.zookeeper.get(f"{BASE}/{name}")[0].decode()
             except NoNodeError:
                 return None
-        server: Any = self.cluster.zookeeper
-        assert isinstance(server, EtcdServer)
-        found = server.ask("kv/range", {"key": to_base64(f"{BASE}/{name}")}).get("kvs", [])
-        return b64decode(found[0]["value"]).decode() if found else None
+        return self.cluster.patroni_key(name)
 
     def ctl(self, command: str, *arguments: str) -> str:
         """What patronictl prints; AssertionError unless it succeeds."""
@@ -91,11 +84,11 @@ class Patronis:
         primary = self.cluster.wait_healthy()
         (standby,) = (name for name in self.cluster.members if name != primary)
         wanted = {primary: ("Leader", "running"), standby: ("Sync Standby", "streaming")}
-        wait_for("patronictl lists both", lambda: self.roles() == wanted, timeout=SOON_S, every=0.5)
+        until("patronictl lists both", lambda: self.roles() == wanted, every=0.5)
         return primary, standby
 
     def _file(self) -> str:
-        return str(next(iter(self.cluster.files.values())))
+        return str(self.cluster.file(self.cluster.names[0]))
 
 
 def _tool(name: str) -> str:
@@ -103,7 +96,7 @@ def _tool(name: str) -> str:
 
 
 def _run(*command: str) -> Finished:
-    return run_command(*command, timeout=60)
+    return run_command(*command)
 
 
 ZOOKEEPER, ETCD = each_store(["zookeeper", "etcd"])
@@ -120,17 +113,10 @@ def patronis(request: pytest.FixtureRequest, bin_dir: Path) -> Iterator[Patronis
     with ExitStack() as stack:
         if request.param == "zookeeper":
             pair = stack.enter_context(Pair(bin_dir))
-            client = stack.enter_context(zookeeper_servers.operator(pair.zookeeper.host))
+            client = stack.enter_context(zookeeper_servers.operator(pair.dcs_server.host))
             yield Patronis(pair, client)
         else:
-            yield Patronis(stack.enter_context(EtcdPair(bin_dir)), None)
-
-
-def setting(pair: Pair, name: str, parameter: str) -> str:
-    with psycopg.connect(pair.direct(name), connect_timeout=5) as conn:
-        row = conn.execute("SELECT current_setting(%s)", (parameter,)).fetchone()
-    assert row
-    return str(row[0])
+            yield Patronis(stack.enter_context(Pair(bin_dir, dcs="etcd")), None)
 
 
 def test_patronictl_shows_the_cluster(patronis: Patronis) -> None:
@@ -145,7 +131,7 @@ def test_patronictl_shows_the_cluster(patronis: Patronis) -> None:
     lines = [line for line in patronis.ctl("topology").splitlines() if "postgresql" in line]
     assert primary in lines[0], "the leader is the root"
     assert f"+ {standby}" in lines[1]
-    with psycopg.connect(patronis.cluster.direct(primary), connect_timeout=5) as conn:
+    with psycopg.connect(patronis.cluster.direct(primary)) as conn:
         system_id = conn.execute("SELECT system_identifier FROM pg_control_system()").fetchone()
     assert system_id is not None
     assert f"({system_id[0]})" in patronis.ctl("topology")
@@ -161,11 +147,7 @@ def test_patronictl_edits_the_configuration(patronis: Patronis) -> None:
     assert "Configuration changed" in patronis.ctl("edit-config", *change, "--force")
     assert "maximum_lag_on_failover: 77\n" in patronis.ctl("show-config")
     for name in pair.members:
-        wait_for(
-            f"{name} uses it",
-            lambda n=name: setting(pair, n, "work_mem") == "7MB",
-            timeout=SOON_S,
-        )
+        pair.wait_sql(name, "SHOW work_mem", [("7MB",)])
 
 
 @by_rest
@@ -217,10 +199,9 @@ def vips(patronis: Patronis) -> Generator[dict[str, VipManager]]:
 def wait_address(found: dict[str, VipManager], owner: str) -> None:
     """Wait until the address is there, and nowhere else."""
     wanted = {name: name == owner for name in found}
-    wait_for(
+    until(
         f"{owner} has the address",
         lambda: {name: vip.has_address for name, vip in found.items()} == wanted,
-        timeout=SOON_S,
     )
 
 
@@ -235,19 +216,11 @@ def test_patronictl_switches_over_and_the_address_follows(patronis: Patronis) ->
         assert patronis.cluster.primary() == standby
         wait_address(found, standby)
     assert patronis.primary_and_standby() == (standby, primary)
-    wait_for(
+    until(
         "the history shows the switchover",
         lambda: [row["New Leader"] for row in patronis.rows("history")][-1:] == [standby],
-        timeout=SOON_S,
         every=0.5,
     )
-
-
-def started_at(pair: Pair, name: str) -> datetime:
-    with psycopg.connect(pair.direct(name), connect_timeout=5) as conn:
-        row = conn.execute("SELECT pg_postmaster_start_time()").fetchone()
-    assert row
-    return row[0]
 
 
 @by_rest
@@ -276,20 +249,20 @@ def test_what_patronictl_schedules_is_done_at_its_time(patronis: Patronis) -> No
     """test_cli.py sends the same requests with pgregent's commands."""
     primary, standby = patronis.primary_and_standby()
     pair = patronis.cluster
-    at = datetime.now(UTC) + timedelta(seconds=8)
+    at = datetime.now(UTC) + timedelta(seconds=20)
     patronis.ctl("restart", standby, "--scheduled", at.isoformat(), "--force")
-    wait_for("it restarts", lambda: _started_since(pair, standby, at), timeout=SOON_S, every=0.2)
+    until("it restarts", lambda: _started_since(pair, standby, at), every=0.2)
     assert patronis.primary_and_standby() == (primary, standby)
-    at = datetime.now(UTC) + timedelta(seconds=8)
+    at = datetime.now(UTC) + timedelta(seconds=20)
     patronis.ctl("switchover", "--scheduled", at.isoformat(), "--force")
-    wait_for("it is done", lambda: pair.writable(pair.members) == [standby], timeout=SOON_S)
+    until("it is done", lambda: pair.writable(pair.members) == [standby])
     assert datetime.now(UTC) >= at
     assert patronis.primary_and_standby() == (standby, primary)
 
 
 def _started_since(pair: Pair, name: str, at: datetime) -> bool:
     try:
-        return started_at(pair, name) >= at
+        return pair.sql(name, "SELECT pg_postmaster_start_time()")[0][0] >= at
     except psycopg.OperationalError:
         return False
 
@@ -315,8 +288,8 @@ def test_without_a_primary_there_is_no_address(patronis: Patronis) -> None:
     primary, standby = patronis.primary_and_standby()
     with vips(patronis) as found:
         wait_address(found, primary)
-        pair.stop_agents([standby])
-        pair.stop_agents([primary])
+        pair.stop(standby)
+        pair.stop(primary)
         assert patronis.value("leader") is None
         assert patronis.value(f"members/{primary}") is None
         wait_address(found, "nobody")
@@ -329,12 +302,12 @@ def test_a_request_in_the_dcs(patronis: Patronis) -> None:
     primary, standby = patronis.primary_and_standby()
     mark = pair.events.mark()
     patronis.request(standby, primary)
-    refused = pair.events.wait(lambda e: e.name == "refused", SOON_S, mark, "refused")
+    refused = pair.events.wait_named("refused", mark)
     assert "leader name does not match" in refused.body["why"]
     assert patronis.value("failover") == "{}"
     assert pair.primary() == primary
     patronis.request(primary, standby)
-    wait_for("it is carried out", lambda: pair.writable(pair.members) == [standby], timeout=SOON_S)
+    until("it is carried out", lambda: pair.writable(pair.members) == [standby])
     assert patronis.primary_and_standby() == (standby, primary)
     assert patronis.value("failover") == "{}"
 
@@ -345,16 +318,16 @@ def test_no_agent_starts_beside_patroni(patronis: Patronis) -> None:
     if patronis.zookeeper is not None:
         patronis.zookeeper.create("/service/other/leader", b"p1", ephemeral=True, makepath=True)
     else:
-        etcd_servers.put(pair.zookeeper, "/service/other/leader", b"p1")  # pyright: ignore
+        etcd_servers.put(pair.dcs_server, "/service/other/leader", b"p1")
     folder = pair.base / "other"
     folder.mkdir()
-    name, own = next(iter(pair.files.items()))
-    content = own.read_text().replace(f"scope: {SCOPE}", "scope: other")
+    name = pair.names[0]
+    content = pair.file(name).read_text().replace(f"scope: {SCOPE}", "scope: other")
     file = folder / "agent.yml"
-    file.write_text(content.replace(str(pair.base / "nodes" / name), str(folder)))
+    file.write_text(content.replace(str(pair.base / name), str(folder)))
     file.chmod(0o600)
     done = _run(*COMMAND, "agent", str(file))
     assert done.code == 2, done.message
     assert "Patroni is running under the DCS key /service/other (p1); stop" in done.err
     assert "Traceback" not in done.err
-    assert not (folder / name).exists()
+    assert not (folder / "data").exists()

@@ -17,11 +17,12 @@ from pgregent.drill.writers import Client, Pace, Writers, create_table
 from pgregent.up.agent_file import REST_USER
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import some
-from tests.cluster.processes import alive, send, wait_for
+from tests.cluster.processes import alive, send
+from tests.waiting import LIMIT_S, until
 
 pytestmark = [pytest.mark.needs("pgbouncer"), pytest.mark.postgresql(18)]
 
-PACE = Pace(rate=20, query_timeout=30)
+PACE = Pace(rate=20, connect_timeout=LIMIT_S, query_timeout=LIMIT_S)
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +35,7 @@ def cluster(bin_dir: Path) -> Iterator[Cluster]:
 
 def wait_write(writers: Writers) -> None:
     began = time.monotonic()
-    wait_for("a write", lambda: writers.acknowledged_since(began), timeout=30)
+    until("a write", lambda: writers.acknowledged_since(began))
 
 
 def test_planned_changes_fail_no_transaction(cluster: Cluster) -> None:
@@ -65,13 +66,13 @@ def test_a_switchover_by_rest_fails_no_transaction(cluster: Cluster, scheduled: 
         wait_write(writers)
         body = {"leader": primary}
         if scheduled:
-            body["scheduled_at"] = (datetime.now(UTC) + timedelta(seconds=3)).isoformat()
+            body["scheduled_at"] = (datetime.now(UTC) + timedelta(seconds=10)).isoformat()
         url = f"{cluster.members[primary].api_url}/switchover"
         request = Request(url, json.dumps(body).encode(), {"Authorization": f"Basic {login}"})
-        with urlopen(request, timeout=30) as answer:
+        with urlopen(request, timeout=LIMIT_S) as answer:
             assert answer.status == (202 if scheduled else 200)
         standbys = cluster.members.keys() - {primary}
-        wait_for("another primary", lambda: cluster.writable(standbys), timeout=30)
+        until("another primary", lambda: cluster.writable(standbys))
         wait_write(writers)
     assert [attempt for attempt in writers.history if attempt.outcome != "ok"] == []
 

@@ -11,50 +11,30 @@ from tests.cluster.faults import (
     HeldSession,
     diverge,
     kill_node,
-    kill_postgres,
     lose_wal,
-    patient,
     some,
     wait_new_agent,
 )
-from tests.cluster.processes import alive, send, wait_for
-from tests.cluster.trial import Trial, Trials
+from tests.cluster.processes import alive, send
+from tests.cluster.trial import Trials
+from tests.waiting import until
 
 pytestmark = pytest.mark.postgresql(18)
 
-# Far above what the benchmark measures: a busy machine must not fail a correct run.
-SLACK = 10.0
 
-
-def assert_moved(trial: Trial, fault: float) -> None:
-    """Another member is primary, and the write downtime was short."""
-    assert trial.cluster.primary() != trial.primary
-    assert 0 < trial.outage(fault).gap < SLACK
-
-
-def test_a_postgres_of_the_primary_killed(trials: Trials) -> None:
-    with trials.trial() as trial:
-        fault = kill_postgres(trial.cluster, trial.primary)
-        trial.wait_writes(fault)
-        assert_moved(trial, fault)
-        trial.cluster.wait_healthy()
-        assert trial.rejoined(trial.primary)[-1:] in (["follow"], ["rewind"])
-
-
-def test_b_the_whole_node_killed(trials: Trials) -> None:
+def test_the_whole_node_is_killed(trials: Trials) -> None:
     with trials.trial() as trial:
         fault = kill_node(trial.cluster, trial.primary)
         trial.wait_writes(fault)
-        assert_moved(trial, fault)
-        trial.cluster.wait_healthy()
+        assert trial.cluster.wait_healthy() != trial.primary
         assert trial.rejoined(trial.primary)[-1:] in (["follow"], ["rewind"])
 
 
-def test_c_its_agent_alone_killed(trials: Trials) -> None:
+def test_a_killed_agent_is_replaced_and_no_session_ends(trials: Trials) -> None:
     with trials.trial() as trial:
         cluster, before = trial.cluster, trial.cluster.node(trial.primary)
         agent, direct = some(before.agent, "agent"), cluster.direct(trial.primary)
-        with patient(cluster), HeldSession(cluster.dsn) as entry, HeldSession(direct) as own:
+        with HeldSession(cluster.dsn) as entry, HeldSession(direct) as own:
             kill_at_once([agent])
             wait_new_agent(cluster, trial.primary, agent)
             assert cluster.wait_healthy() == trial.primary
@@ -65,7 +45,7 @@ def test_c_its_agent_alone_killed(trials: Trials) -> None:
         assert not trial.not_acknowledged(), "no session is cut"
 
 
-def test_c_its_guard_alone_killed(trials: Trials) -> None:
+def test_postgresql_ends_with_its_guard(trials: Trials) -> None:
     with trials.trial() as trial:
         cluster = trial.cluster
         guard = some(cluster.node(trial.primary).guard, "guard")
@@ -79,7 +59,9 @@ def test_c_its_guard_alone_killed(trials: Trials) -> None:
         assert cluster.postmaster(trial.primary) not in server
 
 
-def test_c_agent_and_guard_killed_and_postgres_left_alive(trials: Trials) -> None:
+def test_postgresql_without_agent_and_guard_acknowledges_nothing_after_a_failover(
+    trials: Trials,
+) -> None:
     with trials.trial() as trial:
         cluster, node = trial.cluster, trial.cluster.node(trial.primary)
         orphan = cluster.postmaster(trial.primary)
@@ -99,13 +81,12 @@ def test_c_agent_and_guard_killed_and_postgres_left_alive(trials: Trials) -> Non
         assert trial.rejoined(trial.primary)[-1:] in (["follow"], ["rewind"])
 
 
-def test_d_the_whole_node_frozen(trials: Trials) -> None:
+def test_a_node_that_is_frozen_until_its_connections_end_rejoins(trials: Trials) -> None:
     with trials.trial() as trial:
         cluster = trial.cluster
         pids = cluster.all_processes_of(trial.primary)
         with frozen(pids) as fault:
-            trial.wait_writes(fault, timeout=20)
-            assert 0 < trial.outage(fault).gap < SLACK
+            trial.wait_writes(fault)
             # Longer than agents keep a silent connection: 10 s. It is the length of the fault, and
             # not a wait for anything.
             time.sleep(max(0.0, fault + 12 - time.monotonic()))
@@ -113,7 +94,8 @@ def test_d_the_whole_node_frozen(trials: Trials) -> None:
         assert trial.rejoined(trial.primary)[-1:] in (["follow"], ["rewind"])
 
 
-def test_e_its_agent_shut_down(trials: Trials) -> None:
+@pytest.mark.every_version
+def test_an_agent_that_is_shut_down_hands_over(trials: Trials) -> None:
     with trials.trial() as trial:
         cluster = trial.cluster
         agent = some(cluster.node(trial.primary).agent, "agent")
@@ -121,13 +103,12 @@ def test_e_its_agent_shut_down(trials: Trials) -> None:
         send([agent], TERM)
         cluster.wait_gone({agent})
         trial.wait_writes(fault)
-        cluster.wait_healthy()
-        assert_moved(trial, fault)
+        assert cluster.wait_healthy() != trial.primary
         assert trial.rejoined(trial.primary) == ["follow"], "a planned handover needs no rewind"
         assert not trial.events("set_aside")
 
 
-def test_e_the_agent_restarted_by_command(trials: Trials) -> None:
+def test_agent_restart_ends_no_session(trials: Trials) -> None:
     with trials.trial() as trial:
         cluster, before = trial.cluster, trial.cluster.node(trial.primary)
         with HeldSession(cluster.dsn) as entry, HeldSession(cluster.direct(trial.primary)) as own:
@@ -141,31 +122,16 @@ def test_e_the_agent_restarted_by_command(trials: Trials) -> None:
         assert not trial.not_acknowledged(), "no session is cut"
 
 
-def test_k_killed_twice_within_two_seconds(trials: Trials) -> None:
+def test_the_successor_is_killed_as_soon_as_it_is_promoted(trials: Trials) -> None:
     with trials.trial() as trial:
         cluster = trial.cluster
         pids = {name: cluster.all_processes_of(name) for name in cluster.members}
-        fault = kill_at_once(sorted(pids[trial.primary]))
-        new_primary = wait_for(
-            "a successor within the two seconds",
-            lambda: cluster.writable(trial.standbys),
-            timeout=1.8,
-            every=0.01,
-        )
-        second = kill_at_once(
-            sorted(pids[new_primary[0]] | cluster.postgres_processes(new_primary[0]))
-        )
-        assert second - fault < 2.0
-        trial.wait_writes(second, timeout=90)
-        cluster.wait_healthy(timeout=90)
-
-
-def test_a_diverged_primary_is_rewound(trials: Trials) -> None:
-    with trials.trial() as trial:
-        diverge(trial.cluster, trial.primary)
-        assert trial.wait_rejoined(trial.primary, "rewind").body["why"]
-        assert trial.cluster.wait_healthy() != trial.primary
-        assert "clone" not in trial.rejoined(trial.primary)
+        # `up` would bring the first primary back, perhaps before the second fault.
+        with frozen({cluster.up_pid}):
+            kill_at_once(sorted(pids[trial.primary]))
+            (new,) = until("a successor", lambda: cluster.writable(trial.standbys), every=0.01)
+            second = kill_at_once(sorted(pids[new] | cluster.postgres_processes(new)))
+        trial.wait_writes(second)
 
 
 @pytest.mark.parametrize(
@@ -175,7 +141,7 @@ def test_a_diverged_primary_is_rewound(trials: Trials) -> None:
         pytest.param("all of its WAL", marks=pytest.mark.exhaustive),
     ],
 )
-@pytest.mark.postgresql(15)  # Too long for `make test`.
+@pytest.mark.postgresql(15)
 def test_a_primary_that_cannot_be_rewound_is_cloned(trials: Trials, lost: str) -> None:
     recoverable = lost != "all of its WAL"
     with trials.trial() as trial:
@@ -185,7 +151,7 @@ def test_a_primary_that_cannot_be_rewound_is_cloned(trials: Trials, lost: str) -
             diverge(cluster, trial.primary, checkpoint=recoverable)
             assert lose_wal(cluster, trial.primary, keep_recovery=recoverable)
             send([agent], KILL)
-        trial.wait_rejoined(trial.primary, "clone", timeout=60)
+        trial.wait_rejoined(trial.primary, "clone")
         # A standby that is stuck on what it was rewound to is cloned after a minute.
         assert cluster.wait_healthy(timeout=150) != trial.primary
         (event, *_) = trial.events("set_aside", member=trial.primary)

@@ -14,8 +14,8 @@ import pytest
 from tests import places
 from tests.cluster import processes
 from tests.cluster.command import COMMAND, clean_environment
-from tests.cluster.processes import wait_for
 from tests.ports import free_ports
+from tests.waiting import LIMIT_S, until
 
 pytestmark = pytest.mark.needs("namespaces", "root", "postgresql-15")
 
@@ -58,7 +58,7 @@ class Pod:
 
     def wait_for_log(self, text: str) -> None:
         try:
-            wait_for(text, lambda: text in self.log(), timeout=40)
+            until(text, lambda: text in self.log())
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.log()}") from None
 
@@ -92,9 +92,9 @@ def test_postgresql_outlives_its_agents_and_a_change_of_modes(pod: Pod) -> None:
         before = children(first)
         inside = ("nsenter", "--target", str(first), "--pid")
         subprocess.run([*inside, "sh", "-c", "sleep 0.1 &"], check=True)
-        wait_for("the orphan is reaped", lambda: children(first) == before, timeout=10)
+        until("the orphan is reaped", lambda: children(first) == before)
     os.kill(first, signal.SIGTERM)
-    assert container.wait(60) == 0, pod.log()
+    assert container.wait(LIMIT_S) == 0, pod.log()
 
     subprocess.run(["chmod", "-R", "g+rwX", pod.folder], check=True)
     container = pod.start()
@@ -106,12 +106,12 @@ def test_postgresql_outlives_its_agents_and_a_change_of_modes(pod: Pod) -> None:
     os.kill(first, signal.SIGUSR1)
     pod.wait_for_log("starting the next one")
     os.kill(first, signal.SIGINT)
-    assert container.wait(60) == 0, pod.log()
+    assert container.wait(LIMIT_S) == 0, pod.log()
     assert "PostgreSQL is stopped" in pod.log()
 
 
 def test_a_state_directory_outside_the_volume_is_refused(pod: Pod) -> None:
     file = pod.folder / "agent.yml"
     file.write_text(file.read_text().replace(f"{pod.folder}/data", "/mnt"))
-    assert pod.start("mount -t tmpfs volume /mnt").wait(30) == 2
+    assert pod.start("mount -t tmpfs volume /mnt").wait(LIMIT_S) == 2
     assert "such as /mnt/data; otherwise the member's state is lost" in pod.log()

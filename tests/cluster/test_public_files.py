@@ -7,11 +7,8 @@ replaced, and the programs that the file names do nothing.
 import json
 import os
 import re
-import shutil
 import signal
-import subprocess
-import urllib.request
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -19,13 +16,11 @@ import psycopg
 import pytest
 import yaml
 
-from tests.cluster.command import COMMAND, clean_environment
+from tests.cluster.configured import HOST, ConfiguredCluster
 from tests.cluster.plain import own
-from tests.cluster.processes import kill_all_of, wait_for
 from tests.conformance.etcd_servers import EtcdServer
 from tests.conformance.zookeeper_servers import ZookeeperServer
-from tests.places import make_directory
-from tests.ports import free_ports
+from tests.waiting import until
 
 pytestmark = pytest.mark.needs("etcd", "zookeeper")
 
@@ -33,58 +28,32 @@ FILES = Path(__file__).parents[1] / "config" / "patroni"
 NAMES = ("006", "036", "063", "093")
 """Each section for the DCS, with and without variables in the environment."""
 WIDER = ("003", "009", "015", "045", "072", "075", "105")
-HOST = "127.0.0.1"
 MEMBERS = ("n1", "n2")
-WITHIN_S = 60.0
 _ADDRESS, _HOST = re.compile(r"\b192\.0\.2\.\d+"), re.compile(r"\bhost\d+")
 _PROGRAM = re.compile(r"(?<!\.)/srv/tool\d+")
 
 
-class Described:
+class Described(ConfiguredCluster):
     """The cluster that one file describes."""
 
     def __init__(self, name: str, dcs: Mapping[str, str], bin_dir: Path) -> None:
-        self.base = make_directory("pgregent-file-")
-        self._dcs, self._bin_dir, self._scope = dcs, bin_dir, f"file{name}"
+        super().__init__(bin_dir, MEMBERS)
+        self._dcs, self.scope = dcs, f"file{name}"
         self._text = (FILES / f"{name}.yml").read_text()
         given = FILES / f"{name}.env.json"
         self._environment: dict[str, str] = json.loads(given.read_text()) if given.exists() else {}
-        ports = free_ports(2 * len(MEMBERS))
-        self._ports = dict(zip(MEMBERS, ports[::2], strict=True))
-        self._rest = dict(zip(MEMBERS, ports[1::2], strict=True))
-        self._agents: list[subprocess.Popen[bytes]] = []
-        for member in MEMBERS:
-            self._start(member)
 
-    def __enter__(self) -> "Described":
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        kill_all_of(self.base)
-        for agent in self._agents:
-            agent.wait(10)
-        shutil.rmtree(self.base)
-
-    def _start(self, member: str) -> None:
-        place = self.base / member
-        place.mkdir()
-        own(place)
+    def _document(self, name: str, place: Path) -> dict[str, Any]:
         document = self._moved(yaml.safe_load(self._text), place)
-        self._at_home(document, member, place)
-        file = place / "patroni.yml"
-        file.write_text(yaml.safe_dump(document))
-        with (place / "agent.log").open("wb") as log:
-            self._agents.append(
-                subprocess.Popen(
-                    [*COMMAND, "agent", str(file)],
-                    env=clean_environment(**self._variables(member, place)),
-                    cwd=place,
-                    stdin=subprocess.DEVNULL,
-                    stdout=log,
-                    stderr=log,
-                    start_new_session=True,
-                )
-            )
+        self._at_home(document, name, place)
+        return document
+
+    def _launch(
+        self, name: str, log_name: str, command: Sequence[str], variables: Mapping[str, str]
+    ) -> None:
+        # A file may name paths that are relative to the working directory.
+        inside = ("env", "-C", str(self.base / name), *command)
+        super()._launch(name, log_name, inside, self._variables(name, self.base / name))
 
     def _moved(self, value: Any, place: Path) -> Any:
         """The same with addresses of this host, and paths below `place`."""
@@ -107,24 +76,24 @@ class Described:
         for section in ("etcd", "etcd3", "zookeeper"):
             if section in document:
                 document[section] = {"hosts": [self._dcs[section]]}
-        document.update(name=member, scope=self._scope)
+        document.update(name=member, scope=self.scope)
         postgresql, rest = document["postgresql"], document.setdefault("restapi", {})
-        postgresql.update(data_dir=str(place / "data"), bin_dir=str(self._bin_dir))
+        postgresql.update(data_dir=str(place / "data"), bin_dir=str(self.bin_dir))
         postgresql.pop("config_dir", None)
         if "pgpass" in postgresql:
             postgresql["pgpass"] = str(place / "pgpass")
-        for section, port in ((postgresql, self._ports[member]), (rest, self._rest[member])):
+        for section, port in ((postgresql, self.ports[member]), (rest, self.rest[member])):
             section.update(listen=f"{HOST}:{port}", connect_address=f"{HOST}:{port}")
 
     def _variables(self, member: str, place: Path) -> dict[str, str]:
         here = {
             "PATRONI_NAME": member,
-            "PATRONI_SCOPE": self._scope,
+            "PATRONI_SCOPE": self.scope,
             "PATRONI_POSTGRESQL_DATA_DIR": str(place / "data"),
             **dict.fromkeys(("PATRONI_ETCD_HOST", "PATRONI_ETCD_HOSTS"), self._dcs["etcd"]),
             "PATRONI_ETCD3_HOSTS": self._dcs["etcd3"],
         }
-        for section, port in (("POSTGRESQL", self._ports), ("RESTAPI", self._rest)):
+        for section, port in (("POSTGRESQL", self.ports), ("RESTAPI", self.rest)):
             for key in ("LISTEN", "CONNECT_ADDRESS"):
                 here[f"PATRONI_{section}_{key}"] = f"{HOST}:{port[member]}"
         return {key: here.get(key, value) for key, value in self._environment.items()}
@@ -136,7 +105,7 @@ class Described:
         role = roles.get("superuser", {})
         return psycopg.connect(
             host=",".join([HOST] * len(MEMBERS)),
-            port=",".join(map(str, self._ports.values())),
+            port=",".join(map(str, self.ports.values())),
             user=environment.get("PATRONI_SUPERUSER_USERNAME", role.get("username", "postgres")),
             password=environment.get("PATRONI_SUPERUSER_PASSWORD", role.get("password")),
             dbname="postgres",
@@ -149,31 +118,11 @@ class Described:
         """Run a statement at the primary, once there is one."""
 
         def answer() -> list[list[tuple[Any, ...]]]:
-            try:
-                with self.log_in() as conn:
-                    done = conn.execute(statement)  # pyright: ignore
-                    return [done.fetchall() if done.description else []]
-            except psycopg.Error:
-                return []
+            with self.log_in() as conn:
+                done = conn.execute(statement.encode())
+                return [done.fetchall() if done.description else []]
 
-        try:
-            return wait_for(f"an answer to {statement}", answer, timeout=WITHIN_S)[0]
-        except AssertionError as error:
-            logs = (
-                f"--- {log}\n{log.read_text()[-3000:]}" for log in self.base.glob("*/agent.log")
-            )
-            raise AssertionError("\n".join([str(error), *logs])) from None
-
-    def has_candidate(self) -> bool:
-        """Whether the standby would take over if the primary died now."""
-        url = f"http://{HOST}:{self._rest[MEMBERS[0]]}/pgregent/status"
-        try:
-            with urllib.request.urlopen(url, timeout=5) as answer:
-                status = json.loads(answer.read())
-        except OSError:
-            return False
-        # The comma excludes "no standby would take over from ...".
-        return "would take over," in status["if_dies"].get(status["primary"], "")
+        return until(f"an answer to {statement}", answer, ignoring=psycopg.Error)[0]
 
     def kill_primary(self) -> Path:
         """Kill the postmaster to which clients write; returns its data directory."""
@@ -206,8 +155,8 @@ def test_its_users_log_in_before_and_after_a_failover(
     name: str, dcs: Mapping[str, str], bin_dir: Path
 ) -> None:
     with Described(name, dcs, bin_dir) as cluster:
-        cluster.says("CREATE TABLE IF NOT EXISTS kept AS SELECT 7 AS number")
-        wait_for("a standby that can take over", cluster.has_candidate, timeout=WITHIN_S)
+        cluster.start().says("CREATE TABLE IF NOT EXISTS kept AS SELECT 7 AS number")
+        until("a standby that can take over", lambda: any(map(cluster.can_fail_over, MEMBERS)))
         before = cluster.kill_primary()
         assert cluster.says("SELECT number FROM kept") == [(7,)]
         assert cluster.says("SHOW data_directory") != [(str(before),)]

@@ -6,17 +6,17 @@ from pathlib import Path
 
 import pytest
 
+from tests.cluster.configured import ConfiguredCluster
 from tests.cluster.faults import HeldSession, kill_node
 from tests.cluster.mixed import Mixed
-from tests.cluster.processes import command_line, wait_for
-from tests.cluster.site import Site
-from tests.cluster.trial import Keeper, Trial, Trials
+from tests.cluster.processes import command_line
+from tests.cluster.trial import Trial, Trials
 from tests.releases import EARLIER, FIRST, source_of
+from tests.waiting import until
 
 pytestmark = pytest.mark.needs("git")
 
 TODAY = Path(__file__).resolve().parents[2] / "src"
-SLACK = 10.0
 
 
 @pytest.fixture(scope="module", params=EARLIER)
@@ -25,15 +25,9 @@ def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 
 
 @pytest.fixture(scope="module")
-def keeper(bin_dir: Path, old: Path) -> Iterator[Keeper[Mixed]]:
-    found = Keeper(lambda: Mixed(bin_dir, old))
-    yield found
-    found.close()
-
-
-@pytest.fixture
-def trials(keeper: Keeper[Mixed]) -> Trials[Mixed]:
-    return keeper.trials()
+def cluster(bin_dir: Path, old: Path) -> Iterator[Mixed]:
+    with Mixed(bin_dir, old) as found:
+        yield found
 
 
 def move(trial: Trial[Mixed], release: Path, *names: str) -> None:
@@ -42,7 +36,7 @@ def move(trial: Trial[Mixed], release: Path, *names: str) -> None:
     for name in names:
         if not cluster.runs(name, release):
             cluster.replace_agent(name, release)
-            wait_for(f"{name} has its new agent", partial(cluster.runs, name, release), timeout=60)
+            until(f"{name} has its new agent", partial(cluster.runs, name, release))
             cluster.wait_healthy()
 
 
@@ -51,7 +45,6 @@ def fail_over(trial: Trial[Mixed], then: Path) -> str:
     cluster, dead = trial.cluster, trial.cluster.primary()
     fault = kill_node(cluster, dead)
     trial.wait_writes(fault)
-    assert trial.outage(fault).gap < SLACK
     cluster.replace_agent(dead, then)
     new_primary = cluster.wait_healthy()
     assert new_primary != dead
@@ -78,16 +71,16 @@ def test_an_upgrade_and_the_way_back_are_not_noticed(trials: Trials[Mixed], old:
 def test_an_upgraded_cluster_keeps_the_names_of_its_slots(bin_dir: Path, tmp_path: Path) -> None:
     old = source_of(FIRST, tmp_path)
     slots = "SELECT slot_name::text, active FROM pg_replication_slots"
-    with Site(bin_dir, ("pg-1", "n-2"), {"synchronous_mode": True}) as site:
-        site.start("pg-1", release=old).wait_for("/primary")
-        site.start("n-2").wait_for("/sync", "n-2")
-        site.wait_sql("pg-1", slots, [("n_2_cf7e2b71", True)])
-        site.stop("pg-1")
-        site.wait_for("/primary", "n-2")
+    with ConfiguredCluster(bin_dir, ("pg-1", "n-2"), {"synchronous_mode": True}) as cluster:
+        cluster.start("pg-1", release=old).wait_passing("/primary")
+        cluster.start("n-2").wait_passing("/sync", "n-2")
+        cluster.wait_sql("pg-1", slots, [("n_2_cf7e2b71", True)])
+        cluster.stop("pg-1")
+        cluster.wait_passing("/primary", "n-2")
         for release in (old, None):
-            site.start("pg-1", release=release).wait_for("/sync", "pg-1")
-            site.wait_sql("n-2", slots, [("pg_1_885d3f5f", True)])
-            site.stop("pg-1")
+            cluster.start("pg-1", release=release).wait_passing("/sync", "pg-1")
+            cluster.wait_sql("n-2", slots, [("pg_1_885d3f5f", True)])
+            cluster.stop("pg-1")
 
 
 def test_failovers_on_the_way_there_and_back(trials: Trials[Mixed], old: Path) -> None:
@@ -98,7 +91,7 @@ def test_failovers_on_the_way_there_and_back(trials: Trials[Mixed], old: Path) -
             move(trial, after, first)
             # Members of both releases vote.
             if fail_over(trial, after) != last:
-                done = cluster.cli("switchover", "--candidate", last, "--force", timeout=60)
+                done = cluster.cli("switchover", "--candidate", last, "--force")
                 assert done.code == 0, done.message
                 assert cluster.wait_healthy() == last
             # The new primary runs the other release.

@@ -2,122 +2,65 @@
 
 import json
 import os
-import shutil
 import signal
 import subprocess
-import time
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import psycopg
 import pytest
-import yaml
 
-from tests import preloaded
 from tests.api.certificates import Authority
-from tests.cluster.command import COMMAND, clean_environment, run_cli
-from tests.cluster.plain import own
-from tests.cluster.processes import kill_all_of
-from tests.places import make_directory
-from tests.ports import free_ports
+from tests.cluster.command import run_cli
+from tests.cluster.configured import HOST, ConfiguredCluster
+from tests.cluster.faults import some
+from tests.waiting import LIMIT_S, until
 
-HOST = "127.0.0.1"
 NAMES = ("n1", "n2", "n3")
-_LIMIT_S = 60.0
 pytestmark = [pytest.mark.needs("curl"), pytest.mark.needs("openssl")]
 
 
-def until(what: str, holds: Callable[[], Any], limit: float = _LIMIT_S) -> Any:
-    """What it returns, once that is true."""
-    end = time.monotonic() + limit
-    while not (found := holds()):
-        assert time.monotonic() < end, f"not within {limit:g} s: {what}"
-        time.sleep(0.05)
-    return found
+class Secured(ConfiguredCluster):
+    """Three members whose REST API requires a certificate, and a password for changes."""
 
+    scope = "secured"
 
-@dataclass
-class Secured:
-    """Three agents with their own files, started and stopped by this test."""
+    def __init__(self, bin_dir: Path) -> None:
+        super().__init__(bin_dir, NAMES, {"synchronous_mode": "quorum"})
+        self.postgresql = {"parameters": {"shared_buffers": "16MB"}}
+        (self.base / "tls").mkdir(mode=0o700)
+        self.authority = Authority(self.base / "tls")
+        self._certificates = {name: self.authority.issue(name) for name in (*NAMES, "operator")}
 
-    base: Path
-    bin_dir: Path
-    authority: Authority
-    rest: dict[str, int] = field(default_factory=dict[str, int])
-    port: dict[str, int] = field(default_factory=dict[str, int])
-    agents: dict[str, preloaded.Process] = field(default_factory=dict[str, preloaded.Process])
-
-    def make(self) -> None:
-        """The files, and the client's certificate."""
-        ports = free_ports(2 * len(NAMES))
-        self.client = self.authority.issue("operator")
-        for name in NAMES:
-            self.rest[name], self.port[name] = ports.pop(), ports.pop()
-            place = self.base / name
-            place.mkdir(mode=0o711)
-            own(place)
-            self.write(name)
-
-    def write(self, name: str, **sections: Any) -> None:
-        """The agent's file."""
-        certificate = self.authority.file.parent / f"{name}.pem"
-        if not certificate.exists():
-            self.authority.issue(name)
-        role = {"username": "postgres", "password": "one"}
-        content = {
-            "scope": "secured",
-            "name": name,
-            "restapi": {
-                "listen": f"{HOST}:{self.rest[name]}",
-                "authentication": {"username": "admin", "password": "open sesame"},
-                "certfile": str(certificate),
-                "keyfile": str(certificate.with_suffix(".key")),
-                "cafile": str(self.authority.file),
-                "verify_client": "required",
-            },
-            "local": {"path": str(self.base / "dcs.sqlite")},
-            "bootstrap": {"dcs": {"synchronous_mode": "quorum"}},
-            "postgresql": {
-                "listen": f"{HOST}:{self.port[name]}",
-                "data_dir": str(self.base / name / "data"),
-                "bin_dir": str(self.bin_dir),
-                "authentication": {
-                    "superuser": role,
-                    "replication": {"username": "replicator", "password": "two"},
-                },
-                "parameters": {"shared_buffers": "16MB"},
-            },
-            **sections,
+    def _document(self, name: str, place: Path) -> dict[str, Any]:
+        document = super()._document(name, place)
+        certificate, key = self._certificates[name]
+        document["restapi"] |= {
+            "authentication": {"username": "admin", "password": "open sesame"},
+            "certfile": str(certificate),
+            "keyfile": str(key),
+            "cafile": str(self.authority.file),
+            "verify_client": "required",
         }
-        file = self.base / f"{name}.yml"
-        file.write_text(yaml.safe_dump(content))
-        file.chmod(0o600)
-
-    def start(self, name: str) -> None:
-        """Its agent."""
-        with (self.base / f"{name}.log").open("ab") as log:
-            command = (*COMMAND, "agent", str(self.base / f"{name}.yml"))
-            self.agents[name] = preloaded.start(command, clean_environment(), log, cwd="/")
+        return document
 
     def log(self, name: str) -> str:
         """What its agent logged."""
-        return (self.base / f"{name}.log").read_text()
+        return (self.base / name / "agent.log").read_text()
 
     def curl(self, name: str, path: str, *options: str) -> tuple[int, str]:
         """The status, 0 without an answer, and the body."""
-        certificate, key = self.client
+        certificate, key = self._certificates["operator"]
         done = subprocess.run(
             (
-                *("curl", "-sS", "-m", "40", "-w", "\n%{http_code}"),
+                *("curl", "-sS", "-w", "\n%{http_code}"),
                 *("--cacert", str(self.authority.file)),
                 *("--cert", str(certificate), "--key", str(key), *options),
                 f"https://{HOST}:{self.rest[name]}{path}",
             ),
             capture_output=True,
             text=True,
-            timeout=60,
+            timeout=LIMIT_S,
             check=False,
         )
         body, _, code = done.stdout.rpartition("\n")
@@ -145,47 +88,21 @@ class Secured:
 
     def show(self, name: str, parameter: str) -> str:
         """What its PostgreSQL works with."""
-        with psycopg.connect(
-            host=HOST, port=self.port[name], user="postgres", password="one", dbname="postgres"
-        ) as connection:
-            row = connection.execute("SELECT current_setting(%s)", (parameter,)).fetchone()
-        assert row
-        return str(row[0])
-
-    def stop(self) -> None:
-        """All of it; what does not end is killed."""
-        for agent in self.agents.values():
-            agent.send_signal(signal.SIGINT)
-        for agent in self.agents.values():
-            try:
-                agent.wait(20)
-            except subprocess.TimeoutExpired:
-                agent.kill()
-                agent.wait()
-        kill_all_of(self.base)
-        shutil.rmtree(self.base, ignore_errors=True)
+        return self.sql(name, f"SHOW {parameter}")[0][0]
 
 
 @pytest.fixture(scope="module")
 def secured(bin_dir: Path) -> Iterator[Secured]:
-    base = make_directory("pgregent-rest-")
-    (base / "tls").mkdir(mode=0o700)
-    made = Secured(base, bin_dir, Authority(base / "tls"))
-    try:
-        made.make()
-        for name in NAMES:
-            made.start(name)
-        until("the cluster is healthy", made.healthy_primary)
-        yield made
-    finally:
-        made.stop()
+    with Secured(bin_dir) as found:
+        until("the cluster is healthy", found.start().healthy_primary)
+        yield found
 
 
 def test_who_may_do_what(secured: Secured) -> None:
     primary = secured.primary()
     url = f"https://{HOST}:{secured.rest[primary]}/primary"
-    bare = ("curl", "-sS", "-m", "5", "--cacert", str(secured.authority.file))
-    done = subprocess.run((*bare, url), capture_output=True, timeout=10, check=False)
+    bare = ("curl", "-sS", "--cacert", str(secured.authority.file))
+    done = subprocess.run((*bare, url), capture_output=True, timeout=LIMIT_S, check=False)
     assert done.returncode != 0, "without a certificate nobody is answered"
     assert secured.curl(primary, "/config", "-X", "PATCH", "-d", '{"ttl": 40}') == (
         401,
@@ -197,7 +114,7 @@ def test_who_may_do_what(secured: Secured) -> None:
 
 
 def test_the_command_line_asks_with_the_files_certificate(secured: Secured) -> None:
-    done = run_cli("list", "-c", str(secured.base / "n2.yml"), "-f", "json")
+    done = run_cli("list", "-c", str(secured.file("n2")), "-f", "json")
     assert done.code == 0, done.err
     assert {m["Member"] for m in json.loads(done.out)} == set(NAMES)
 
@@ -205,10 +122,9 @@ def test_the_command_line_asks_with_the_files_certificate(secured: Secured) -> N
 def test_a_switchover_by_a_standby(secured: Secured) -> None:
     before = until("the cluster is healthy", secured.healthy_primary)
     standby = next(name for name in NAMES if name != before)
-    candidate = next(
-        m["name"]
-        for m in secured.document(before, "/cluster")["members"]
-        if m["role"] == "quorum_standby"
+    (candidate, *_) = until(
+        "a quorum standby",
+        lambda: [name for name in NAMES if _role(secured, before, name) == "quorum_standby"],
     )
     assert secured.change(standby, "POST", "/switchover", {"leader": candidate})[0] == 412
     body = {"leader": before, "candidate": candidate}
@@ -272,7 +188,7 @@ def test_what_postgresql_would_not_start_with_is_refused(
 def test_a_reload_takes_the_file(secured: Secured) -> None:
     """By /reload and by SIGHUP. What only an agent's start takes is said."""
     until("the cluster is healthy", secured.healthy_primary)
-    secured.write("n2", tags={"zone": "b", "nosync": True}, log={"level": "error"})
+    secured.write_file("n2", tags={"zone": "b", "nosync": True}, log={"level": "error"})
     assert secured.change("n2", "POST", "/reload", {}) == (202, "reload scheduled")
     until(
         "the tags are used",
@@ -281,21 +197,21 @@ def test_a_reload_takes_the_file(secured: Secured) -> None:
     until(
         "n1 reports the tags", lambda: _tags(secured, "n1", "n2") == {"zone": "b", "nosync": True}
     )
-    secured.write("n2", namespace="/elsewhere")
-    os.kill(secured.agents["n2"].pid, signal.SIGHUP)
+    secured.write_file("n2", namespace="/elsewhere")
+    os.kill(some(secured.node("n2").agent, "agent"), signal.SIGHUP)
     until("the tags are gone", lambda: "tags" not in secured.document("n2", "/patroni"))
     until("the reload is logged", lambda: "reloaded the configuration" in secured.log("n2"))
     assert secured.log("n2").count("reloaded the configuration") == 1, (
         "the first reload logs only errors"
     )
     assert "namespace has changed; restart the agent to apply it" in secured.log("n2")
-    (secured.base / "n2.yml").write_text("scope: [")
+    secured.file("n2").write_text("scope: [")
     assert secured.change("n2", "POST", "/reload", {})[0] == 202
     until(
         "the file is rejected",
         lambda: "configuration, keeping the previous one" in secured.log("n2"),
     )
-    secured.write("n2")
+    secured.write_file("n2")
     until("the cluster is healthy", secured.healthy_primary)
 
 

@@ -4,22 +4,20 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
 from pgregent.adapters import faults
 from tests.cluster.cluster import Cluster
+from tests.cluster.nodes import execute
 from tests.cluster.plain import as_servers_user, own
-from tests.cluster.processes import wait_for
 from tests.conformance.pg import servers_of
 from tests.conformance.test_wal_archive import write_program
+from tests.waiting import until
 
 
 def _sql(dsn: str, query: str) -> list[Any]:
-    with psycopg.connect(dsn, autocommit=True, connect_timeout=30) as conn:
-        found = conn.execute(query.encode())
-        return [row[0] for row in found] if found.description else []
+    return [row[0] for row in execute(dsn, query)]
 
 
 def _rows(cluster: Cluster, **login: str) -> list[int]:
@@ -43,7 +41,7 @@ def _archive_all(cluster: Cluster, archive: Path, primary: str = "") -> None:
     superuser = cluster.superuser(primary or cluster.primary())
     _sql(superuser, "CREATE TABLE later (); DROP TABLE later")
     (last,) = _sql(superuser, "SELECT pg_walfile_name(pg_switch_wal())")
-    wait_for("the archive", lambda: list(archive.glob(f"*/{last}")), timeout=60.0)
+    until("the archive", lambda: list(archive.glob(f"*/{last}")))
 
 
 @pytest.mark.slow
@@ -69,7 +67,7 @@ def test_restores_an_undo_a_failover_and_new_hosts(bin_dir: Path) -> None:
 
             old = cluster.wait_healthy()
             faults.kill_at_once(sorted(cluster.postgres_processes(old)))
-            wait_for("a failover", lambda: cluster.wait_healthy() != old, timeout=60.0)
+            until("a failover", lambda: cluster.wait_healthy() != old)
             _insert(cluster, 7)
             assert _rows(cluster) == [1, 2, 5, 7]
             password_of_app = (cluster.dir / "secrets" / "app").read_text().strip()

@@ -6,12 +6,13 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-import psycopg
 import pytest
 
 from tests.cluster.cluster import Cluster
 from tests.cluster.command import COMMAND, clean_environment
-from tests.cluster.processes import kill_all_of, wait_for
+from tests.cluster.nodes import execute
+from tests.cluster.processes import kill_all_of
+from tests.waiting import LIMIT_S, until
 
 pytestmark = pytest.mark.postgresql(14)
 
@@ -22,12 +23,6 @@ def cluster(bin_dir: Path) -> Iterator[Cluster]:
         yield found
 
 
-def _execute(cluster: Cluster, query: str) -> list[tuple[object, ...]]:
-    with psycopg.connect(cluster.dsn, autocommit=True, connect_timeout=30) as conn:
-        found = conn.execute(query)  # pyright: ignore[reportArgumentType, reportCallIssue]
-        return found.fetchall() if found.description else []
-
-
 def _key(cluster: Cluster, member: str) -> tuple[str, bytes]:
     """The member's key in the DCS, and the value."""
     with sqlite3.connect(cluster.dir / "dcs.sqlite") as dcs:
@@ -36,7 +31,7 @@ def _key(cluster: Cluster, member: str) -> tuple[str, bytes]:
 
 
 def _take_snapshot(cluster: Cluster, member: str) -> None:
-    _execute(cluster, "CREATE TABLE kept (i int)")
+    execute(cluster.dsn, "CREATE TABLE kept (i int)")
     assert cluster.stop() == 0
     folder = cluster.members[member].data_dir.parent
     subprocess.run(["cp", "-a", folder, cluster.base / "snapshot"], check=True)
@@ -45,12 +40,11 @@ def _take_snapshot(cluster: Cluster, member: str) -> None:
 def _commit_and_cut_the_power(cluster: Cluster, primary: str, standby: str) -> None:
     cluster.start()
     assert cluster.wait_healthy() == primary
-    _execute(cluster, "INSERT INTO kept VALUES (1)")
-    ((end,),) = _execute(cluster, "SELECT (pg_current_wal_lsn() - '0/0')::bigint")
-    wait_for(
+    execute(cluster.dsn, "INSERT INTO kept VALUES (1)")
+    ((end,),) = execute(cluster.dsn, "SELECT (pg_current_wal_lsn() - '0/0')::bigint")
+    until(
         "the standby's key to show the commit",
         lambda: json.loads(_key(cluster, standby)[1]).get("replay_lsn", 0) >= end,
-        timeout=20.0,
     )
     kill_all_of(cluster.base)
     cluster.reap_up()
@@ -71,7 +65,7 @@ def test_a_restored_primary_gives_way_to_its_standby(cluster: Cluster) -> None:
 
     cluster.start()
     assert cluster.wait_healthy() == standby
-    assert _execute(cluster, "SELECT i FROM kept") == [(1,)]
+    assert execute(cluster.dsn, "SELECT i FROM kept") == [(1,)]
 
 
 @pytest.mark.exhaustive
@@ -92,10 +86,10 @@ def test_a_restored_standby_learns_from_its_own_key_what_it_lacks(cluster: Clust
         command = [*COMMAND, "agent", str(file)]
         agent = subprocess.Popen(command, env=clean_environment(), stdout=out, stderr=out)
     outcomes = ("this member has lost WAL", "was elected, with all acknowledged commits")
-    wait_for("its election", lambda: any(o in log.read_text() for o in outcomes), timeout=90.0)
+    until("its election", lambda: any(o in log.read_text() for o in outcomes))
     kill_all_of(cluster.base)
-    agent.wait(10)
+    agent.wait(LIMIT_S)
 
     cluster.start()
     cluster.wait_healthy()
-    assert _execute(cluster, "SELECT i FROM kept") == [(1,)]
+    assert execute(cluster.dsn, "SELECT i FROM kept") == [(1,)]

@@ -1,6 +1,5 @@
 """What stands around the servers fails: the entry point, the DCS, `up`, everything at once."""
 
-import os
 import shutil
 import subprocess
 import time
@@ -12,17 +11,15 @@ import pytest
 
 from pgregent.adapters.faults import kill_at_once, locked
 from tests.cluster.cluster import Cluster
-from tests.cluster.faults import HeldSession
+from tests.cluster.faults import HeldSession, longer_than_the_lease
 from tests.cluster.processes import kill_all_of
 from tests.cluster.trial import Trial, Trials
+from tests.waiting import LIMIT_S
 
 pytestmark = pytest.mark.postgresql(17)
 
-# The issue's 30 s, shortened: far above every timeout of the protocol (the lease is 5 s).
-DCS_OUTAGE = float(os.environ.get("TEST_DCS_OUTAGE", "12"))
 
-
-def test_g_the_gate_killed(trials: Trials) -> None:
+def test_a_killed_gate_is_replaced(trials: Trials) -> None:
     with trials.trial() as trial:
         cluster, gate = trial.cluster, int(trials.cluster.ps()["gate"])
         assert gate not in (cluster.up_pid, 0)
@@ -35,7 +32,7 @@ def test_g_the_gate_killed(trials: Trials) -> None:
         assert not trial.events("primary"), "a dead gate is no reason for a failover"
 
 
-def test_h_up_alone_killed_and_adopted(trials: Trials) -> None:
+def test_the_next_up_adopts_the_processes_of_a_killed_one(trials: Trials) -> None:
     with trials.trial() as trial:
         cluster = trial.cluster
         before = cluster.ps()
@@ -50,7 +47,7 @@ def test_h_up_alone_killed_and_adopted(trials: Trials) -> None:
         assert cluster.wait_healthy() == trial.primary
 
 
-def test_h_everything_killed_at_once(trials: Trials) -> None:
+def test_everything_is_killed_at_once(trials: Trials) -> None:
     with trials.trial() as trial:
         cluster, dsn = trial.cluster, trials.cluster.dsn
         moment = time.monotonic()
@@ -62,23 +59,22 @@ def test_h_everything_killed_at_once(trials: Trials) -> None:
         cluster.wait_healthy()
 
 
-def write_through(trial: Trial, fault: float, seconds: float) -> None:
-    """Writers go on for the whole length of a fault of the DCS."""
-    end = fault + seconds
-    trial.wait_writes(end, count=20, timeout=seconds + 10)
-    assert trial.outage(fault).gap < 1.0, "losing the DCS stops failover, not writes"
+def write_through(trial: Trial, fault: float) -> None:
+    """Writers go on through a fault of the DCS that outlasts the lease."""
+    trial.wait_writes(fault + longer_than_the_lease())
+    assert not trial.not_acknowledged(), "losing the DCS stops failover, not writes"
     assert not trial.events("primary")
 
 
-def test_j_the_dcs_locked(trials: Trials) -> None:
+def test_writes_go_on_while_the_dcs_is_locked(trials: Trials) -> None:
     with trials.trial() as trial:
         with locked(trial.cluster.dir / "dcs.sqlite") as fault:
-            write_through(trial, fault, DCS_OUTAGE)
+            write_through(trial, fault)
         assert trial.cluster.wait_healthy() == trial.primary
 
 
 def _mount(*arguments: str) -> None:
-    subprocess.run(["mount", *arguments], timeout=10, check=True)
+    subprocess.run(["mount", *arguments], timeout=LIMIT_S, check=True)
 
 
 @contextmanager
@@ -93,7 +89,7 @@ def small_disk(cluster: Cluster, megabytes: int = 16) -> Generator[None]:
         mounted.append(cluster.dir)
         for entry in aside.iterdir():
             if entry.name != "nodes":
-                subprocess.run(["cp", "-a", entry, cluster.dir], check=True, timeout=10)
+                subprocess.run(["cp", "-a", entry, cluster.dir], check=True, timeout=LIMIT_S)
         nodes = cluster.dir / "nodes"
         nodes.mkdir()
         _mount("--bind", str(aside / "nodes"), str(nodes))
@@ -109,7 +105,7 @@ def small_disk(cluster: Cluster, megabytes: int = 16) -> Generator[None]:
 def _unmount(cluster: Cluster, paths: Iterable[Path]) -> None:
     kill_all_of(cluster.base)
     for path in paths:
-        subprocess.run(["umount", "-l", path], check=True, timeout=10)
+        subprocess.run(["umount", "-l", path], check=True, timeout=LIMIT_S)
 
 
 def fill(directory: Path) -> Path:
@@ -126,7 +122,7 @@ def fill(directory: Path) -> Path:
 
 
 @pytest.mark.needs("root")
-def test_j_the_disk_of_the_dcs_full(bin_dir: Path) -> None:
+def test_writes_go_on_while_the_disk_of_the_dcs_is_full(bin_dir: Path) -> None:
     with Cluster(bin_dir) as cluster:
         cluster.wait_healthy()
         assert cluster.stop() == 0
@@ -134,6 +130,6 @@ def test_j_the_disk_of_the_dcs_full(bin_dir: Path) -> None:
             cluster.start()
             with Trials(cluster).trial() as trial:
                 filler = fill(cluster.dir)
-                write_through(trial, time.monotonic(), DCS_OUTAGE)
+                write_through(trial, time.monotonic())
                 filler.unlink()
                 assert cluster.wait_healthy() == trial.primary

@@ -1,5 +1,5 @@
-"""The short lease on real servers. Each test runs on three members, and in `make test-release` also
-on two and on five."""
+"""The short lease on real servers. Each test runs on three members, and in the suite `exhaustive`
+also on two and on five."""
 
 import asyncio
 import json
@@ -22,9 +22,10 @@ from tests.cluster.chaos.settings import Settings
 from tests.cluster.chaos.side_by_side import SideBySide
 from tests.cluster.faults import HeldSession, kill_node, some
 from tests.cluster.leases import short_lease_standbys
-from tests.cluster.processes import send, wait_for
+from tests.cluster.processes import send
+from tests.waiting import LIMIT_S, until
 
-pytestmark = pytest.mark.needs("namespaces", "etcd", "haproxy")
+pytestmark = [pytest.mark.timing, pytest.mark.needs("namespaces", "etcd", "haproxy")]
 
 SIZES = [
     pytest.param((3,), id="3"),
@@ -34,7 +35,6 @@ SIZES = [
 DEFAULT_LEASE = 5.0
 LONG_LEASE = 300.0
 """Far more than any test waits, so a failover shows that the short lease was used."""
-WITHIN = 40.0
 RESET = "reject with tcp reset"
 ICMP = "reject with icmp type port-unreachable"
 
@@ -51,7 +51,7 @@ def clusters(request: pytest.FixtureRequest, bin_dir: Path) -> Iterator[SideBySi
 def settle(cluster: ChaosCluster, lease: float) -> str:
     """Wait until this lease and the short lease are in force for all members; return the
     primary."""
-    primary = asyncio.run(cluster.wait_redundant(2 * WITHIN))
+    primary = asyncio.run(cluster.wait_redundant(LIMIT_S))
     if cluster.settings.lease != lease:
         cluster.set_lease(lease)
 
@@ -59,7 +59,7 @@ def settle(cluster: ChaosCluster, lease: float) -> str:
         leases = [rule["lease"] for rule in register(cluster, primary).get("rules", [])]
         return leases == [lease] and holders(cluster, primary) == len(cluster.names) - 1
 
-    wait_for("the short lease is in force", is_in_force, timeout=WITHIN, every=0.2)
+    until("the short lease is in force", is_in_force, every=0.2)
     return primary
 
 
@@ -142,7 +142,7 @@ def test_a_killed_agent_that_is_back_within_the_lease(clusters: SideBySide) -> N
             new.start()
             cluster.services.by_name[primary] = new
             agent = some(new.pid, "agent")
-            wait_for("the next agent waits", lambda: state_of(agent) == "T", timeout=WITHIN)
+            until("the next agent waits", lambda: state_of(agent) == "T")
             kill_at_once([some(old.pid, "agent")])
             time.sleep(2.0)
             assert old.pid is None
@@ -168,11 +168,7 @@ def test_a_killed_standby(clusters: SideBySide) -> None:
         with undisturbed(cluster) as primary:
             seq = register(cluster, primary)["seq"]
             kill_node(cluster, next(name for name in cluster.names if name != primary))
-            wait_for(
-                "the promise is revoked",
-                lambda: register(cluster, primary).get("seq", 0) > seq,
-                timeout=WITHIN,
-            )
+            until("the promise is revoked", lambda: register(cluster, primary).get("seq", 0) > seq)
 
     clusters.each(run)
 
@@ -253,35 +249,28 @@ def test_the_old_primary_stops_first(clusters: SideBySide, name: str) -> None:
             }
             clients.start()
             # The load of their start can delay a standby, which loses its promise for some seconds.
-            wait_for(
-                "all standbys have a promise",
-                lambda: holders(cluster, old) == len(standbys),
-                timeout=WITHIN,
-            )
+            until("all standbys have a promise", lambda: holders(cluster, old) == len(standbys))
             stack.enter_context(fault(cluster, old))
             began = time.monotonic()
-            new = wait_for(
-                "a failover", lambda: commit_if_promoted(standbys), timeout=WITHIN, every=0.01
-            )
+            new = until("a failover", lambda: commit_if_promoted(standbys), every=0.01)
             first_commit = time.monotonic()
             clients.release()
             time.sleep(0.3)  # The fault lasts until the long statements could have committed.
-        wait_for("the old primary's sessions end", clients.have_ended, timeout=WITHIN)
+        until("the old primary's sessions end", clients.have_ended)
         last = max(clients.acknowledged.values())
         print(
             f"{len(cluster.names)} members, {name}: the old primary's last commit after "
             f"{last - began:.2f} s, the new one's first after {first_commit - began:.2f} s"
         )
         assert [row for row, at in clients.acknowledged.items() if at >= first_commit] == []
-        assert asyncio.run(cluster.wait_redundant(2 * WITHIN)) == new
+        assert asyncio.run(cluster.wait_redundant(LIMIT_S)) == new
         kept = rows(cluster, new)
         # A fast client's last commit may have been replicated without being acknowledged.
         sent = {(client, n + more) for client, n in clients.acknowledged for more in (0, 1)}
         assert set(kept) - sent == {("new primary", 0)}
-        wait_for(
+        until(
             "all members have the same rows",
             lambda: all(rows(cluster, member) == kept for member in cluster.names),
-            timeout=WITHIN,
         )
 
     clusters.each(run)

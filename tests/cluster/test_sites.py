@@ -2,7 +2,7 @@
 
 import json
 import urllib.request
-from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import psycopg
@@ -12,8 +12,8 @@ from pgregent.drill.verdict import lost_or_repeated
 from tests.cluster.cluster import Cluster
 from tests.cluster.command import run_cli
 from tests.cluster.faults import kill_postgres
-from tests.cluster.processes import wait_for
 from tests.cluster.writers import CREATE, TABLE, Writers
+from tests.waiting import LIMIT_S, until
 
 pytestmark = [pytest.mark.postgresql(18), pytest.mark.slow]
 
@@ -22,10 +22,7 @@ CONFIRM = """SELECT split_part(application_name, '@', 1) FROM pg_stat_replicatio
 WHERE sync_state <> 'async' ORDER BY 1"""
 
 
-@pytest.fixture(scope="module")
-def cluster(bin_dir: Path) -> Iterator[Cluster]:
-    with Cluster(bin_dir, len(SITES), ("--sites", ",".join(SITES.values()))) as found:
-        yield found
+CLUSTER = partial(Cluster, nodes=len(SITES), arguments=("--sites", ",".join(SITES.values())))
 
 
 def done(cluster: Cluster, *arguments: str) -> str:
@@ -35,7 +32,7 @@ def done(cluster: Cluster, *arguments: str) -> str:
 
 
 def fetch(cluster: Cluster, name: str, path: str) -> str:
-    with urllib.request.urlopen(cluster.members[name].api_url + path, timeout=5) as answer:
+    with urllib.request.urlopen(cluster.members[name].api_url + path, timeout=LIMIT_S) as answer:
         return answer.read().decode()
 
 
@@ -49,12 +46,8 @@ def protected_primary(cluster: Cluster) -> str:
     primary = cluster.wait_healthy()
     remote = [(name,) for name, site in SITES.items() if site != SITES[primary]]
     with psycopg.connect(cluster.superuser(primary), autocommit=True) as conn:
-        wait_for(
-            f"{remote} confirm", lambda: conn.execute(CONFIRM).fetchall() == remote, timeout=60
-        )
-    wait_for(
-        "protection", lambda: not gauge(cluster, primary, "pgregent_site_unprotected"), timeout=30
-    )
+        until(f"{remote} confirm", lambda: conn.execute(CONFIRM).fetchall() == remote)
+    until("protection", lambda: not gauge(cluster, primary, "pgregent_site_unprotected"))
     return primary
 
 
@@ -81,10 +74,10 @@ def test_the_primary_stays_in_its_site_until_that_fails(cluster: Cluster) -> Non
     with psycopg.connect(cluster.dsn, autocommit=True) as conn:
         conn.execute(CREATE.encode())
     with Writers(cluster.dsn) as writers:
-        wait_for("writes", lambda: writers.acknowledged_since(0.0) > 20, timeout=30)
+        until("writes", lambda: writers.acknowledged_since(0.0) > 20)
         mark = cluster.events.mark()
         kill_postgres(cluster, first)
-        second = cluster.events.wait(lambda e: e.name == "primary", 30, since=mark).body["member"]
+        second = cluster.events.wait_named("primary", mark).body["member"]
         assert second != first and SITES[second] == "a"
         protected_primary(cluster)
         done(cluster, "switchover", "--force")
@@ -101,7 +94,7 @@ def test_the_primary_stays_in_its_site_until_that_fails(cluster: Cluster) -> Non
     assert "from n1" in cluster.events.named("rejoin", mark, member="n2")[0].body["why"]
 
     done(cluster, "edit-config", "--force", "-s", "failback.site=a", "-s", "failback.after=1")
-    cluster.events.wait(lambda e: e.name == "primary", 60, since=mark)
+    cluster.events.wait_named("primary", mark)
     assert SITES[protected_primary(cluster)] == "a"
     done(cluster, "edit-config", "--force", "-s", "failback=null")
 
@@ -112,9 +105,9 @@ def test_a_misspelt_site_is_reported(cluster: Cluster) -> None:
     file.write_text(correct.replace("site: b\n", "site: bb\n"))
     done(cluster, "reload", "n3", "--force")
     for metric in ("pgregent_site_unknown", "pgregent_site_unprotected"):
-        wait_for(metric, lambda: gauge(cluster, primary, metric), timeout=30)  # noqa: B023
+        until(metric, lambda: gauge(cluster, primary, metric))  # noqa: B023
     assert '"bb"' in done(cluster, "list")
-    findings = json.loads(cluster.cli("doctor", "-f", "json", timeout=90).out)["findings"]
+    findings = json.loads(cluster.cli("doctor", "-f", "json").out)["findings"]
     assert {"site_unknown", "site_unprotected"} <= {finding["kind"] for finding in findings}
     refused = cluster.cli("edit-config", "--force", "-s", "synchronous_cross_site=remote_only")
     assert refused.code == 2 and "n3" in refused.message

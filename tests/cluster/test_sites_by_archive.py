@@ -4,15 +4,18 @@ from pathlib import Path
 
 import pytest
 
+from tests.cluster.configured import ConfiguredCluster
 from tests.cluster.plain import own
-from tests.cluster.site import Site
 from tests.cluster.test_standby_cluster import _back_up  # pyright: ignore[reportPrivateUsage]
 
 
 @pytest.mark.slow
 def test_sites_swap_through_an_archive(bin_dir: Path) -> None:
     """The demoted site's last segment reaches the other, and the other's timeline is found."""
-    with Site(bin_dir, ("a1",)) as first, Site(bin_dir, ("b1",)) as second:
+    with (
+        ConfiguredCluster(bin_dir, ("a1",)) as first,
+        ConfiguredCluster(bin_dir, ("b1",)) as second,
+    ):
         archive, backup = first.base / "archive", first.base / "backup"
         for folder in (archive, backup):
             folder.mkdir(mode=0o700)
@@ -20,16 +23,16 @@ def test_sites_swap_through_an_archive(bin_dir: Path) -> None:
         push = f"cp %p {archive}/%f.new && mv {archive}/%f.new {archive}/%f"
         archiving, get = {"archive_mode": "on", "archive_command": push}, f"cp {archive}/%f %p"
         first.postgresql = {"parameters": archiving}
-        first.start().wait_for("/primary")
+        first.start().wait_passing("/primary")
         _back_up(bin_dir, first, backup)
         first.sql("a1", "CREATE TABLE rows AS SELECT 1 AS i")
-        second.dcs = {"standby_cluster": {"restore_command": get}}
+        second.dynamic = {"standby_cluster": {"restore_command": get}}
         second.postgresql = {
             "parameters": archiving,
             "create_replica_methods": ["restored"],
             "restored": {"command": f"cp -a {backup}/. {second.base}/b1/data", "no_params": True},
         }
-        second.start().wait_for("/standby-leader")
+        second.start().wait_passing("/standby-leader")
 
         demoted = first.cli("demote-cluster", "--force", "--restore-command", get)
         assert demoted.code == 0, demoted.message

@@ -3,17 +3,15 @@
 import re
 import subprocess
 from collections.abc import Iterator
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from tests import preloaded
 from tests.cluster.command import run_command
+from tests.cluster.configured import HOST, PASSWORD, ConfiguredCluster
 from tests.cluster.plain import as_postgres, own
-from tests.cluster.processes import wait_for
-from tests.cluster.site import HOST, PASSWORD, Site
-from tests.conformance.etcd_servers import EtcdServer
+from tests.waiting import LIMIT_S, until
 
 pytestmark = pytest.mark.postgresql(17)
 
@@ -22,27 +20,31 @@ SLOT = {"slots": {"second": {"type": "physical"}}}
 
 
 @pytest.fixture
-def sites(bin_dir: Path) -> Iterator[tuple[Site, Site]]:
+def sites(bin_dir: Path) -> Iterator[tuple[ConfiguredCluster, ConfiguredCluster]]:
     """The first site with its table, and the second one, which follows it."""
-    with Site(bin_dir, ("a1", "a2"), {**SYNC, **SLOT}) as first:
-        primary = first.start("a1").wait_for("/primary")
-        first.start("a2").wait_for("/replica", "a2")
+    with ConfiguredCluster(bin_dir, ("a1", "a2"), {**SYNC, **SLOT}) as first:
+        primary = first.start("a1").wait_passing("/primary")
+        first.start("a2").wait_passing("/replica", "a2")
         first.sql(primary, "CREATE TABLE rows (i int)")
         ports = ",".join(str(port) for port in first.ports.values())
         follows = {"host": f"{HOST},{HOST}", "port": ports, "primary_slot_name": "second"}
         third = {"slots": {"third": {"type": "physical"}}}
-        with Site(bin_dir, ("b1", "b2"), {**SYNC, **third, "standby_cluster": follows}) as second:
-            second.start().wait_for("/health", "b1", "b2")
+        with ConfiguredCluster(
+            bin_dir, ("b1", "b2"), {**SYNC, **third, "standby_cluster": follows}
+        ) as second:
+            second.start().wait_passing("/health", "b1", "b2")
             yield first, second
 
 
-def _count(site: Site, name: str, rows: int) -> None:
+def _count(site: ConfiguredCluster, name: str, rows: int) -> None:
     site.wait_sql(name, "SELECT count(*) FROM rows", [(rows,)])
 
 
-def test_the_standby_cluster_follows_through_failovers(sites: tuple[Site, Site]) -> None:
+def test_the_standby_cluster_follows_through_failovers(
+    sites: tuple[ConfiguredCluster, ConfiguredCluster],
+) -> None:
     first, second = sites
-    leader = second.wait_for("/standby-leader")
+    leader = second.wait_passing("/standby-leader")
     (other,) = {"b1", "b2"} - {leader}
     assert second.passes("/primary") == [] and second.passes("/replica") == [other]
     assert second.get(leader, "/patroni")[1]["role"] == "standby_leader"
@@ -60,28 +62,28 @@ def test_the_standby_cluster_follows_through_failovers(sites: tuple[Site, Site])
     second.wait_sql(other, upstream, [(second.ports[leader],)])
 
     first.kill("a1")
-    assert first.wait_for("/primary") == "a2"
+    assert first.wait_passing("/primary") == "a2"
     first.sql("a2", "INSERT INTO rows VALUES (2)")
     _count(second, other, 2)
 
     second.kill(leader)
-    second.wait_for("/standby-leader", other)
+    second.wait_passing("/standby-leader", other)
     first.sql("a2", "INSERT INTO rows VALUES (3)")
     _count(second, other, 3)
-    second.start(leader).wait_for("/replica", leader)
+    second.start(leader).wait_passing("/replica", leader)
     _count(second, leader, 3)
 
 
-def test_the_operator_chooses_who_leads(sites: tuple[Site, Site]) -> None:
+def test_the_operator_chooses_who_leads(sites: tuple[ConfiguredCluster, ConfiguredCluster]) -> None:
     first, second = sites
-    leader = second.wait_for("/standby-leader")
+    leader = second.wait_passing("/standby-leader")
     (other,) = {"b1", "b2"} - {leader}
     receiving = "SELECT status FROM pg_stat_wal_receiver"
     second.wait_sql(other, receiving, [("streaming",)])
     done = second.cli("switchover", "--force")
     assert done.code == 0, done.message
     assert f"Successfully switched over to '{other}'" in done.out
-    assert second.wait_for("/standby-leader") == other
+    assert second.wait_passing("/standby-leader") == other
     second.wait_sql(leader, receiving, [("streaming",)])
 
     asked = {"leader": other, "candidate": leader}
@@ -96,9 +98,9 @@ def test_the_operator_chooses_who_leads(sites: tuple[Site, Site]) -> None:
         _count(second, name, 1)
 
 
-def test_the_sites_change_places(sites: tuple[Site, Site]) -> None:
+def test_the_sites_change_places(sites: tuple[ConfiguredCluster, ConfiguredCluster]) -> None:
     first, second = sites
-    leader = second.wait_for("/standby-leader")
+    leader = second.wait_passing("/standby-leader")
     first.sql("a1", "INSERT INTO rows VALUES (1)")
     refused = first.cli("demote-cluster", "--force", "--host", f"{HOST}:{second.ports[leader]}")
     assert refused.code == 2 and "--host: " in refused.err
@@ -109,16 +111,18 @@ def test_the_sites_change_places(sites: tuple[Site, Site]) -> None:
     assert first.passes("/primary") == []
     promoted = second.cli("promote-cluster", "--force")
     assert promoted.code == 0, promoted.message
-    primary = second.wait_for("/primary")
+    primary = second.wait_passing("/primary")
     second.sql(primary, "INSERT INTO rows VALUES (2)")
     for name in ("a1", "a2"):
         _count(first, name, 2)
-    second.wait_for("/sync", *({"b1", "b2"} - {primary}))
+    second.wait_passing("/sync", *({"b1", "b2"} - {primary}))
 
 
-def test_a_site_that_went_on_alone_gives_way(sites: tuple[Site, Site]) -> None:
+def test_a_site_that_went_on_alone_gives_way(
+    sites: tuple[ConfiguredCluster, ConfiguredCluster],
+) -> None:
     first, second = sites
-    second.wait_for("/standby-leader")
+    second.wait_passing("/standby-leader")
     # Who follows a timeline past its end receives its last segment again and again.
     first.sql("a1", "SELECT pg_switch_wal()")
     first.sql("a1", "CREATE TABLE large AS SELECT repeat('x', 1000) FROM generate_series(1, 9000)")
@@ -126,7 +130,7 @@ def test_a_site_that_went_on_alone_gives_way(sites: tuple[Site, Site]) -> None:
     second.wait_sql("b1", "SELECT count(*) FROM large", [(9000,)])
     second.wait_sql("b2", "SELECT count(*) FROM large", [(9000,)])
     assert second.patch("b1", "/config", {"standby_cluster": None}) == 200  # As patronictl does.
-    primary = second.wait_for("/primary")
+    primary = second.wait_passing("/primary")
     second.sql(primary, "INSERT INTO rows VALUES (1), (2)")
     first.sql("a1", "INSERT INTO rows VALUES (3)")
 
@@ -142,7 +146,10 @@ def test_a_site_that_went_on_alone_gives_way(sites: tuple[Site, Site]) -> None:
 def test_a_member_without_the_wal_that_it_needs_to_start(bin_dir: Path, archives: bool) -> None:
     """Its leader has removed that WAL, so it reads the archive, or else is cloned."""
     small = {"postgresql": {"parameters": {"wal_keep_size": 0, "min_wal_size": "32MB"}}}
-    with Site(bin_dir, ("a1",), small) as first, Site(bin_dir, ("b1", "b2"), small) as second:
+    with (
+        ConfiguredCluster(bin_dir, ("a1",), small) as first,
+        ConfiguredCluster(bin_dir, ("b1", "b2"), small) as second,
+    ):
         follows = {"host": HOST, "port": first.ports["a1"]}
         if archives:
             archive = first.base / "archive"
@@ -151,10 +158,10 @@ def test_a_member_without_the_wal_that_it_needs_to_start(bin_dir: Path, archives
             archiving = {"archive_mode": "on", "archive_command": f"cp %p {archive}/%f"}
             first.postgresql = {"parameters": archiving}
             follows["restore_command"] = f"cp {archive}/%f %p"
-        first.start().wait_for("/primary")
-        second.dcs = {**small, "standby_cluster": follows}
-        second.start("b1").wait_for("/standby-leader", "b1")
-        second.start("b2").wait_for("/replica", "b2")
+        first.start().wait_passing("/primary")
+        second.dynamic = {**small, "standby_cluster": follows}
+        second.start("b1").wait_passing("/standby-leader", "b1")
+        second.start("b2").wait_passing("/replica", "b2")
         first.sql("a1", "CHECKPOINT")
         _replay_all(first, second, "b1", "b2")
         second.sql("b2", "CHECKPOINT")
@@ -172,18 +179,18 @@ def test_a_member_without_the_wal_that_it_needs_to_start(bin_dir: Path, archives
             second.sql("b1", "CHECKPOINT")
         assert not lost & _segments(second.base / "b1" / "data")
 
-        second.start("b2").wait_for("/replica", "b2")
+        second.start("b2").wait_passing("/replica", "b2")
         _replay_all(first, second, "b2")
         log = (second.base / "b2/agent.log").read_text()
         assert ("removed WAL that this standby needs; cloning" in log) is not archives
 
 
-def _write_segments(site: Site) -> None:
+def _write_segments(site: ConfiguredCluster) -> None:
     site.sql("a1", "CREATE TABLE large AS SELECT repeat('x', 1000) FROM generate_series(1, 40000)")
     site.sql("a1", "DROP TABLE large")
 
 
-def _replay_all(first: Site, second: Site, *names: str) -> None:
+def _replay_all(first: ConfiguredCluster, second: ConfiguredCluster, *names: str) -> None:
     ((end,),) = first.sql("a1", "SELECT pg_current_wal_lsn()")
     for name in names:
         second.wait_sql(name, f"SELECT pg_last_wal_replay_lsn() >= '{end}'", [(True,)])
@@ -205,19 +212,22 @@ def _remove_newest_wal(bin_dir: Path, data_dir: Path) -> set[str]:
 
 def test_a_site_that_only_has_the_archive(bin_dir: Path) -> None:
     """It begins with a backup, and replays whatever the first site archives."""
-    with Site(bin_dir, ("a1",)) as first, Site(bin_dir, ("b1", "b2")) as second:
+    with (
+        ConfiguredCluster(bin_dir, ("a1",)) as first,
+        ConfiguredCluster(bin_dir, ("b1", "b2")) as second,
+    ):
         archive, backup = first.base / "archive", first.base / "backup"
         for folder in (archive, backup):
             folder.mkdir(mode=0o700)
             own(folder)
         archiving = {"archive_mode": "on", "archive_command": f"cp %p {archive}/%f"}
         first.postgresql = {"parameters": archiving}
-        first.start().wait_for("/primary")
+        first.start().wait_passing("/primary")
         _back_up(bin_dir, first, backup)
         first.sql("a1", "CREATE TABLE rows AS SELECT 1 AS i")
         first.sql("a1", "SELECT pg_switch_wal()")
 
-        second.dcs = {
+        second.dynamic = {
             "standby_cluster": {
                 "restore_command": f"cp {archive}/%f %p",
                 "create_replica_methods": ["restored", "basebackup"],
@@ -232,8 +242,8 @@ def test_a_site_that_only_has_the_archive(bin_dir: Path) -> None:
                 "no_params": True,
             },
         }
-        second.start("b1").wait_for("/standby-leader", "b1")
-        second.start("b2").wait_for("/replica", "b2")
+        second.start("b1").wait_passing("/standby-leader", "b1")
+        second.start("b2").wait_passing("/replica", "b2")
         for name in second.names:
             _count(second, name, 1)
         shown = "SELECT current_setting('archive_cleanup_command'), current_setting('{}')"
@@ -244,7 +254,10 @@ def test_a_site_that_only_has_the_archive(bin_dir: Path) -> None:
 @pytest.mark.slow
 def test_the_sites_change_places_through_an_archive(bin_dir: Path) -> None:
     """The last commit gets there only with the segment that the demoted primary archives last."""
-    with Site(bin_dir, ("a1",)) as first, Site(bin_dir, ("b1",)) as second:
+    with (
+        ConfiguredCluster(bin_dir, ("a1",)) as first,
+        ConfiguredCluster(bin_dir, ("b1",)) as second,
+    ):
         archive = first.base / "archive"
         archive.mkdir(mode=0o700)
         own(archive)
@@ -252,10 +265,10 @@ def test_the_sites_change_places_through_an_archive(bin_dir: Path) -> None:
         fetch = f"cp {archive}/%f %p"
         for site in (first, second):
             site.postgresql = {"parameters": {"archive_mode": "on", "archive_command": push}}
-        first.start().wait_for("/primary")
+        first.start().wait_passing("/primary")
         follows = {"host": HOST, "port": first.ports["a1"], "restore_command": fetch}
-        second.dcs = {"standby_cluster": follows}
-        second.start().wait_for("/standby-leader")
+        second.dynamic = {"standby_cluster": follows}
+        second.start().wait_passing("/standby-leader")
         assert second.patch("b1", "/config", {"standby_cluster": {"host": None}}) == 200
         second.wait_sql("b1", "SHOW primary_conninfo", [("",)])
         first.sql("a1", "CREATE TABLE rows AS SELECT 1 AS i")
@@ -270,23 +283,22 @@ def test_the_sites_change_places_through_an_archive(bin_dir: Path) -> None:
 
 
 @pytest.mark.needs("etcd")
-def test_patronictl_promotes_and_demotes_a_site(bin_dir: Path, tmp_path: Path) -> None:
-    etcd = EtcdServer(tmp_path / "etcd")
-    with Site(bin_dir, ("a1",)) as first, Site(bin_dir, ("b1",)) as second, ExitStack() as stack:
-        etcd.start()
-        stack.callback(etcd.kill)
-        first.start().wait_for("/primary")
-        second.store = {"etcd3": {"host": etcd.host}}
-        second.dcs = {"standby_cluster": {"host": HOST, "port": first.ports["a1"]}}
-        second.start().wait_for("/standby-leader")
+def test_patronictl_promotes_and_demotes_a_site(bin_dir: Path) -> None:
+    with (
+        ConfiguredCluster(bin_dir, ("a1",)) as first,
+        ConfiguredCluster(bin_dir, ("b1",), dcs="etcd") as second,
+    ):
+        first.start().wait_passing("/primary")
+        second.dynamic = {"standby_cluster": {"host": HOST, "port": first.ports["a1"]}}
+        second.start().wait_passing("/standby-leader")
 
         def ctl(command: str, *arguments: str) -> str:
-            words = ("-c", str(second.file("b1")), command, "site", *arguments)
-            done = run_command(*preloaded.PATRONICTL, *words, timeout=90)
+            words = ("-c", str(second.file("b1")), command, second.scope, *arguments)
+            done = run_command(*preloaded.PATRONICTL, *words)
             assert done.code == 0, done.message + second.tail()
             return done.out
 
-        wait_for("patronictl lists it", lambda: "Standby Leader" in ctl("list"), timeout=20)
+        until("patronictl lists it", lambda: "Standby Leader" in ctl("list"))
         assert "successfully promoted" in ctl("promote-cluster", "--force")
         second.sql("b1", "CREATE TABLE rows (i int)")
         where = ("--host", HOST, "--port", str(first.ports["a1"]))
@@ -295,14 +307,14 @@ def test_patronictl_promotes_and_demotes_a_site(bin_dir: Path, tmp_path: Path) -
         second.wait_sql("b1", "SELECT i, to_regclass('rows') FROM others", [(1, None)])
 
 
-def _back_up(bin_dir: Path, site: Site, backup: Path) -> None:
+def _back_up(bin_dir: Path, site: ConfiguredCluster, backup: Path) -> None:
     identity = as_postgres()
     subprocess.run(
-        [bin_dir / "pg_basebackup", "-D", backup, "-X", "none", "-d", site.conninfo("a1")],
+        [bin_dir / "pg_basebackup", "-D", backup, "-X", "none", "-d", site.superuser("a1")],
         env={"PGPASSWORD": PASSWORD},
         user=identity.user,
         group=identity.group,
         extra_groups=identity.extra_groups,
-        timeout=60,
+        timeout=LIMIT_S,
         check=True,
     )

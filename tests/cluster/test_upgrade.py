@@ -10,18 +10,20 @@ import pytest
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import Pace
 from tests.cluster.cluster import Cluster
-from tests.cluster.processes import wait_for
 from tests.cluster.servers import copy_programs
-from tests.cluster.upgrades import DIGEST, ODD_DATABASE, UpgradeSite
+from tests.cluster.upgrades import DIGEST, ODD_DATABASE, UpgradeCluster
 from tests.cluster.writers import CREATE, Writers
 from tests.suites.postgresql import reachable
+from tests.waiting import until
 
 _FILE_OF_ITEMS = "SELECT pg_relation_filepath('items')"
 _ANALYZED = "SELECT DISTINCT tablename FROM pg_stats WHERE tablename IN ('items', 'parts')"
 
 
-def _inodes(site: UpgradeSite) -> list[int]:
-    paths = (site.base / n / "data" / site.sql(n, _FILE_OF_ITEMS)[0][0] for n in site.names)
+def _inodes(cluster: UpgradeCluster) -> list[int]:
+    paths = (
+        cluster.base / n / "data" / cluster.sql(n, _FILE_OF_ITEMS)[0][0] for n in cluster.names
+    )
     return [path.stat().st_ino for path in paths]
 
 
@@ -29,86 +31,90 @@ def _inodes(site: UpgradeSite) -> list[int]:
 @pytest.mark.slow
 def test_a_major_upgrade_keeps_data_files_and_redundancy(bin_dir: Path) -> None:
     new = str(reachable(18))
-    with UpgradeSite(bin_dir) as site:
-        wal_disk = site.base / "wal"
-        site.postgresql = {
+    with UpgradeCluster(bin_dir) as cluster:
+        wal_disk = cluster.base / "wal"
+        cluster.postgresql = {
             "parameters": {"io_method": "sync"},  # New in 18.
             "basebackup": [{"waldir": str(wal_disk)}],
         }
-        digest, primary = site.fill(), site.wait_healthy()
-        for name in site.names:
-            site.wait_sql(name, DIGEST, digest)
-            (site.base / name / "data" / "notes.txt").write_text(name)
-        site.sql("b", "ALTER SYSTEM SET work_mem = '5MB'")
-        with (site.base / primary / "data" / "postgresql.base.conf").open("a") as base:
+        digest, primary = cluster.fill(), cluster.wait_healthy()
+        for name in cluster.names:
+            cluster.wait_sql(name, DIGEST, digest)
+            (cluster.base / name / "data" / "notes.txt").write_text(name)
+        cluster.sql("b", "ALTER SYSTEM SET work_mem = '5MB'")
+        with (cluster.base / primary / "data" / "postgresql.base.conf").open("a") as base:
             base.write("data_directory = '/before/it/was/moved'\n")
-        inodes = _inodes(site)
+        inodes = _inodes(cluster)
 
-        with Writers(site.dsn, through_entry=2) as writers:
-            done = site.cli("upgrade", "--to", new, "--force", timeout=200)
-            assert done.code == 0, done.message + site.tail()
+        with Writers(cluster.dsn, through_entry=2) as writers:
+            done = cluster.cli("upgrade", "--to", new, "--force", timeout=200)
+            assert done.code == 0, done.message + cluster.tail()
             began = time.monotonic()
-            site.until("writes", lambda: writers.acknowledged_since(began))
+            until("writes", lambda: writers.acknowledged_since(began))
 
         assert "writes will wait for about" in done.out
-        assert site.wait_healthy() == primary
-        assert site.versions() == {18}
-        assert _inodes(site) == inodes, "no member has copied its tables"
-        assert not lost_or_repeated(writers.history, site.keys(primary))
-        for name in site.names:
-            assert site.sql(name, DIGEST) == digest
-            assert (site.base / name / "data" / "notes.txt").read_text() == name
-        assert site.sql(primary, "SHOW io_method") == [("sync",)]
-        assert site.sql("b", "SHOW work_mem") == [("5MB",)]
-        assert site.sql(primary, "SELECT * FROM scratch") == [(1,)]
-        assert sorted(site.sql(primary, _ANALYZED)) == [("items",), ("parts",)]
-        assert (ODD_DATABASE,) in site.sql(primary, "SELECT datname FROM pg_database")
-        events = (site.base / primary / "data.pgregent" / "events.jsonl").read_text()
+        assert cluster.wait_healthy() == primary
+        assert cluster.versions() == {18}
+        assert _inodes(cluster) == inodes, "no member has copied its tables"
+        assert not lost_or_repeated(writers.history, cluster.keys(primary))
+        for name in cluster.names:
+            assert cluster.sql(name, DIGEST) == digest
+            assert (cluster.base / name / "data" / "notes.txt").read_text() == name
+        assert cluster.sql(primary, "SHOW io_method") == [("sync",)]
+        assert cluster.sql("b", "SHOW work_mem") == [("5MB",)]
+        assert cluster.sql(primary, "SELECT * FROM scratch") == [(1,)]
+        assert sorted(cluster.sql(primary, _ANALYZED)) == [("items",), ("parts",)]
+        assert (ODD_DATABASE,) in cluster.sql(primary, "SELECT datname FROM pg_database")
+        events = (cluster.base / primary / "data.pgregent" / "events.jsonl").read_text()
         assert "wait for no standby" not in events.partition("upgraded to PostgreSQL 18")[2]
-        assert site.leftovers() == [f"{name}/data.upgrade-old" for name in site.names]
-        too_late = site.cli("upgrade", "--abort")
+        assert cluster.leftovers() == [f"{name}/data.upgrade-old" for name in cluster.names]
+        too_late = cluster.cli("upgrade", "--abort")
         assert too_late.code == 2 and "too late" in too_late.message
 
         # After a power cut, the members' files still name the old version.
-        for name in site.names:
-            site.kill(name)
-        site.start(*(name for name in site.names if name != primary))
-        successor = site.wait_for("/primary")
-        site.sql(successor, "INSERT INTO scratch VALUES (2); INSERT INTO items (body) VALUES ('')")
-        site.start(primary).wait_healthy()
-        assert site.versions() == {18}
-        assert not lost_or_repeated(writers.history, site.keys(successor))
+        for name in cluster.names:
+            cluster.kill(name)
+        cluster.start(*(name for name in cluster.names if name != primary))
+        successor = cluster.wait_passing("/primary")
+        cluster.sql(
+            successor, "INSERT INTO scratch VALUES (2); INSERT INTO items (body) VALUES ('')"
+        )
+        cluster.start(primary).wait_healthy()
+        assert cluster.versions() == {18}
+        assert not lost_or_repeated(writers.history, cluster.keys(successor))
 
-        assert "upgrade_unfinished" in site.cli("doctor").out
-        assert site.cli("upgrade", "--finish", "--force").code == 0
-        assert "upgrade_unfinished" not in site.cli("doctor").out
-        assert site.leftovers() == []
-        assert site.sql(successor, "SELECT count(*) FROM items") == [(4287,)]
-        cloned = (site.base / name / "data" / "pg_wal" for name in site.names if name != primary)
+        assert "upgrade_unfinished" in cluster.cli("doctor").out
+        assert cluster.cli("upgrade", "--finish", "--force").code == 0
+        assert "upgrade_unfinished" not in cluster.cli("doctor").out
+        assert cluster.leftovers() == []
+        assert cluster.sql(successor, "SELECT count(*) FROM items") == [(4287,)]
+        cloned = (
+            cluster.base / name / "data" / "pg_wal" for name in cluster.names if name != primary
+        )
         assert {wal.resolve() for wal in cloned} == set(wal_disk.iterdir())
 
 
 @pytest.mark.postgresql(18)
 @pytest.mark.slow
 def test_a_minor_update_restarts_each_member_once(bin_dir: Path) -> None:
-    with UpgradeSite(bin_dir) as site:
+    with UpgradeCluster(bin_dir) as cluster:
         # Another directory with the same version stands in for a newer one.
-        new = copy_programs(bin_dir, site.base / "new")
-        primary = site.start().wait_healthy()
-        term = site.status(primary)["term"]
-        older = site.cli("upgrade", "--to", str(reachable(16)), "--force")
+        new = copy_programs(bin_dir, cluster.base / "new")
+        primary = cluster.start().wait_healthy()
+        term = cluster.status(primary)["term"]
+        older = cluster.cli("upgrade", "--to", str(reachable(16)), "--force")
         assert older.code == 2 and "cannot read data of version 18" in older.message
 
-        done = site.cli("upgrade", "--to", str(new), "--force")
+        done = cluster.cli("upgrade", "--to", str(new), "--force")
 
-        assert done.code == 0, done.message + site.tail()
-        successor = site.wait_healthy()
-        assert successor != primary and site.status(successor)["term"] == term + 1
-        site.stop(primary)
-        site.start(primary).wait_healthy()
-        for name in site.names:
-            assert Path(f"/proc/{site.process(name, 'postgres -D')}/exe").resolve().parent == new
-        assert "already run" in site.cli("upgrade", "--to", str(new), "--force").out
+        assert done.code == 0, done.message + cluster.tail()
+        successor = cluster.wait_healthy()
+        assert successor != primary and cluster.status(successor)["term"] == term + 1
+        cluster.stop(primary)
+        cluster.start(primary).wait_healthy()
+        for name in cluster.names:
+            assert Path(f"/proc/{cluster.process(name, 'postgres -D')}/exe").resolve().parent == new
+        assert "already run" in cluster.cli("upgrade", "--to", str(new), "--force").out
 
 
 @pytest.mark.postgresql(16)
@@ -123,7 +129,7 @@ def test_up_upgrades_without_a_failed_transaction_and_resumes(bin_dir: Path) -> 
             done = cluster.cli("upgrade", "--to", str(reachable(18)), "--force", timeout=200)
             assert done.code == 0, done.message
             began = time.monotonic()
-            wait_for("writes", lambda: writers.acknowledged_since(began), timeout=30)
+            until("writes", lambda: writers.acknowledged_since(began))
         assert {attempt.outcome for attempt in writers.history} == {"ok"}
 
         assert cluster.stop() == 0

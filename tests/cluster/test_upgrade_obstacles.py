@@ -9,7 +9,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.cluster.upgrades import THIRD_PARTY, UpgradeSite
+from tests.cluster.upgrades import THIRD_PARTY, UpgradeCluster
 from tests.scenario.versions import bin_dir_of
 
 pytestmark = pytest.mark.postgresql(17)
@@ -37,51 +37,57 @@ _REPLAY_WAITS = "SELECT wait_event_type FROM pg_stat_activity WHERE backend_type
 
 
 @contextmanager
-def _consumer(site: UpgradeSite, primary: str) -> Generator[None]:
+def _consumer(cluster: UpgradeCluster, primary: str) -> Generator[None]:
     """Read the slot until the old primary stops."""
-    program = (site.bin_dir / "pg_recvlogical", "--start", "--no-loop", "--slot=feed", "--file=-")
-    options = ("--status-interval=1", "--fsync-interval=1", "--dbname", site.conninfo(primary))
+    program = (
+        cluster.bin_dir / "pg_recvlogical",
+        "--start",
+        "--no-loop",
+        "--slot=feed",
+        "--file=-",
+    )
+    options = ("--status-interval=1", "--fsync-interval=1", "--dbname", cluster.superuser(primary))
     with subprocess.Popen([*program, *options], stdout=subprocess.DEVNULL) as process:
         try:
             active = "SELECT active FROM pg_replication_slots WHERE slot_name = 'feed'"
-            site.wait_sql(primary, active, [(True,)])
+            cluster.wait_sql(primary, active, [(True,)])
             yield
         finally:
             process.kill()
 
 
 def test_nothing_is_cloned_and_nothing_is_kept_from_the_operator(bin_dir: Path) -> None:
-    with UpgradeSite(bin_dir) as site:
+    with UpgradeCluster(bin_dir) as cluster:
         parameters = {"max_standby_streaming_delay": "15min", "autovacuum": "off"}
-        site.postgresql = {"parameters": parameters | {"output_plugin_libraries": THIRD_PARTY}}
-        primary = site.start().wait_healthy()
-        standby = next(name for name in site.names if name != primary)
+        cluster.postgresql = {"parameters": parameters | {"output_plugin_libraries": THIRD_PARTY}}
+        primary = cluster.start().wait_healthy()
+        standby = next(name for name in cluster.names if name != primary)
         for statement in _CONTENT:
-            site.sql(primary, statement)
-        site.wait_sql(standby, "SELECT count(*) FROM later", [(10,)])
-        report = psycopg.connect(site.conninfo(standby))
+            cluster.sql(primary, statement)
+        cluster.wait_sql(standby, "SELECT count(*) FROM later", [(10,)])
+        report = psycopg.connect(cluster.superuser(standby))
         try:
             report.execute("SELECT * FROM later")
-            site.sql(primary, "ALTER TABLE later ADD note text")
-            site.wait_sql(standby, _REPLAY_WAITS, [("Lock",)])
+            cluster.sql(primary, "ALTER TABLE later ADD note text")
+            cluster.wait_sql(standby, _REPLAY_WAITS, [("Lock",)])
 
-            with _consumer(site, primary):
-                done = site.cli("upgrade", "--to", str(bin_dir_of(18)), "--force", timeout=200)
+            with _consumer(cluster, primary):
+                done = cluster.cli("upgrade", "--to", str(bin_dir_of(18)), "--force", timeout=200)
         finally:
             report.close()
 
-        assert done.code == 1 and "public.broken" in done.message, done.message + site.tail()
+        assert done.code == 1 and "public.broken" in done.message, done.message + cluster.tail()
         assert "names_lower" in done.out and "pg_catalog.forgotten()" in done.out
-        assert site.wait_healthy() == primary and site.versions() == {18}
-        assert not list(site.base.glob("*/data.aside-*"))
+        assert cluster.wait_healthy() == primary and cluster.versions() == {18}
+        assert not list(cluster.base.glob("*/data.aside-*"))
         analyzed = "SELECT count(*) FROM pg_stats WHERE tablename = 'later'"
-        assert site.sql(primary, analyzed) == [(2,)]
+        assert cluster.sql(primary, analyzed) == [(2,)]
         counts = "SELECT analyze_count FROM pg_stat_user_tables WHERE relname ~ 'later|part'"
-        assert site.sql(primary, counts) == [(1,)] * 3
-        for name in site.names:
-            assert site.sql(name, "SHOW search_path") == [("""public, "it's, odd\"""",)]
-        site.sql(primary, "INSERT INTO later VALUES (4711)")
+        assert cluster.sql(primary, counts) == [(1,)] * 3
+        for name in cluster.names:
+            assert cluster.sql(name, "SHOW search_path") == [("""public, "it's, odd\"""",)]
+        cluster.sql(primary, "INSERT INTO later VALUES (4711)")
         changes = "SELECT data FROM pg_logical_slot_peek_changes('feed', NULL, NULL)"
-        assert [data for (data,) in site.sql(primary, changes) if "INSERT" in data] == [
+        assert [data for (data,) in cluster.sql(primary, changes) if "INSERT" in data] == [
             "table public.later: INSERT: i[integer]:4711 note[text]:null"
         ]

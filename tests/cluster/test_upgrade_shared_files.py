@@ -11,10 +11,11 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.faults import frozen
+from tests.cluster.configured import HOST, PASSWORD
 from tests.cluster.plain import own
-from tests.cluster.site import HOST, PASSWORD
-from tests.cluster.upgrades import UpgradeSite
+from tests.cluster.upgrades import UpgradeCluster
 from tests.suites.postgresql import reachable
+from tests.waiting import until
 
 pytestmark = [pytest.mark.postgresql(14), pytest.mark.needs("namespaces")]
 
@@ -23,7 +24,7 @@ _BIND = 'mount --bind "$1" "$2" && shift 2 && exec "$@"'
 _ROWS = "SELECT count(*), sum(i) FROM spaced"
 
 
-class Hosts(UpgradeSite):
+class TablespaceCluster(UpgradeCluster):
     """Each member sees its own directory `space` at the tablespace's location."""
 
     rows = 0
@@ -31,7 +32,8 @@ class Hosts(UpgradeSite):
     def _launch(
         self, name: str, log_name: str, command: Sequence[str], variables: Mapping[str, str]
     ) -> None:
-        for folder in (self.base / "space", self._write(name) / "space"):
+        self.write_file(name)
+        for folder in (self.base / "space", self.base / name / "space"):
             folder.mkdir(mode=0o700, exist_ok=True)
             own(folder)
         paths = (str(self.base / name / "space"), str(self.base / "space"))
@@ -67,7 +69,7 @@ class Hosts(UpgradeSite):
         with frozen([pid for (pid,) in self.sql(primary, "SELECT pid FROM pg_stat_replication")]):
             self.sql(primary, "SET synchronous_commit = local; INSERT INTO spaced VALUES (0)")
             self.kill(primary)
-        self.wait_for("/primary", standby)
+        self.wait_passing("/primary", standby)
         self.start(primary)
         self.check(NEW, primary)
 
@@ -88,88 +90,88 @@ class Hosts(UpgradeSite):
 
 
 @pytest.fixture
-def hosts(bin_dir: Path) -> Iterator[Hosts]:
-    with Hosts(bin_dir) as site:
-        site.start("a").wait_for("/primary")
-        site.start("b", "c").wait_healthy()
+def cluster(bin_dir: Path) -> Iterator[TablespaceCluster]:
+    with TablespaceCluster(bin_dir) as cluster:
+        cluster.start("a").wait_passing("/primary")
+        cluster.start("b", "c").wait_healthy()
         for name in ("b", "c"):
-            site.stop(name)
-            wal = site.base / name / "data" / "pg_wal"
-            wal.symlink_to(shutil.move(wal, site.base / name / "wal"))
-            site.start(name)
-        site.wait_healthy()
-        site.run("switchover", "--candidate", "b")
-        site.wait_healthy()
-        site.sql("b", f"CREATE TABLESPACE space LOCATION '{site.base}/space'")
-        site.sql("b", "CREATE EXTENSION amcheck")
-        site.sql("b", "CREATE TABLE spaced (i int) TABLESPACE space")
-        site.sql("b", "CREATE INDEX ON spaced (i) TABLESPACE space")
-        site.insert("b")
-        yield site
+            cluster.stop(name)
+            wal = cluster.base / name / "data" / "pg_wal"
+            wal.symlink_to(shutil.move(wal, cluster.base / name / "wal"))
+            cluster.start(name)
+        cluster.wait_healthy()
+        cluster.run("switchover", "--candidate", "b")
+        cluster.wait_healthy()
+        cluster.sql("b", f"CREATE TABLESPACE space LOCATION '{cluster.base}/space'")
+        cluster.sql("b", "CREATE EXTENSION amcheck")
+        cluster.sql("b", "CREATE TABLE spaced (i int) TABLESPACE space")
+        cluster.sql("b", "CREATE INDEX ON spaced (i) TABLESPACE space")
+        cluster.insert("b")
+        yield cluster
 
 
 @pytest.mark.timeout(600)
-def test_rows_survive_abort_rewinds_clones_rollback_and_finish(hosts: Hosts) -> None:
-    with frozen([hosts.process(name, "checkpointer") for name in ("a", "c")]):
-        hosts.begin_upgrade(reachable(NEW))
-        linked = hosts.base / "b" / "data" / "global" / "pg_control.old"
-        hosts.until("pg_upgrade links the files", linked.exists)
-        assert hosts.cli("upgrade", "--abort").code == 0
-    hosts.until("the files are removed", lambda: not hosts.leftovers())
-    hosts.check(OLD, *hosts.names)
-    assert not list(hosts.base.glob(f"*/space/PG_{NEW}_*")) + list(hosts.base.glob("*/wal.*"))
-    assert hosts.wait_healthy() == "b"
+def test_rows_survive_abort_rewinds_clones_rollback_and_finish(cluster: TablespaceCluster) -> None:
+    with frozen([cluster.process(name, "checkpointer") for name in ("a", "c")]):
+        cluster.begin_upgrade(reachable(NEW))
+        linked = cluster.base / "b" / "data" / "global" / "pg_control.old"
+        until("pg_upgrade links the files", linked.exists)
+        assert cluster.cli("upgrade", "--abort").code == 0
+    until("the files are removed", lambda: not cluster.leftovers())
+    cluster.check(OLD, *cluster.names)
+    assert not list(cluster.base.glob(f"*/space/PG_{NEW}_*")) + list(cluster.base.glob("*/wal.*"))
+    assert cluster.wait_healthy() == "b"
 
-    hosts.upgrade_keeping_c()
-    kept, before = hosts.files("c"), hosts.rows
+    cluster.upgrade_keeping_c()
+    kept, before = cluster.files("c"), cluster.rows
     # A clone has no links. Its rewind would copy the old version's files, and b's overwrite them.
-    hosts.run("reinit", "site", "a", "--wait")
-    hosts.wait_json("b", "/pgregent/status", "candidates", ["a"])
-    hosts.run("switchover", "--candidate", "a")
-    hosts.crash_with_unsent_wal("a", "b")
-    hosts.insert("b")
-    hosts.crash_with_unsent_wal("b", "a")
-    assert (hosts.asides("a"), hosts.asides("b")) == ([NEW], []), "both were rewound"
-    assert hosts.cli("reinit", "site", "c", "--force").code == 2
-    assert hosts.sql("a", "SELECT slot_name FROM pg_replication_slots") == [("b",)]
-    assert hosts.files("c") == kept
+    cluster.run("reinit", cluster.scope, "a", "--wait")
+    cluster.wait_json("b", "/pgregent/status", "candidates", ["a"])
+    cluster.run("switchover", "--candidate", "a")
+    cluster.crash_with_unsent_wal("a", "b")
+    cluster.insert("b")
+    cluster.crash_with_unsent_wal("b", "a")
+    assert (cluster.asides("a"), cluster.asides("b")) == ([NEW], []), "both were rewound"
+    assert cluster.cli("reinit", cluster.scope, "c", "--force").code == 2
+    assert cluster.sql("a", "SELECT slot_name FROM pg_replication_slots") == [("b",)]
+    assert cluster.files("c") == kept
 
-    assert hosts.cli("upgrade", "--rollback").code == 1, "nobody has confirmed it"
-    hosts.check(NEW, "a", "b")
-    hosts.run("upgrade", "--rollback")
-    hosts.rows = before
-    assert hosts.wait_healthy() == "c"
-    hosts.insert("c")
-    hosts.check(OLD, *hosts.names)
-    assert hosts.asides("a")[-1:] == hosts.asides("b") == [NEW]
-    hosts.until("the files are removed", lambda: not hosts.leftovers())
+    assert cluster.cli("upgrade", "--rollback").code == 1, "nobody has confirmed it"
+    cluster.check(NEW, "a", "b")
+    cluster.run("upgrade", "--rollback")
+    cluster.rows = before
+    assert cluster.wait_healthy() == "c"
+    cluster.insert("c")
+    cluster.check(OLD, *cluster.names)
+    assert cluster.asides("a")[-1:] == cluster.asides("b") == [NEW]
+    until("the files are removed", lambda: not cluster.leftovers())
 
-    hosts.run("switchover", "--candidate", "b")
-    hosts.wait_healthy()
-    hosts.upgrade_keeping_c()
-    hosts.insert("b")
-    hosts.run("upgrade", "--finish")
-    hosts.wait_healthy()
-    hosts.check(NEW, *hosts.names)
-    assert hosts.leftovers() == [] and hosts.asides("c") == [OLD]
-    assert not [path for name in "ab" for path in (hosts.base / name).rglob(f"*PG_{OLD}_*")]
-    assert hosts.cli("upgrade", "--rollback", "--force").code == 2
+    cluster.run("switchover", "--candidate", "b")
+    cluster.wait_healthy()
+    cluster.upgrade_keeping_c()
+    cluster.insert("b")
+    cluster.run("upgrade", "--finish")
+    cluster.wait_healthy()
+    cluster.check(NEW, *cluster.names)
+    assert cluster.leftovers() == [] and cluster.asides("c") == [OLD]
+    assert not [path for name in "ab" for path in (cluster.base / name).rglob(f"*PG_{OLD}_*")]
+    assert cluster.cli("upgrade", "--rollback", "--force").code == 2
 
 
 @pytest.mark.needs("micromamba")
 def test_links_that_another_upgrade_has_left_prevent_a_rewind() -> None:
-    with Hosts(reachable(NEW)) as site:
-        site.start("a").wait_for("/primary")
-        site.start("b").wait_for("/replica", "b")
-        site.sql("a", f"CREATE TABLESPACE space LOCATION '{site.base}/space'")
-        site.sql("a", "CREATE EXTENSION amcheck; CREATE TABLE spaced (i int) TABLESPACE space")
-        site.insert("a")
-        file = site.sql("a", "SELECT pg_relation_filepath('spaced')")[0][0].split("/", 2)[2]
+    with TablespaceCluster(reachable(NEW)) as cluster:
+        cluster.start("a").wait_passing("/primary")
+        cluster.start("b").wait_passing("/replica", "b")
+        cluster.sql("a", f"CREATE TABLESPACE space LOCATION '{cluster.base}/space'")
+        cluster.sql("a", "CREATE EXTENSION amcheck; CREATE TABLE spaced (i int) TABLESPACE space")
+        cluster.insert("a")
+        file = cluster.sql("a", "SELECT pg_relation_filepath('spaced')")[0][0].split("/", 2)[2]
         for name in "ab":
-            (site.base / name / "space" / "PG_13_1").mkdir()
-        os.link(site.base / "a" / "space" / file, site.base / "a" / "space" / "PG_13_1" / "1")
-        (site.base / "b" / "space" / "PG_13_1" / "1").touch()
+            (cluster.base / name / "space" / "PG_13_1").mkdir()
+        os.link(cluster.base / "a" / "space" / file, cluster.base / "a" / "space" / "PG_13_1" / "1")
+        (cluster.base / "b" / "space" / "PG_13_1" / "1").touch()
 
-        site.crash_with_unsent_wal("a", "b")
+        cluster.crash_with_unsent_wal("a", "b")
 
-        assert site.asides("a") == [NEW]
+        assert cluster.asides("a") == [NEW]

@@ -17,10 +17,10 @@ from pgregent.adapters.postgres.upgrade.conclusion import Conclusion
 from pgregent.adapters.postgres.upgrade.report import Report
 from pgregent.core.errors import Refused
 from tests.cluster.plain import SUPERUSER, PlainCluster, PlainServer, own
-from tests.cluster.processes import wait_for
 from tests.cluster.servers import copy_programs
 from tests.cluster.upgrades import THIRD_PARTY
 from tests.scenario.versions import bin_dir_of
+from tests.waiting import until
 
 pytestmark = pytest.mark.needs("micromamba")
 
@@ -113,9 +113,7 @@ async def test_slow_replay_is_waited_for_and_paused_replay_is_named(
         ((lsn,),) = _run(primary, "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint")
         _run(primary, "CHECKPOINT")
         received = f"SELECT pg_last_wal_receive_lsn() - '0/0' > {lsn}"
-        wait_for(
-            "the standby has the WAL", lambda: _run(standby, received) == [(True,)], timeout=30
-        )
+        until("the standby has the WAL", lambda: _run(standby, received) == [(True,)])
         return int(str(lsn))
 
     async with _config(standby).local_session() as conn:
@@ -131,7 +129,7 @@ async def test_slow_replay_is_waited_for_and_paused_replay_is_named(
         _run(standby, "SELECT pg_wal_replay_pause()")
         try:
             state = "SELECT pg_get_wal_replay_pause_state()"
-            wait_for("replay is paused", lambda: _run(standby, state) == [("paused",)], timeout=30)
+            until("replay is paused", lambda: _run(standby, state) == [("paused",)])
             with pytest.raises(Refused):
                 await last_checkpoint.wait_for_replay(conn, write())
             report = await _check(_config(standby), 18)

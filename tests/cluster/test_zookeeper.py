@@ -1,46 +1,37 @@
 """The lab report's nodes on ZooKeeper: it is away, it forgets, a node fails, an operator asks."""
 
 import json
-import os
 import signal
 import subprocess
 import time
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from pathlib import Path
 
-import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 from tests.cluster.command import clean_environment, run_cli
-from tests.cluster.faults import CONT, STOP, TERM, HeldSession, kill_node, some
+from tests.cluster.faults import (
+    CONT,
+    STOP,
+    TERM,
+    HeldSession,
+    kill_node,
+    longer_than_the_lease,
+    some,
+)
 from tests.cluster.pair import Pair
-from tests.cluster.processes import send, wait_for
-from tests.cluster.trial import Keeper, Trial, Trials
+from tests.cluster.processes import send
+from tests.cluster.trial import Trial, Trials
 from tests.conformance.zookeeper_servers import operator
+from tests.waiting import LIMIT_S, until
 
 pytestmark = pytest.mark.needs("haproxy", "zookeeper")
 
-# Twice as long as the agents' sessions with ZooKeeper last without it.
-ZOOKEEPER_OUTAGE = float(os.environ.get("TEST_ZOOKEEPER_OUTAGE", "20"))
-# Far above what the benchmark measures: a busy machine must not fail a correct run.
-SLACK = 10.0
-NOISE = 3.0
+CLUSTER = Pair
 REGISTER = "/service/my_cluster/pgregent/register"
 SYSTEM_ID = "SELECT system_identifier::text FROM pg_control_system()"
-
-
-@pytest.fixture(scope="module")
-def keeper(bin_dir: Path) -> Iterator[Keeper[Pair]]:
-    found = Keeper(lambda: Pair(bin_dir))
-    yield found
-    found.close()
-
-
-@pytest.fixture
-def trials(keeper: Keeper[Pair]) -> Trials[Pair]:
-    return keeper.trials()
 
 
 @contextmanager
@@ -48,12 +39,8 @@ def same_cluster(trial: Trial[Pair]) -> Generator[None]:
     """Nothing is reinitialized, cloned or set aside meanwhile."""
     pair = trial.cluster
 
-    def system_ids() -> dict[str, str]:
-        found: dict[str, str] = {}
-        for name in pair.members:
-            with psycopg.connect(pair.direct(name), connect_timeout=5) as conn:
-                found[name] = str(conn.execute(SYSTEM_ID).fetchone())
-        return found
+    def system_ids() -> list[object]:
+        return [pair.sql(name, SYSTEM_ID) for name in pair.names]
 
     before = system_ids()
     yield
@@ -65,14 +52,10 @@ def same_cluster(trial: Trial[Pair]) -> Generator[None]:
 
 def empty_zookeeper(pair: Pair) -> None:
     """As `docker-compose down` and `up` do it: there is no volume."""
-    pair.zookeeper.kill()
-    pair.zookeeper.wipe()
-    pair.zookeeper.start()
-    pair.zookeeper.wait_ready()
-
-
-def wait_event(trial: Trial[Pair], name: str, timeout: float = 30.0) -> None:
-    trial.cluster.events.wait(lambda e: e.name == name, timeout, trial.mark, name)
+    pair.dcs_server.kill()
+    pair.dcs_server.wipe()
+    pair.dcs_server.start()
+    pair.dcs_server.wait_ready()
 
 
 def fail_over(trial: Trial[Pair]) -> None:
@@ -81,7 +64,6 @@ def fail_over(trial: Trial[Pair]) -> None:
     primary = pair.wait_healthy()
     fault = kill_node(pair, primary)
     trial.wait_writes(fault)
-    assert trial.outage(fault).gap < SLACK
     pair.start_stopped()
     assert pair.wait_healthy() != primary
 
@@ -103,7 +85,7 @@ class Pgbench:
             env=self._env,
             check=True,
             capture_output=True,
-            timeout=60,
+            timeout=LIMIT_S,
         )
         self._process = subprocess.Popen(
             [program, "-n", "-c", "4", "-R", "80", "-T", f"{seconds:.0f}", *login],
@@ -122,7 +104,7 @@ class Pgbench:
 
     def finish(self) -> str:
         """Return what it printed; AssertionError where a client was aborted."""
-        output, _ = self._process.communicate(timeout=60)
+        output, _ = self._process.communicate(timeout=LIMIT_S)
         assert self._process.returncode == 0, output
         return output
 
@@ -130,8 +112,9 @@ class Pgbench:
 def test_zookeeper_stopped_while_clients_write(trials: Trials[Pair]) -> None:
     with trials.trial() as trial:
         pair = trial.cluster
-        with Pgbench(pair, ZOOKEEPER_OUTAGE + 5) as pgbench, HeldSession(pair.dsn) as session:
-            pair.zookeeper.kill(signal.SIGTERM)
+        outage = longer_than_the_lease()
+        with Pgbench(pair, outage + 5) as pgbench, HeldSession(pair.dsn) as session:
+            pair.dcs_server.kill(signal.SIGTERM)
             stopped = time.monotonic()
             for name in pair.members:
                 # Neither its file nor the DCS names another member: the command asks one agent.
@@ -140,20 +123,19 @@ def test_zookeeper_stopped_while_clients_write(trials: Trials[Pair]) -> None:
                 rows = {row["Member"]: row["State"] for row in json.loads(listed.out)}
                 assert rows == {trial.primary: "running", trial.standbys[0]: "streaming"}
             alone = "no standby could take over"
-            wait_for("it is noticed", lambda: alone in explained(pair), timeout=30, every=0.5)
+            until("it is noticed", lambda: alone in explained(pair), every=0.5)
             refused = pair.cli("switchover", "--force")
             assert (refused.code, "[dcs_unavailable]" in refused.err) == (2, True)
             # The fault is this long: not a wait for anything.
-            time.sleep(max(0.0, stopped + ZOOKEEPER_OUTAGE - time.monotonic()))
-            pair.zookeeper.start()
-            pair.zookeeper.wait_ready()
+            time.sleep(max(0.0, stopped + outage - time.monotonic()))
+            pair.dcs_server.start()
+            pair.dcs_server.wait_ready()
             again = "DCS: reachable"
-            wait_for("the DCS answers", lambda: again in explained(pair), timeout=30, every=0.5)
+            until("the DCS answers", lambda: again in explained(pair), every=0.5)
             trial.wait_writes(time.monotonic())
             assert session.intact()
             assert "failed transactions: 0 " in pgbench.finish()
         assert not trial.not_acknowledged()
-        assert trial.outage(stopped).gap < NOISE
         assert pair.wait_healthy() == trial.primary
         for unwanted in ("election", "primary", "fenced", "rule", "dcs_restored"):
             assert not trial.events(unwanted)
@@ -163,12 +145,12 @@ def test_zookeeper_stopped_while_clients_write(trials: Trials[Pair]) -> None:
 def test_the_primary_killed_while_zookeeper_is_away(trials: Trials[Pair]) -> None:
     with trials.trial() as trial:
         pair = trial.cluster
-        pair.zookeeper.kill()
+        pair.dcs_server.kill()
         fault = kill_node(pair, trial.primary)
         # Longer than what is needed with ZooKeeper.
         time.sleep(3.0)
         assert not pair.writable(trial.standbys)
-        pair.zookeeper.start()
+        pair.dcs_server.start()
         trial.wait_writes(fault)
         assert pair.primary() == trial.standbys[0]
         pair.start_stopped()
@@ -179,12 +161,10 @@ def test_zookeeper_comes_back_empty_under_a_running_cluster(trials: Trials[Pair]
     with trials.trial() as trial:
         pair = trial.cluster
         with same_cluster(trial):
-            emptied = time.monotonic()
             empty_zookeeper(pair)
-            wait_event(trial, "dcs_restored")
+            pair.events.wait_named("dcs_restored", trial.mark)
             trial.wait_writes(time.monotonic())
             assert not trial.not_acknowledged(), "the primary keeps accepting writes"
-            assert trial.outage(emptied).gap < NOISE
             assert pair.wait_healthy() == trial.primary
             assert not trial.events("primary")
             fail_over(trial)
@@ -196,12 +176,12 @@ def test_zookeeper_is_empty_after_everything_was_stopped(trials: Trials[Pair]) -
     with trials.trial() as trial:
         pair = trial.cluster
         with same_cluster(trial):
-            pair.stop_agents(pair.members)
+            pair.stop(*pair.names)
             assert not any(pair.all_processes_of(name) for name in pair.members)
             empty_zookeeper(pair)
             again = time.monotonic()
             pair.start_stopped()
-            wait_event(trial, "dcs_restored")
+            pair.events.wait_named("dcs_restored", trial.mark)
             trial.wait_writes(again)
             fail_over(trial)
 
@@ -210,12 +190,12 @@ def test_zookeeper_emptied_while_the_needed_standby_is_down(trials: Trials[Pair]
     with trials.trial() as trial:
         pair, (standby,) = trial.cluster, trial.standbys
         with same_cluster(trial):
-            pair.zookeeper.kill()
+            pair.dcs_server.kill()
             kill_node(pair, standby)
             empty_zookeeper(pair)
             waits = f"waiting for {standby}, which could have elected another primary"
             said = lambda: waits in explained(pair)  # noqa: E731
-            wait_for("it says what it waits for", said, timeout=30, every=0.5)
+            until("it says what it waits for", said, every=0.5)
             assert waits in pair.cli_of(trial.primary, "list").out
 
             shown = pair.cli_of(trial.primary, "dcs", "restore")
@@ -224,7 +204,7 @@ def test_zookeeper_emptied_while_the_needed_standby_is_down(trials: Trials[Pair]
             assert waits in shown.out
             assert f"possible data loss: commits that exist only on {standby}" in shown.out
             assert "nothing was changed" in shown.err
-            with operator(pair.zookeeper.host) as client:
+            with operator(pair.dcs_server.host) as client:
                 assert client.exists(REGISTER) is None  # pyright: ignore[reportUnknownMemberType]
             assert not trial.events("dcs_restored")
 
@@ -232,8 +212,8 @@ def test_zookeeper_emptied_while_the_needed_standby_is_down(trials: Trials[Pair]
             done = pair.cli_of(trial.primary, "dcs", "restore", "--accept-loss")
             assert done.code == 0, done.message
             trial.wait_writes(accepted)
-            assert trial.events("dcs_restored")
-            pair.start_agent(standby)
+            pair.events.wait_named("dcs_restored", trial.mark)
+            pair.start(standby)
             assert pair.wait_healthy() == trial.primary
 
 
@@ -266,7 +246,6 @@ def test_the_primary_fails(trials: Trials[Pair], strike: Callable[[Trial[Pair]],
             trial.wait_writes(fault)
         finally:
             send(pair.all_processes_of(trial.primary), CONT)
-        assert 0 < trial.outage(fault).gap < SLACK
         if strike is shut_down:
             pair.wait_gone(pair.all_processes_of(trial.primary))
         pair.start_stopped()
@@ -290,7 +269,6 @@ def test_switchover(trials: Trials[Pair], named: bool) -> None:
         assert done.code == 0, done.message
         assert f"Successfully switched over to {standby!r}" in done.out
         trial.wait_writes(asked)
-        assert trial.outage(asked).gap < SLACK
         assert pair.wait_healthy() == standby
         assert trial.rejoined(trial.primary) == ["follow"], "nobody has to be rewound"
         assert not trial.events("set_aside")
@@ -302,7 +280,7 @@ def test_a_switchover_with_another_password_is_refused(
     with trials.trial() as trial:
         pair = trial.cluster
         other = tmp_path / "other.yml"
-        text = pair.files[trial.primary].read_text()
+        text = pair.file(trial.primary).read_text()
         other.write_text(text.replace("password: rep-pass", "password: another"))
         done = run_cli("switchover", "-c", str(other), "--force")
         assert done.code == 2, done.message

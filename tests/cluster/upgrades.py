@@ -1,7 +1,7 @@
 """A cluster with some of everything that pg_upgrade treats specially, and its operator."""
 
 import subprocess
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -11,9 +11,10 @@ import psycopg
 from pgregent.api.signing import UPGRADE
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.target import find_target
-from tests.cluster.processes import belonging_to, command_line, wait_for
-from tests.cluster.site import HOST, PASSWORD, WITHIN_S, Site
+from tests.cluster.configured import ConfiguredCluster
+from tests.cluster.processes import belonging_to, command_line
 from tests.cluster.writers import CREATE, TABLE
+from tests.waiting import LIMIT_S, until
 
 ODD_DATABASE = 'it\'s "odd" = \\ é'
 THIRD_PARTY = "test_decoding.so"
@@ -38,13 +39,13 @@ DIGEST = (
 )
 
 
-class UpgradeSite(Site):
-    """Three members that replicate synchronously."""
+class UpgradeCluster(ConfiguredCluster):
+    """Three members that replicate synchronously, and the steps and checks of an upgrade."""
 
-    def __init__(self, bin_dir: Path, **dcs: Any) -> None:
+    def __init__(self, bin_dir: Path, **dynamic: Any) -> None:
         parameters = {"shared_buffers": "16MB", "wal_level": "logical"}
         shared = {"synchronous_mode": "quorum", "postgresql": {"parameters": parameters}}
-        super().__init__(bin_dir, ("a", "b", "c"), shared | dcs)
+        super().__init__(bin_dir, ("a", "b", "c"), shared | dynamic)
 
     def fill(self, *names: str) -> list[tuple[Any, ...]]:
         """Start these or all members, create the content, and return its digest."""
@@ -53,16 +54,7 @@ class UpgradeSite(Site):
             self.sql(primary, statement)
         return self.sql(primary, DIGEST)
 
-    @property
-    def dsn(self) -> str:
-        hosts, ports = ",".join([HOST] * 3), ",".join(map(str, self.ports.values()))
-        login = f"user=postgres password='{PASSWORD}' dbname=postgres"
-        return f"host={hosts} port={ports} {login} target_session_attrs=primary"
-
-    def status(self, name: str) -> Mapping[str, Any]:
-        return self.get(name, "/pgregent/status")[1]
-
-    def wait_healthy(self) -> str:
+    def wait_healthy(self, timeout: float = LIMIT_S, every: float = 0.05) -> str:
         """Wait until both standbys stream and count; return the primary."""
 
         def healthy() -> str | None:
@@ -73,13 +65,7 @@ class UpgradeSite(Site):
                     return primary
             return None
 
-        return self.until("a healthy cluster", healthy)
-
-    def until(self, what: str, condition: Callable[[], Any], every: float = 0.05) -> Any:
-        try:
-            return wait_for(what, condition, timeout=WITHIN_S, every=every)
-        except AssertionError as error:
-            raise AssertionError(f"{error}\n{self.tail()}") from None
+        return until("a healthy cluster", healthy, timeout=timeout, every=every)
 
     def begin_upgrade(self, to: Path) -> str:
         """Start an upgrade as the command does, but without its checks. Return the primary."""
@@ -88,7 +74,7 @@ class UpgradeSite(Site):
         upgrade_id = self.status(primary)["register"]["seq"] + 1
         asked = {"id": upgrade_id, "bin_dir": str(to), "major": int(version.split()[2][:2])}
         call_agent(target, primary, UPGRADE, {"action": "start", **asked})
-        self.until("the upgrade is stored", lambda: self.upgrade(primary).get("id") == upgrade_id)
+        until("the upgrade is stored", lambda: self.upgrade(primary).get("id") == upgrade_id)
         return primary
 
     def upgrade(self, name: str) -> Mapping[str, Any]:
@@ -101,7 +87,7 @@ class UpgradeSite(Site):
             lines = {pid: " ".join(command_line(pid)) for pid in belonging_to(self.base / name)}
             return min((p for p, line in lines.items() if all(w in line for w in words)), default=0)
 
-        return self.until(f"{words} on {name}", find, every=0.005)
+        return until(f"{words} on {name}", find, every=0.005)
 
     def versions(self) -> set[int]:
         """The major versions that the running members have."""

@@ -4,12 +4,18 @@ from collections.abc import Mapping
 
 from pgregent.drill import writers
 from pgregent.drill.writers import ENTRY, Client, Pace, create_table
+from pgregent.ports.time_limits import time_limit
 
 TABLE = "written"
 CREATE = create_table(TABLE)
-_ENTRY_PACE = Pace(rate=20.0)
 # A standby refuses each insert: ask it seldom, so that the machine stays free.
 _DIRECT_PACE = Pace(rate=10.0, connect_timeout=1.0, query_timeout=2.0, pause_when_refused=0.1)
+
+
+def patient_pace(rate: float = 20.0) -> Pace:
+    """Return a pace with timeouts that are as patient as the test."""
+    usual = Pace()
+    return Pace(rate, time_limit(usual.connect_timeout), time_limit(usual.query_timeout))
 
 
 class Writers(writers.Writers):
@@ -24,8 +30,9 @@ class Writers(writers.Writers):
         others: Mapping[str, str] | None = None,
         first_number: int = 0,
         through_entry: int = 4,
-        pace: Pace = _ENTRY_PACE,
+        pace: Pace | None = None,
     ) -> None:
+        pace = pace or patient_pace()
         paths = [(ENTRY, entry, pace)] * through_entry
         for name, dsn in (others or {}).items():
             paths += [(name, dsn, pace)] * through_entry

@@ -15,16 +15,17 @@ from typing import Any
 import psycopg
 import yaml
 
+from tests import patience
 from tests.cluster.command import clean_environment
 from tests.cluster.plain import as_servers_user, own
-from tests.cluster.processes import kill_all_of, wait_for
+from tests.cluster.processes import kill_all_of
 from tests.conformance.etcd_servers import EtcdServer
+from tests.waiting import LIMIT_S, until
 
 Seen = dict[tuple[str, str], dict[str, object]]
 """(kind, name), to what was found at each occasion."""
 
 MEMBERS: tuple[str, ...] = ("n1", "n2")
-SOON_S = 60.0
 ACTIONS = ("on_start", "on_stop", "on_restart", "on_reload", "on_role_change")
 BY_HAND = {
     "pg_hba.conf": "# By hand.\nlocal all all peer map=staff\n"
@@ -81,7 +82,7 @@ class Story:
             kill_all_of(self._base)
             self._etcd.kill()
             for process in self._processes:
-                process.wait(10)
+                process.wait(LIMIT_S)
             shutil.rmtree(self._base)
         return self._seen
 
@@ -96,7 +97,7 @@ class Story:
         self._start("n1", content)
         self._called("restore", "n1", "bootstrap.method")
         kill_all_of(self._base / "n1")
-        self._processes.pop().wait(10)
+        self._processes.pop().wait(LIMIT_S)
         shutil.rmtree(self._base / "n1")
         self._make_host("n1")
 
@@ -159,6 +160,7 @@ class Story:
             "name": name,
             "restapi": {"listen": rest, "connect_address": rest},
             "etcd3": {"hosts": self._etcd.host},
+            "pgregent": patience.cluster_timing(),
             "watchdog": {"mode": "off"},
             "bootstrap": {
                 "dcs": {"loop_wait": 1, "postgresql": {"parameters": logging}},
@@ -225,7 +227,7 @@ class Story:
         request = urllib.request.Request(
             f"http://127.0.0.1:{self._rest[name]}/{path}", data, method=method
         )
-        with urllib.request.urlopen(request, timeout=SOON_S) as answer:
+        with urllib.request.urlopen(request, timeout=LIMIT_S) as answer:
             return answer.read()
 
     def _do(self, name: str, method: str, path: str, body: object) -> None:
@@ -236,7 +238,7 @@ class Story:
 
     def _sql(self, name: str, query: str) -> list[tuple[Any, ...]]:
         login = f"host=127.0.0.1 port={self._port[name]} user=postgres password=super"
-        with psycopg.connect(login, connect_timeout=10) as conn:
+        with psycopg.connect(login) as conn:
             cursor = conn.execute(query.encode())
             return cursor.fetchall() if cursor.description else []
 
@@ -251,7 +253,7 @@ class Story:
             assert not ended, f"it has ended before this: {what}"
             return False
 
-        wait_for(what, so, timeout=SOON_S)
+        until(what, so)
 
     def _until_set(self, parameter: str, value: str) -> None:
         self._until(
@@ -312,4 +314,5 @@ class Story:
 
     def _variables(self, kind: str, at: str, lines: Sequence[str]) -> None:
         for variable, _, value in (line.partition("=") for line in lines):
-            self._seen[kind, variable][at] = value
+            if variable != patience.VARIABLE:
+                self._seen[kind, variable][at] = value

@@ -6,111 +6,97 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.processes import wait_for
-from tests.cluster.site import Site
+from tests.cluster.configured import ConfiguredCluster
 from tests.conformance import etcd_servers
-from tests.conformance.etcd_servers import EtcdServer
+from tests.patroni.patroni_pair import done
+from tests.waiting import until
 
 pytestmark = pytest.mark.needs("etcd")
 
 HOSTS = ("b1", "b2", "b3")
 
 
-def write(site: Site, primary: str, row: int) -> None:
-    site.sql(primary, f"INSERT INTO rows VALUES ({row})")
-    for name in site.names:
-        site.wait_sql(name, "SELECT max(i) FROM rows", [(row,)])
+def write(cluster: ConfiguredCluster, primary: str, row: int) -> None:
+    cluster.sql(primary, f"INSERT INTO rows VALUES ({row})")
+    for name in cluster.names:
+        cluster.wait_sql(name, "SELECT max(i) FROM rows", [(row,)])
 
 
-def done(site: Site, command: str, name: str) -> None:
-    ended = site.on_host(name, command)
-    assert ended.code == 0, f"{ended.message}\n{site.tail()}"
-
-
-def check_warns_of_lag(site: Site) -> None:
+def check_warns_of_lag(cluster: ConfiguredCluster) -> None:
     """`adopt --check` on the primary b1, before and while all standbys receive nothing."""
-    checked = site.on_host("b1", "adopt", "--check")
+    checked = cluster.on_host("b1", "adopt", "--check")
     assert "maximum_lag_on_failover (1048576 bytes)" in checked.out, checked.message
     assert "none could be promoted" not in checked.out
     assert "a network fault of up to" in checked.out and "synchronous_mode: on" in checked.out
-    senders = [pid for (pid,) in site.sql("b1", "SELECT pid FROM pg_stat_replication")]
+    senders = [pid for (pid,) in cluster.sql("b1", "SELECT pid FROM pg_stat_replication")]
     try:
         for pid in senders:
             os.kill(pid, signal.SIGSTOP)
-        site.sql("b1", "CREATE TABLE bulk AS SELECT generate_series(1, 50000)")
-        assert "none could be promoted" in site.on_host("b1", "adopt", "--check").out
+        cluster.sql("b1", "CREATE TABLE bulk AS SELECT generate_series(1, 50000)")
+        assert "none could be promoted" in cluster.on_host("b1", "adopt", "--check").out
     finally:
         for pid in senders:
             os.kill(pid, signal.SIGCONT)
 
 
-def beside_a_patroni(site: Site, etcd: EtcdServer, primary: str) -> str:
+def beside_a_patroni(cluster: ConfiguredCluster, primary: str) -> str:
     """A Patroni was left enabled on a standby's host, which starts again. It lets the cluster be
     while the primary fails. Returns the next primary."""
-    left, other = (name for name in site.names if name != primary)
-    site.stop(left)
-    site.start_patroni(left)
-    site.wait_sql(left, "SELECT status FROM pg_stat_wal_receiver", [("streaming",)])
-    wait_for(
-        "the warning",
-        lambda: f"running in this scope as {left}; stop it" in site.tail(),
-        timeout=30,
-    )
-    site.kill(primary)
-    site.wait_for("/primary", other)
-    site.start(primary).wait_for("/replica", primary, left)
-    assert site.sql(left, "SELECT pg_is_in_recovery()") == [(True,)]
-    site.stop(left)
-    etcd_servers.delete_below(etcd, "/service/site/members")  # Patroni's lasts for its ttl.
-    site.start(left).wait_for("/replica", primary, left)
+    left, other = (name for name in cluster.names if name != primary)
+    cluster.stop(left)
+    cluster.start_patroni(left)
+    cluster.wait_sql(left, "SELECT status FROM pg_stat_wal_receiver", [("streaming",)])
+    until("the warning", lambda: f"running in this scope as {left}; stop it" in cluster.tail())
+    cluster.kill(primary)
+    cluster.wait_passing("/primary", other)
+    cluster.start(primary).wait_passing("/replica", primary, left)
+    assert cluster.sql(left, "SELECT pg_is_in_recovery()") == [(True,)]
+    cluster.stop(left)
+    # Patroni's key lasts for its ttl.
+    etcd_servers.delete_below(cluster.dcs_server, f"/service/{cluster.scope}/members")
+    cluster.start(left).wait_passing("/replica", primary, left)
     return other
 
 
-def test_adopt_and_release(bin_dir: Path, tmp_path: Path) -> None:
-    etcd = EtcdServer(tmp_path / "etcd")
-    with Site(bin_dir, HOSTS, {"ttl": 20, "loop_wait": 1}) as site:
-        etcd.start()
-        try:
-            site.store = {"etcd3": {"host": etcd.host}}
-            site.start_patroni("b1")
-            site.wait_for("/primary", "b1")
-            site.start_patroni("b2", "b3")
-            site.wait_for("/replica", "b2", "b3")
-            site.sql("b1", "CREATE TABLE rows (i int)")
-            write(site, "b1", 1)
-            check_warns_of_lag(site)
-            data = [(site.base / name / "data") for name in HOSTS]
-            before = [path.stat().st_ino for path in data]
+def test_adopt_and_release(bin_dir: Path) -> None:
+    with ConfiguredCluster(bin_dir, HOSTS, {"ttl": 20, "loop_wait": 1}, dcs="etcd") as cluster:
+        cluster.start_patroni("b1")
+        cluster.wait_passing("/primary", "b1")
+        cluster.start_patroni("b2", "b3")
+        cluster.wait_passing("/replica", "b2", "b3")
+        cluster.sql("b1", "CREATE TABLE rows (i int)")
+        write(cluster, "b1", 1)
+        check_warns_of_lag(cluster)
+        data = [(cluster.base / name / "data") for name in HOSTS]
+        before = [path.stat().st_ino for path in data]
 
-            assert site.patch("b1", "/config", {"pause": True}) == 200
-            for name in HOSTS:
-                site.wait_json(name, "/patroni", "pause", True)
-            for name in HOSTS:
-                site.stop(name)
-            refused = site.on_host("b2", "adopt")
-            assert refused.code == 2 and "[primary_first]" in refused.err and "b1" in refused.err
-            for name in HOSTS:
-                done(site, "adopt", name)
-                site.start(name).wait_for("/health", *HOSTS[: HOSTS.index(name) + 1])
-            write(site, "b1", 2)
-            assert [path.stat().st_ino for path in data] == before
-            site.kill("b1")
-            primary = site.wait_for("/primary")
-            site.start("b1").wait_for("/replica", *(set(HOSTS) - {primary}))
-            write(site, primary, 3)
+        assert cluster.patch("b1", "/config", {"pause": True}) == 200
+        for name in HOSTS:
+            cluster.wait_json(name, "/patroni", "pause", True)
+        for name in HOSTS:
+            cluster.stop(name)
+        refused = cluster.on_host("b2", "adopt")
+        assert refused.code == 2 and "[primary_first]" in refused.err and "b1" in refused.err
+        for name in HOSTS:
+            done(cluster, "adopt", name)
+            cluster.start(name).wait_passing("/health", *HOSTS[: HOSTS.index(name) + 1])
+        write(cluster, "b1", 2)
+        assert [path.stat().st_ino for path in data] == before
+        cluster.kill("b1")
+        primary = cluster.wait_passing("/primary")
+        cluster.start("b1").wait_passing("/replica", *(set(HOSTS) - {primary}))
+        write(cluster, primary, 3)
 
-            primary = beside_a_patroni(site, etcd, primary)
-            write(site, primary, 4)
+        primary = beside_a_patroni(cluster, primary)
+        write(cluster, primary, 4)
 
-            others = [name for name in HOSTS if name != primary]
-            for name in (*others, primary):
-                site.stop(name)
-            for name in (primary, *others):
-                done(site, "release", name)
-            site.start_patroni(primary)
-            site.wait_for("/primary", primary)
-            site.start_patroni(*others)
-            site.wait_for("/replica", *others)
-            write(site, primary, 5)
-        finally:
-            etcd.kill()
+        others = [name for name in HOSTS if name != primary]
+        for name in (*others, primary):
+            cluster.stop(name)
+        for name in (primary, *others):
+            done(cluster, "release", name)
+        cluster.start_patroni(primary)
+        cluster.wait_passing("/primary", primary)
+        cluster.start_patroni(*others)
+        cluster.wait_passing("/replica", *others)
+        write(cluster, primary, 5)

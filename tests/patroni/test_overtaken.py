@@ -6,16 +6,16 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.cluster.processes import wait_for
-from tests.patroni.patroni_pair import PatroniPair
-from tests.patroni.test_adopt import SOON_S, done, start_agents, take_over
+from tests.patroni.patroni_pair import PatroniPair, done
+from tests.patroni.test_adopt import start_agents, take_over
+from tests.waiting import until
 
 pytestmark = pytest.mark.needs("etcd")
 
 
 @pytest.fixture
 def pair(bin_dir: Path) -> Iterator[PatroniPair]:
-    with PatroniPair(bin_dir, etcd=True) as made:
+    with PatroniPair(bin_dir, dcs="etcd") as made:
         yield made
 
 
@@ -25,19 +25,19 @@ def test_commits_acknowledged_under_patroni_are_kept(pair: PatroniPair) -> None:
     take_over(pair, first, second)
     pair.follow_events()
     start_agents(pair, first, second)
-    pair.stop_agents([second])
-    pair.stop_agents([first])
+    pair.stop(second)
+    pair.stop(first)
     pair.start_patroni(second)
     # Patroni forgets a request that comes before.
-    wait_for("it has started PostgreSQL", lambda: pair.in_recovery(second), timeout=SOON_S)
-    pair.patronictl("failover", pair.scope(), "--candidate", second, "--force")
-    pair.until_leader(second)
+    until("it has started PostgreSQL", lambda: pair.in_recovery(second))
+    pair.patronictl("failover", pair.scope, "--candidate", second, "--force")
+    pair.wait_leader(second)
     with psycopg.connect(pair.direct(second), autocommit=True) as conn:
         conn.execute("CREATE TABLE said AS SELECT 1 AS n")
-    wait_for("Patroni's history", lambda: pair.value("history") != "[]", timeout=SOON_S)
+    until("Patroni's history", lambda: pair.patroni_key("history") != "[]")
     pair.stop_patroni()
     for name in (first, second):
-        refused = pair.ours("agent", name)
+        refused = pair.on_host(name, "agent")
         assert refused.code == 2, refused.message
         assert f"it has promoted {second} since" in refused.err
     done(pair, "release", second)
@@ -45,4 +45,4 @@ def test_commits_acknowledged_under_patroni_are_kept(pair: PatroniPair) -> None:
     done(pair, "adopt", second)
     start_agents(pair, second, first)
     for name in pair.members:
-        assert pair.query(name, "SELECT n FROM said") == [(1,)]
+        assert pair.sql(name, "SELECT n FROM said") == [(1,)]

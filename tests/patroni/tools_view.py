@@ -11,53 +11,55 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from pgregent.agent.open_dcs import open_dcs
 from pgregent.config.load import load
-from tests.cluster.processes import wait_for
-from tests.cluster.site import HOST, WITHIN_S, Site
+from tests.cluster.configured import HOST, ConfiguredCluster
+from tests.waiting import LIMIT_S, until
 
 View = dict[str, object]
 MOVING = ("lsn", "lag", "location", "time", "timestamp", "last_seen", "version")
 """Of values whose names end like this, only the presence is compared."""
 
 
-def settled(site: Site) -> View:
+def settled(cluster: ConfiguredCluster) -> View:
     """The view, once the members' keys show that all standbys stream."""
 
     def all_stream() -> bool:
-        members = site.get(site.names[0], "/cluster")[1].get("members", [])
-        return sum(m["state"] == "streaming" for m in members) == len(site.names) - 1
+        members = cluster.get(cluster.names[0], "/cluster")[1].get("members", [])
+        return sum(m["state"] == "streaming" for m in members) == len(cluster.names) - 1
 
-    wait_for("all standbys stream", all_stream, timeout=WITHIN_S)
-    return _view(site)
+    until("all standbys stream", all_stream)
+    return _view(cluster)
 
 
-def wait_for_the_same(site: Site, expected: View) -> None:
+def wait_for_the_same(cluster: ConfiguredCluster, expected: View) -> None:
     """Wait until the view has all that `expected` has."""
     differences: View = {}
 
     def same() -> bool:
-        found = _view(site)
+        found = _view(cluster)
         differences.clear()
         pairs = {path: (value, found.get(path)) for path, value in expected.items()}
         differences.update({path: pair for path, pair in pairs.items() if pair[0] != pair[1]})
         return not differences
 
     with suppress(AssertionError):
-        wait_for("the same view", same, timeout=WITHIN_S, every=0.5)
+        until("the same view", same, every=0.5)
     assert not differences, differences
 
 
-def _view(site: Site) -> View:
-    documents = {"cluster": site.get(site.names[0], "/cluster")[1], "dcs": _keys(site)}
-    for name in site.names:
+def _view(cluster: ConfiguredCluster) -> View:
+    documents = {"cluster": cluster.get(cluster.names[0], "/cluster")[1], "dcs": _keys(cluster)}
+    for name in cluster.names:
         documents[name] = {
-            "patroni": site.get(name, "/patroni")[1],
-            "metrics": _metrics(site, name),
+            "patroni": cluster.get(name, "/patroni")[1],
+            "metrics": _metrics(cluster, name),
         }
     return dict(_leaves("", documents))
 
 
-def _metrics(site: Site, name: str) -> dict[str, float]:
-    with urllib.request.urlopen(f"http://{HOST}:{site.rest[name]}/metrics", timeout=5) as answer:
+def _metrics(cluster: ConfiguredCluster, name: str) -> dict[str, float]:
+    with urllib.request.urlopen(
+        f"http://{HOST}:{cluster.rest[name]}/metrics", timeout=LIMIT_S
+    ) as answer:
         families = text_string_to_metric_families(answer.read().decode())
     return {
         f"{sorted(sample.labels.items())} {family.name}": sample.value
@@ -68,11 +70,14 @@ def _metrics(site: Site, name: str) -> dict[str, float]:
     }
 
 
-def _keys(site: Site) -> dict[str, Any]:
+def _keys(cluster: ConfiguredCluster) -> dict[str, Any]:
     async def read() -> dict[str, bytes]:
-        dcs = await open_dcs(load(site.file(site.names[0]), {}).config, "reader")
+        dcs = await open_dcs(load(cluster.file(cluster.names[0]), {}).config, "reader")
         try:
-            return {key: entry.value for key, entry in (await dcs.read("/service/site")).items()}
+            return {
+                key: entry.value
+                for key, entry in (await dcs.read(f"/service/{cluster.scope}")).items()
+            }
         finally:
             await dcs.close()
 

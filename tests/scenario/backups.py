@@ -6,8 +6,8 @@ from pathlib import Path
 
 import psycopg
 
+from tests.cluster.configured import HOST
 from tests.cluster.processes import kill_all_of
-from tests.cluster.site import HOST
 from tests.ports import free_port
 from tests.scenario.hosts import Machine, directory, last_lines
 from tests.waiting import until

@@ -46,7 +46,7 @@ def amcheck(system: System, name: str, bin_dir: Path, catalogs: bool) -> None:
 
     def completes() -> bool:
         done = subprocess.run(
-            [*words, system.cluster_of(name).conninfo(name)],
+            [*words, system.cluster_of(name).superuser(name)],
             env=clean_environment(),
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

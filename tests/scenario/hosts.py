@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.cluster.command import clean_environment
+from tests.cluster.configured import PASSWORD
 from tests.cluster.plain import as_servers_user, own
-from tests.cluster.site import PASSWORD
 
 _BIND = 'mount --bind "$1" "$2" && shift 2 && exec "$@"'
 

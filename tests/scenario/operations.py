@@ -142,7 +142,7 @@ class Operations:
         """A session blocks all logins for a while. The same server has to go on."""
         system, started = self._system, "SELECT pg_postmaster_start_time()"
         name, before = system.primary(), system.execute(started)
-        with sickness.catalog_locked(system.active.conninfo(name)):
+        with sickness.catalog_locked(system.active.superuser(name)):
             time.sleep(10.0)
         assert system.execute(started) == before, f"{name} was replaced or restarted"
 
@@ -160,7 +160,7 @@ class Operations:
         cluster, primary = self._system.active, self._system.primary()
         name = self._random.choice(self._candidates(cluster))
         say(f"    on {name}; {primary} dies")
-        servers = cluster.conninfo(primary), cluster.conninfo(name)
+        servers = cluster.superuser(primary), cluster.superuser(name)
         sickness.damage_received_wal(*servers, cluster.base / name / "data")
         self._kill(cluster, primary)
         self._wait_for_successor(cluster, primary)
@@ -232,7 +232,7 @@ class Operations:
         say(f"    {name} dies with WAL of its own, and rejoins {source}")
         senders = [pid for (pid,) in cluster.sql(name, "SELECT pid FROM pg_stat_replication")]
         unsent = "SET synchronous_commit = local; INSERT INTO spaced VALUES ('unsent')"
-        psql = [system.machine.bin_dir / "psql", "-c", unsent, cluster.conninfo(name)]
+        psql = [system.machine.bin_dir / "psql", "-c", unsent, cluster.superuser(name)]
         with faults.frozen(senders):
             system.machine.run(cluster.base / name, psql)
             self._kill(cluster, name)

@@ -10,8 +10,8 @@ from tempfile import TemporaryDirectory
 
 from pgregent.drill.writers import Client, Pace, Writers
 from tests.cluster.command import COMMAND, run_cli
+from tests.cluster.configured import PASSWORD
 from tests.cluster.pooler import HOST, Pooler
-from tests.cluster.site import PASSWORD
 from tests.ports import free_port, free_ports
 from tests.scenario.system import Cluster, System, say, wait_through_errors
 

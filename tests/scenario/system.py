@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 import psycopg
 
 from tests.cluster.command import Finished
-from tests.cluster.site import HOST, PASSWORD, Site
+from tests.cluster.configured import HOST, PASSWORD, ConfiguredCluster
 from tests.scenario.backups import Backups
 from tests.scenario.hosts import Machine
 from tests.waiting import until
@@ -51,7 +51,7 @@ def wait_through_errors(
     return until(what, condition, timeout=timeout, every=0.3, ignoring=psycopg.Error)
 
 
-class Cluster(Site):
+class Cluster(ConfiguredCluster):
     """Its members have hosts of their own, and archive with the backup tool."""
 
     def __init__(
@@ -109,7 +109,7 @@ class Cluster(Site):
         """Change the archive's commands in the files, and reload them."""
         self._backups = backups
         for name in self.names:
-            self._write(name)
+            self.write_file(name)
         self.insist("reload")
 
     def command(self, *words: str) -> Finished:
@@ -210,12 +210,12 @@ class System:
         )
 
     def primary(self) -> str:
-        return self.active.wait_for("/primary", timeout=WITHIN_S)
+        return self.active.wait_passing("/primary", timeout=WITHIN_S)
 
     def leader(self, cluster: Cluster) -> str:
         if cluster is self.active:
             return self.primary()
-        return cluster.wait_for("/standby-leader", timeout=WITHIN_S)
+        return cluster.wait_passing("/standby-leader", timeout=WITHIN_S)
 
     def status(self) -> dict[str, Any]:
         """The primary's /pgregent/status; empty if it does not answer."""
