@@ -4,18 +4,6 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
-class Schedules:
-    """A catcher: random schedules of this theme in the simulator, with the seeds 1 to `last`."""
-
-    theme: str
-    last: int
-
-
-Catcher = Schedules | str
-"""A test's node id, or schedules."""
-
-
-@dataclass(frozen=True, slots=True)
 class Mutant:
     """A change of `file` (below src/pgregent) that takes `new` for `old`, which is there once."""
 
@@ -25,9 +13,20 @@ class Mutant:
     new: str
     why: str
     """The consequence of the bug."""
-    caught_by: Catcher
+    caught_by: str
+    """A test's node id."""
     says: str
     """Part of the catcher's assertion message; the invariant's name if one is violated."""
+    breaks_safety: bool = True
+    """Whether the bug can lose a commit, allow two primaries, defeat fencing or destroy data."""
+    needs: str = ""
+    """The catcher's mark `needs`, if it has one."""
+
+    def applied_to(self, source: str) -> str:
+        """Raises ValueError unless `old` is in the source exactly once."""
+        if (count := source.count(self.old)) != 1:
+            raise ValueError(f"{self.file} has the mutant's text {count} times, expected once")
+        return source.replace(self.old, self.new)
 
 
 SYNC_SETS = "tests/stories/test_mutants_sync_sets.py::"
@@ -38,7 +37,7 @@ ELECTIONS = "tests/stories/test_mutants_elections.py::"
 PROMOTIONS = "tests/stories/test_mutants_promotions.py::"
 LEASE = "tests/stories/test_mutants_lease.py::"
 DCS_RESTORE = "tests/stories/test_mutants_dcs_restore.py::"
-READER = "tests/stories/test_mutants_reader.py::"
+CORNERS = "tests/stories/test_mutants_corner_cases.py::"
 GATE = "tests/stories/test_mutants_gate.py::"
 REGISTER = "tests/stories/test_mutants_register.py::"
 SYNC_SET_STORIES = "tests/stories/test_sync_sets.py::"
@@ -62,6 +61,8 @@ SHORT_LEASE = "tests/stories/test_short_lease.py::"
 UPGRADE = "tests/stories/test_upgrade.py::"
 NETWORK = "tests/stories/test_network_faults.py::"
 EARLY_VOTES = "tests/stories/test_early_votes.py::"
+SETTINGS = "tests/stories/test_settings.py::"
+BARRIER = "tests/conformance/test_postgres_sql.py::test_barrier[pg18]"
 ADMISSION = "tests/stories/test_admission.py::"
 
 MUTANTS: tuple[Mutant, ...] = (
@@ -127,7 +128,7 @@ MUTANTS: tuple[Mutant, ...] = (
     if False:
 """,
         why="Only a WARNING reports that no standby has the barrier.",
-        caught_by="tests/conformance/test_postgres_sql.py::test_barrier",
+        caught_by=BARRIER,
         says="DID NOT RAISE",
     ),
     Mutant(
@@ -138,6 +139,25 @@ MUTANTS: tuple[Mutant, ...] = (
         why="The checkpointer has not loaded the names, so the barrier waits for no standby.",
         caught_by=SYNC_SETS + "test_the_first_standby_confirms_from_the_barrier_on",
         says="n1 acknowledged a write",
+    ),
+    Mutant(
+        name="checkpoint for new standby names left out",
+        file="adapters/postgres/server.py",
+        old="                    if checkpoint:\n",
+        new="                    if False:\n",
+        why="The checkpointer has not loaded the names, so the barrier waits for no standby.",
+        caught_by=REAL + "test_standby_names_are_applied_with_a_checkpoint",
+        says="there was no checkpoint",
+        needs="postgresql-15",
+    ),
+    Mutant(
+        name="barrier committed under other standby names",
+        file="adapters/postgres/queries/barrier.py",
+        old="current_setting('synchronous_standby_names') = %s",
+        new="%s::text IS NOT NULL",
+        why="A barrier confirms a sync set that is not in force yet.",
+        caught_by=BARRIER,
+        says="DID NOT RAISE",
     ),
     Mutant(
         name="empty standby names on a standby",
@@ -198,6 +218,7 @@ MUTANTS: tuple[Mutant, ...] = (
         why="The sync set keeps a standby that confirms nothing.",
         caught_by=SYNC_SET_STORIES + "test_a_standby_without_a_walsender_does_not_count",
         says="n3 counts",
+        breaks_safety=False,
     ),
     # Elections
     Mutant(
@@ -206,7 +227,7 @@ MUTANTS: tuple[Mutant, ...] = (
         old=">= len(self.members) - self.k + 1",
         new=">= len(self.members) - self.k",
         why="The voters may include no member that confirmed the last commit.",
-        caught_by=Schedules("crashes", last=60),
+        caught_by="tests/sim/test_sim.py::test_false_alarms_break_no_invariant",
         says="S1: ",
     ),
     Mutant(
@@ -305,6 +326,34 @@ MUTANTS: tuple[Mutant, ...] = (
         says="'n11' != 'n11'",
     ),
     Mutant(
+        name="member without a state file reuses an incarnation",
+        file="agent/state_file.py",
+        old="secrets.token_hex(4)",
+        new='"0"',
+        why="A recreated node counts as having the commits of the node that it replaces.",
+        caught_by="tests/agent/test_state_file.py::test_a_member_without_a_file_gets_a_new_incarnation",
+        says="!= Incarnation",
+    ),
+    Mutant(
+        name="rewound member keeps its incarnation",
+        file="core/standby/replacing_data.py",
+        old="state.durable = new_incarnation(before, stage)",
+        new="state.durable = replace(new_incarnation(before, stage), incarnation=state.me)",
+        why="The member counts as having commits that the rewind has removed.",
+        caught_by=PROMOTIONS
+        + "test_a_diverged_primary_is_rewound_only_after_the_barrier_and_as_a_new_incarnation",
+        says="n1 counts as it did before",
+    ),
+    Mutant(
+        name="member cloned before the barrier",
+        file="core/standby/replacing_data.py",
+        old="ready = can_be_spared(state, register) and primary_serves(state, register)",
+        new="ready = True",
+        why="WAL that an older sync set relies on is destroyed.",
+        caught_by=ELECTIONS + "test_a_manually_promoted_member_is_cloned_only_after_the_barrier",
+        says="S8: ",
+    ),
+    Mutant(
         name="recreated member counted",
         file="core/types/register.py",
         old="return sum(m in holders for m in self.members)",
@@ -332,6 +381,7 @@ names = {h.name for h in holders}
         why="The member is elected after its host is gone, and the next election needs its vote.",
         caught_by=ELECTIONS + "test_a_member_that_shuts_down_after_its_vote_is_not_elected",
         says="n3 elected a member that is gone",
+        breaks_safety=False,
     ),
     Mutant(
         name="paused member suspects the primary",
@@ -341,6 +391,7 @@ names = {h.name for h in holders}
         why="A manually stopped primary is replaced although the cluster is paused.",
         caught_by=PAUSE + "test_a_dead_primary_is_not_replaced_until_the_pause_ends",
         says="serves('n2')",
+        breaks_safety=False,
     ),
     Mutant(
         name="starting standby keeps an earlier primary",
@@ -350,6 +401,7 @@ names = {h.name for h in holders}
         why="The standby waits forever for WAL from a primary that is gone.",
         caught_by=NO_CONNECTIONS + "test_a_standby_was_starting_at_a_failover",
         says="n3 streams from n2",
+        breaks_safety=False,
     ),
     Mutant(
         name="clone started while commits wait for the member",
@@ -359,6 +411,7 @@ names = {h.name for h in holders}
         why="Commits block and elections lack the member, although the others would suffice.",
         caught_by=REINITIALIZE + "test_the_standby_leaves_the_sync_set_and_is_then_cloned",
         says="the standby stopped before it left the sync set",
+        breaks_safety=False,
     ),
     Mutant(
         name="restart requests a failover",
@@ -368,6 +421,7 @@ names = {h.name for h in holders}
         why="A restart becomes a failover.",
         caught_by=RESTART + "test_a_primary_stays_primary",
         says="suspect",
+        breaks_safety=False,
     ),
     Mutant(
         name="seal lifted on a timeout",
@@ -427,6 +481,7 @@ names = {h.name for h in holders}
         why="The standby itself may be cut off: the primary's heartbeat in the DCS continues.",
         caught_by=ELECTIONS + "test_a_standby_of_two_nodes_does_not_elect_on_silence_alone",
         says="[election]",
+        breaks_safety=False,
     ),
     Mutant(
         name="elections canceled without limit",
@@ -436,6 +491,7 @@ names = {h.name for h in holders}
         why="A primary that gets no acknowledgments is never replaced.",
         caught_by=ELECTIONS + "test_a_primary_cancels_one_election_per_acknowledged_barrier",
         says="round 2 term 1",
+        breaks_safety=False,
     ),
     Mutant(
         name="election canceled without a fresh reply",
@@ -445,6 +501,7 @@ names = {h.name for h in holders}
         why="The primary's server may have frozen since its last reply.",
         caught_by=ELECTIONS + "test_a_primary_cancels_no_election_without_a_reply_from_its_server",
         says="n1 is replaced",
+        breaks_safety=False,
     ),
     Mutant(
         name="switchover to a candidate that lacks WAL",
@@ -599,6 +656,15 @@ state.dcs.read_at = state.now
         why="A cut-off primary serves stale reads forever.",
         caught_by=LEASE + "test_a_primary_whose_lease_expired_does_not_serve",
         says="assert not True",
+    ),
+    Mutant(
+        name="guard given a deadline that never comes",
+        file="core/lease.py",
+        old="    at = guard_deadline(state)\n",
+        new="    at = guard_deadline(state) and state.now + 1e6\n",
+        why="Nothing stops a cut-off primary, whose clients then read stale data.",
+        caught_by=SETTINGS + "test_lease_bounds_how_long_a_primary_that_is_cut_off_serves",
+        says="S6: ",
     ),
     Mutant(
         name="serving without a lease",
@@ -776,6 +842,7 @@ state.dcs.read_at = state.now
         caught_by=SITES
         + "test_protection_is_reported_only_once_older_commits_are_in_the_other_site",
         says="site_unprotected",
+        breaks_safety=False,
     ),
     Mutant(
         name="one site's majority replaces a silent primary",
@@ -785,6 +852,7 @@ state.dcs.read_at = state.now
         why="A cut link moves a healthy primary.",
         caught_by=SITES + "test_a_cut_link_does_not_move_an_idle_primary",
         says="electing",
+        breaks_safety=False,
     ),
     Mutant(
         name="a reserve that does not stream is a candidate",
@@ -808,6 +876,7 @@ state.dcs.read_at = state.now
         why="The member cannot drop the older sync sets, and never serves.",
         caught_by=LASTING + "test_a_member_that_does_not_reach_the_dcs_is_passed_over",
         says="one of n1, n3 serves",
+        breaks_safety=False,
     ),
     Mutant(
         name="member elected again after a failed promotion",
@@ -817,6 +886,7 @@ state.dcs.read_at = state.now
         why="Another member has all commits, but is never elected.",
         caught_by=LASTING + "test_a_member_that_cannot_be_promoted_is_replaced",
         says="one of n3 serves",
+        breaks_safety=False,
     ),
     Mutant(
         name="standby without an agent stays in the sync set",
@@ -826,6 +896,7 @@ state.dcs.read_at = state.now
         why="No election can get the standby's vote.",
         caught_by=LASTING + "test_a_member_without_an_agent_leaves_the_sync_set",
         says="serves",
+        breaks_safety=False,
     ),
     Mutant(
         name="no catch-up from an ineligible member",
@@ -835,6 +906,7 @@ state.dcs.read_at = state.now
         why="The only member with all commits cannot be primary, and blocks the election.",
         caught_by=LASTING + "test_an_ineligible_standby_does_not_block_the_election",
         says="one of n3 serves",
+        breaks_safety=False,
     ),
     # PostgreSQL and its guard
     Mutant(
@@ -845,6 +917,7 @@ state.dcs.read_at = state.now
         why="The hole hides commits that the standby confirmed.",
         caught_by=HOLES + "test_after_a_power_cut",
         says="its log is shorter than what it acknowledged",
+        needs="postgresql-15",
     ),
     Mutant(
         name="WAL segment with a hole at a seal",
@@ -854,6 +927,8 @@ state.dcs.read_at = state.now
         why="PostgreSQL cannot read its last record again, and the promotion ends in a PANIC.",
         caught_by=HOLES + "test_promoted_without_a_restart",
         says="PostgreSQL ended its promotion",
+        breaks_safety=False,
+        needs="postgresql-15",
     ),
     Mutant(
         name="seal reported before the walreceiver has exited",
@@ -866,6 +941,27 @@ state.dcs.read_at = state.now
         why="WAL arrives, and is confirmed, after the vote.",
         caught_by=REAL + "test_a_seal_waits_for_a_walreceiver_that_does_not_go",
         says="its walreceiver is there",
+        needs="postgresql-15",
+    ),
+    Mutant(
+        name="vote without a seal",
+        file="adapters/postgres/server.py",
+        old="await self._apply_role(RoleSettings(names=names))\n        archived = 0",
+        new="return self._sealed(round_, (await self.observe()).position)\n        archived = 0",
+        why="The voter goes on confirming the old primary's commits.",
+        caught_by=REAL + "test_a_seal_waits_for_a_walreceiver_that_does_not_go",
+        says="its walreceiver is there",
+        needs="postgresql-15",
+    ),
+    Mutant(
+        name="rewind without a checkpoint on its source",
+        file="adapters/postgres/datadir/rewind.py",
+        old="if timeline == status.timeline and ends_with_record:",
+        new="if True:",
+        why="pg_rewind before version 16 sees the old timeline, and leaves diverged WAL in place.",
+        caught_by=REAL + "test_a_rewind_waits_for_a_checkpoint_on_the_new_timeline",
+        says="did not wait for a checkpoint",
+        needs="postgresql-15",
     ),
     Mutant(
         name="restore_command left on",
@@ -877,6 +973,7 @@ state.dcs.read_at = state.now
         why="A sealed member receives WAL from the archive.",
         caught_by=REAL + "test_a_sealed_standby_restores_nothing_from_the_operators_archive",
         says="cp /nowhere",
+        needs="postgresql-15",
     ),
     Mutant(
         name="barrier with the operator's synchronous_commit",
@@ -886,6 +983,7 @@ state.dcs.read_at = state.now
         why="The barrier may wait for no standby.",
         caught_by=REAL + "test_a_barrier_waits_also_where_the_operators_sessions_do_not",
         says="DID NOT RAISE",
+        needs="postgresql-15",
     ),
     Mutant(
         name="deadline stops only the postmaster",
@@ -902,6 +1000,15 @@ state.dcs.read_at = state.now
         says="assert",
     ),
     Mutant(
+        name="guard ignores its deadline",
+        file="adapters/postgres/process/guard.py",
+        old="        self.deadline, self.grace = deadline, None\n",
+        new="        self.deadline, self.grace = None, None\n",
+        why="A primary whose agent has died goes on beside its successor.",
+        caught_by=GUARD + "test_extension_that_comes_late_does_not_rescue",
+        says="DID NOT RAISE",
+    ),
+    Mutant(
         name="guard that does not own orphans",
         file="adapters/postgres/process/guard.py",
         old="""\
@@ -912,14 +1019,14 @@ state.dcs.read_at = state.now
         caught_by=GUARD + "test_killed_postmaster_takes_its_backends_along",
         says="== set()",
     ),
-    # Written by a reviewer who had not seen the tests
+    # Bugs that are easy to overlook
     Mutant(
         name="only an agent's first switchover remembered",
         file="core/requests.py",
         old="if state.durable.handing != replaced:",
         new="if not state.durable.handing:",
         why="A primary restores a lost register, although its second switchover succeeded.",
-        caught_by=READER + "test_a_second_switchover_write_may_also_succeed_without_a_reply",
+        caught_by=CORNERS + "test_a_second_switchover_write_may_also_succeed_without_a_reply",
         says="S2: ",
     ),
     Mutant(
@@ -934,6 +1041,7 @@ state.dcs.read_at = state.now
         caught_by="tests/conformance/test_end_of_wal.py::"
         "test_vote_includes_wal_replayed_between_two_polls",
         says="the vote is behind the end of WAL",
+        needs="postgresql-15",
     ),
     Mutant(
         name="mix of sync sets with the new k",
@@ -959,8 +1067,9 @@ state.dcs.read_at = state.now
         old="if before is None or before.term != found.term:",
         new="if before is None or before != found:",
         why="Only the first member in turn ever begins an election, and it may not reach the DCS.",
-        caught_by=READER + "test_a_member_without_the_dcs_leaves_its_turn_to_the_next",
+        caught_by=CORNERS + "test_a_member_without_the_dcs_leaves_its_turn_to_the_next",
         says="not within 5.0 s: n3 serves",
+        breaks_safety=False,
     ),
     Mutant(
         name="vote outlives its server",
@@ -968,8 +1077,9 @@ state.dcs.read_at = state.now
         old="state.server = ServerRun(",
         new="state.server = ServerRun(vote=state.server.vote, ",
         why="The others may elect a member whose server is dead.",
-        caught_by=READER + "test_a_voter_whose_server_dies_votes_again",
+        caught_by=CORNERS + "test_a_voter_whose_server_dies_votes_again",
         says="a dead server votes",
+        breaks_safety=False,
     ),
     Mutant(
         name="any sync set may agree to a restore",
@@ -1007,9 +1117,10 @@ state.dcs.read_at = state.now
         old="(state.server.opened or not _surely_gone(state, gone))",
         new="True",
         why="A new primary that lost its only standby never serves, so no member can join it.",
-        caught_by=READER
+        caught_by=CORNERS
         + "test_a_new_primary_below_the_minimum_serves_so_that_a_standby_can_rewind",
         says="not within 15.0 s: n2 serves",
+        breaks_safety=False,
     ),
     Mutant(
         name="deadline sent to the guard counted as confirmed",
@@ -1017,7 +1128,7 @@ state.dcs.read_at = state.now
         old="return sync_set.k == 0 or kept is not None",
         new="return sync_set.k == 0 or state.process.deadline is not None",
         why="Another member can be elected, and nothing stops this server.",
-        caught_by=READER + "test_no_failover_while_the_guard_has_not_confirmed_its_deadline",
+        caught_by=CORNERS + "test_no_failover_while_the_guard_has_not_confirmed_its_deadline",
         says="S6: ",
     ),
     Mutant(
@@ -1065,6 +1176,7 @@ state.dcs.read_at = state.now
         why="Clients wait for crash recovery, although a standby could get all commits at once.",
         caught_by=ASYNCHRONOUS + "test_nothing_is_lost_while_the_old_primarys_agent_lives",
         says="n2 or n3 serves",
+        breaks_safety=False,
     ),
     Mutant(
         name="restored register marks no loss",
@@ -1083,6 +1195,7 @@ state.dcs.read_at = state.now
         why="The only member that is left cannot be made the primary.",
         caught_by=LOSSES + "test_a_loss_can_be_accepted_without_the_primarys_address",
         says="is not running",
+        breaks_safety=False,
     ),
     Mutant(
         name="usable directory discarded before its replacement is in place",
@@ -1101,6 +1214,7 @@ state.dcs.read_at = state.now
         why="The walreceiver needs no password, so the old primary acknowledges after the vote.",
         caught_by=REAL + "test_a_seal_waits_for_a_walreceiver_that_is_still_to_come",
         says="a walreceiver can follow",
+        needs="postgresql-15",
     ),
     Mutant(
         name="dying guard kills only the postmaster",
@@ -1119,6 +1233,16 @@ state.dcs.read_at = state.now
         why="A standby with a full disk is elected, and cannot start to vote again.",
         caught_by=HEALTH + "test_a_standby_with_a_full_disk_is_not_elected",
         says="n2 was elected",
+        breaks_safety=False,
+    ),
+    Mutant(
+        name="lost WAL ignored",
+        file="core/wal_high_water.py",
+        old="return known is not None and end < known",
+        new="return False",
+        why="A member restored from a snapshot votes without commits that it confirmed.",
+        caught_by=RESTORED + "test_a_restored_standby_does_not_vote_for_wal_that_it_lost",
+        says="S1: ",
     ),
     Mutant(
         name="only replayed WAL counts against a snapshot",
@@ -1191,6 +1315,7 @@ state.dcs.read_at = state.now
         why="A crash of the agent causes a failover, which can lose commits.",
         caught_by=SHORT_LEASE + "test_a_killed_agent_that_returns_keeps_its_server[3]",
         says="[election]",
+        breaks_safety=False,
     ),
     Mutant(
         name="any report counts as drained",
@@ -1200,6 +1325,7 @@ state.dcs.read_at = state.now
         why="A planned change aborts running transactions.",
         caught_by=POOLERS + "test_all_poolers_are_paused_until_a_primary_serves[Switchover]",
         says="stopped before all poolers were drained",
+        breaks_safety=False,
     ),
     Mutant(
         name="poolers forgotten by the next agent",
@@ -1209,6 +1335,7 @@ state.dcs.read_at = state.now
         why="A planned change silently goes ahead without a pooler.",
         caught_by=POOLERS + "test_a_dead_watcher_is_missed_even_by_a_new_agent_and_then_forgotten",
         says="p2 was not missed",
+        breaks_safety=False,
     ),
     Mutant(
         name="pause needs no renewal",
@@ -1218,6 +1345,7 @@ state.dcs.read_at = state.now
         why="Clients stay paused for minutes after the agents have died.",
         caught_by=POOLERS + "test_a_watcher_resumes_if_no_primary_returns",
         says="clients stay paused",
+        breaks_safety=False,
     ),
     Mutant(
         name="guard does not suspend",
@@ -1226,7 +1354,7 @@ state.dcs.read_at = state.now
         new="",
         why="The old primary acknowledges commits after an asynchronous failover.",
         caught_by=GUARD + "test_suspension_keeps_sessions_and_only_suspend_ends_it",
-        says="not within 10 s",
+        says="not within 20 s: the server is suspended",
     ),
     # Major upgrades
     Mutant(
@@ -1337,6 +1465,7 @@ state.dcs.read_at = state.now
         why="A short fault of the whole network ends all sessions.",
         caught_by=NETWORK + "test_an_asynchronous_primary_rides_out_a_cut[True-15.0-2]",
         says="assert False",
+        breaks_safety=False,
     ),
     Mutant(
         name="known damage forgotten by a restart",
@@ -1364,6 +1493,7 @@ state.dcs.read_at = state.now
         why="A healthy primary is replaced after a fault of the whole network.",
         caught_by=NETWORK + "test_sessions_survive_a_blackout[n1-5.0-on-3]",
         says="n1 acknowledges a write",
+        breaks_safety=False,
     ),
     Mutant(
         name="flapping link does not prolong the damping",
@@ -1373,6 +1503,7 @@ state.dcs.read_at = state.now
         why="A link that goes on flapping causes two failovers in every period.",
         caught_by=NETWORK + "test_a_flapping_link_causes_two_failovers[on-3]",
         says="== 3",
+        breaks_safety=False,
     ),
     Mutant(
         name="suspended server resumed after its deadline",

@@ -1,9 +1,6 @@
-"""Runs one catcher on the source that it stands in, and says in one line of JSON what came of it.
+"""`python -m tests.mutants.catch NODE_ID` runs a catcher, and prints the result as a line of JSON.
 
-    python -m tests.mutants.catch test NODE
-    python -m tests.mutants.catch schedules THEME LAST
-
-For `run`, in a copy of src/ and tests/: it refuses to judge any other pgregent than its own copy's.
+It runs in a copy of the checkout, and refuses to test any other pgregent than that copy's.
 """
 
 import json
@@ -48,22 +45,11 @@ class Failures:
 def run_test(node: str) -> dict[str, Any]:
     """Run a test, or all cases of one."""
     failures = Failures()
-    arguments = ["-q", "-x", "-p", "no:cacheprovider", "--rootdir", str(HERE), node]
+    arguments = ["-x", "--tb=no", "-p", "no:cacheprovider", "--rootdir", str(HERE), node]
     code = pytest.main(arguments, plugins=[failures])
     if not failures.ran and not failures.errors:
         failures.errors.append(f"nothing was run (pytest's exit code {int(code)})")
     return {"said": failures.said, "errors": failures.errors}
-
-
-def run_schedules(theme: str, last: int) -> dict[str, Any]:
-    """Play schedules until one breaks an invariant. What does not heal is not counted here."""
-    from tests.sim.schedule import play
-
-    for seed in range(1, last + 1):
-        problem = play(seed, theme).problem
-        if problem.startswith("S"):
-            return {"said": [f"seed {seed}: {problem}"], "errors": []}
-    return {"said": [], "errors": []}
 
 
 def main() -> int:
@@ -71,10 +57,8 @@ def main() -> int:
     imported = Path(pgregent.__file__).resolve()
     if not imported.is_relative_to(HERE):
         found: dict[str, Any] = {"said": [], "errors": [f"{imported} was imported, not {HERE}"]}
-    elif sys.argv[1] == "test":
-        found = run_test(sys.argv[2])
     else:
-        found = run_schedules(sys.argv[2], int(sys.argv[3]))
+        found = run_test(sys.argv[1])
     print("\n" + json.dumps(found))
     return 0
 

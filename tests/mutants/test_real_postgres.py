@@ -23,8 +23,11 @@ from pgregent.core.errors import Unavailable
 from pgregent.core.synchronous_standbys import placeholder_names
 from tests.conformance import pg
 from tests.conformance.trio import Trio, any_of, label, real_trio
+from tests.waiting import LIMIT_S, eventually
 
 NOBODY = placeholder_names()
+WRONG_SEAL_S = 4.0
+"""The time in which a seal that does not wait would be reported."""
 
 
 @pytest.fixture
@@ -35,7 +38,7 @@ async def trio(bin_dir: Path) -> AsyncGenerator[Trio]:
 
 async def ask(trio: Trio, name: str, query: str) -> list[tuple[object, ...]]:
     server = sql.Server("127.0.0.1", trio.upstream(name).port)
-    conn = await sql.connect(server, pg.ADMIN, timeout=5)
+    conn = await sql.connect(server, pg.ADMIN, timeout=LIMIT_S)
     try:
         cursor = await conn.execute(query.encode())
         found = await cursor.fetchall() if cursor.description else []
@@ -58,7 +61,7 @@ async def pair(trio: Trio, *, base_conf: str = "") -> tuple[LocalServer, LocalSe
     async def streams() -> bool:
         return (await n2.observe()).streaming
 
-    await trio.eventually("n2 streams", streams)
+    await eventually("n2 streams", streams)
     return n1, n2
 
 
@@ -70,7 +73,7 @@ async def test_a_seal_waits_for_a_walreceiver_that_does_not_go(trio: Trio) -> No
     os.kill(receiver, signal.SIGSTOP)
     sealing = asyncio.create_task(n2.seal(1, NOBODY))
     try:
-        done, _ = await asyncio.wait({sealing}, timeout=1.0)
+        done, _ = await asyncio.wait({sealing}, timeout=WRONG_SEAL_S)
         assert not done, "it is sealed, and its walreceiver is there"
     finally:
         os.kill(receiver, signal.SIGCONT)
@@ -100,12 +103,12 @@ async def test_a_seal_waits_for_a_walreceiver_that_is_still_to_come(trio: Trio) 
     sealing = None
     try:
         # Until it has run, the postmaster would take SIGUSR1 before SIGSTOP.
-        await trio.eventually("the postmaster stops", has_stopped)
+        await eventually("the postmaster stops", has_stopped)
         os.kill(receiver, signal.SIGTERM)
-        await trio.eventually("recovery asks for a walreceiver", is_requested)
+        await eventually("recovery asks for a walreceiver", is_requested)
         os.kill(startup, signal.SIGSTOP)
         sealing = asyncio.create_task(n2.seal(1, NOBODY))
-        done, _ = await asyncio.wait({sealing}, timeout=1.0)
+        done, _ = await asyncio.wait({sealing}, timeout=WRONG_SEAL_S)
         assert not done, "it is sealed, and a walreceiver can follow"
     finally:
         for pid in (postmaster, startup):
@@ -124,7 +127,6 @@ async def test_a_sealed_standby_restores_nothing_from_the_operators_archive(trio
 async def test_a_barrier_waits_also_where_the_operators_sessions_do_not(
     trio: Trio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(adapter, "BARRIER_TIMEOUT", 0.5)
     n1, n2 = await pair(trio)
     await ask(trio, "n1", f"ALTER ROLE {pg.SUPERUSER} SET synchronous_commit = local")
     await n1.stop(False)
@@ -132,8 +134,40 @@ async def test_a_barrier_waits_also_where_the_operators_sessions_do_not(
     await n1.apply_names(any_of("n2"), True)
     await n1.barrier(any_of("n2"))
     await n2.seal(1, NOBODY)
+    monkeypatch.setattr(adapter, "BARRIER_TIMEOUT", 0.5)
     with pytest.raises(Unavailable, match="no standby has acknowledged"):
         await n1.barrier(any_of("n2"))
+
+
+async def test_standby_names_are_applied_with_a_checkpoint(trio: Trio) -> None:
+    """Commits wait for no standby until the checkpointer has loaded the names."""
+    await trio.make_primary("n1")
+    query = "SELECT checkpoint_lsn FROM pg_control_checkpoint()"
+    before = await ask(trio, "n1", query)
+    await trio.servers["n1"].apply_names(any_of("n2"), True)
+    assert await ask(trio, "n1", query) != before, "there was no checkpoint"
+
+
+async def test_a_rewind_waits_for_a_checkpoint_on_the_new_timeline(trio: Trio) -> None:
+    """Until then, pg_rewind before version 16 would report that no rewind is required."""
+    n1, n2 = await pair(trio)
+    await n2.seal(1, NOBODY)
+    await n1.stop(False)
+    (checkpointer,) = children_titled(n2.processes()[1] or 0, b"postgres: n2: checkpointer")
+    os.kill(checkpointer, signal.SIGSTOP)
+    try:
+        await n2.promote(2, NOBODY)
+        rewinding = asyncio.create_task(n1.rewind(trio.upstream("n2")))
+
+        async def waits_or_has_ended() -> bool:
+            query = "SELECT 1 FROM pg_stat_activity WHERE wait_event ~ '^Checkpoint(Start|Done)'"
+            return rewinding.done() or bool(await ask(trio, "n2", query))
+
+        await eventually("the rewind waits or ends", waits_or_has_ended)
+        assert not rewinding.done(), "the rewind did not wait for a checkpoint"
+    finally:
+        os.kill(checkpointer, signal.SIGCONT)
+    await rewinding
 
 
 @pytest.mark.needs("root")

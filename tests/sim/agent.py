@@ -466,11 +466,6 @@ class SimAgent:
             wait = min(READ_EVERY, self.state.settings.lease / 3)
             self.world.call(wait, self.proc, self._read_due, self._read_timer)
 
-    @property
-    def is_reading(self) -> bool:
-        """Whether an answer of the DCS is awaited."""
-        return self._reading
-
     def _read_due(self, timer: int) -> None:
         if timer == self._read_timer:
             self._read()

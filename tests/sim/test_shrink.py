@@ -1,15 +1,11 @@
 """Shrinking keeps the necessary faults, the violated invariant, and the time limit."""
 
-import time
-from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from tests.sim import mutants
-from tests.sim.schedule import play, replay
 from tests.sim.shrink import kind_of, shrink
 from tests.sim.tape import Choice, Strike, Tape
-from tests.sim.tapefile import load, save
 
 STRIKES = tuple(Strike(100 + n / 7, "kill node", n) for n in range(20))
 CHOICES: dict[str, Choice] = {"nodes": 5, "pace": 0.2, "longest": 8.0}
@@ -58,37 +54,15 @@ def test_a_passing_tape_is_unchanged() -> None:
     assert shrink(tape, 60.0, lambda _: "") == (tape, "")
 
 
-def test_shrinking_keeps_its_time_limit() -> None:
+def test_shrinking_keeps_its_time_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     played: list[Tape] = []
+    # Each replay takes one second of this clock.
+    monkeypatch.setattr("tests.sim.shrink.time", SimpleNamespace(monotonic=lambda: len(played)))
 
     def shows(tape: Tape) -> str:
         played.append(tape)
-        time.sleep(0.02)
         return "S1: lost" if len(_seeds(tape)) > 18 else ""
 
-    tape, _ = shrink(Tape(1, CHOICES, STRIKES), 0.3, shows)
-    # The first is played before the time begins, and the last may begin at its end.
-    assert len(played) <= 0.3 / 0.02 + 2 and len(_seeds(tape)) >= 19
-
-
-def _size(tape: Tape) -> int:
-    return len(tape.strikes or ()) + len(tape.choices)
-
-
-@pytest.mark.slow
-def test_an_injected_bug_shrinks_to_a_short_tape(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    """Replayed from a file, the tape fails with the bug and passes without it."""
-    with monkeypatch.context() as patch:
-        mutants.no_barrier(patch)
-        outcomes = (play(seed, "crashes") for seed in (mutants.NO_BARRIER_SEED, *range(1, 200)))
-        found = next(o for o in outcomes if o.problem.startswith("S"))
-        # How far it gets in a time is the machine's matter.
-        shorter = (shrink(found.tape, seconds) for seconds in (10.0, 40.0, 160.0))
-        tape, problem = next(s for s in shorter if _size(s[0]) < _size(found.tape))
-        save(tape, tmp_path / "tape.json", problem)
-        kept, _ = load(tmp_path / "tape.json")
-        assert replay(kept).problem == problem
-        assert kind_of(problem) == kind_of(found.problem)
-    assert not replay(kept).problem
+    tape, _ = shrink(Tape(1, CHOICES, STRIKES), 15.0, shows)
+    # The first is played before the time begins.
+    assert len(played) == 16 and len(_seeds(tape)) >= 19

@@ -90,6 +90,23 @@ def test_a_member_promoted_manually_while_its_agent_was_down_does_not_vote(seed:
     story.well(60)
 
 
+def test_a_manually_promoted_member_is_cloned_only_after_the_barrier() -> None:
+    """Until then, the sync set of term 1 relies on the commits that n2 has confirmed."""
+    story = Story(4, synchronous_node_count=2)
+    _promote_manually_and_kill(story, "n2")
+    story["n1"].kill()
+    story.block("sql", "n3", "n4")
+    story.until("a member is elected", lambda: story.register.term > 1, 10.0)
+    story.checker.ways.clear()
+    story["n2"].start_agent()
+    story.until("n2 is found out", lambda: story["n2"].store.stage is Stage.CLONE, 10.0)
+    story.run(5.0)
+    assert len(story.register.rules) > 1 and "clone" not in story.checker.ways
+    story.heal()
+    story["n1"].start_agent()
+    story.well(60)
+
+
 def test_a_manually_promoted_member_is_not_elected() -> None:
     """The server was promoted while no agent ran, then stopped and made a standby again, so it
     looks like any standby. Its timeline is the newest, but belongs to no elected primary. n3 has

@@ -152,3 +152,24 @@ def test_a_primary_whose_timeline_is_not_its_term_acknowledges_nothing(seed: int
     assert not acked
     story["n1"].start_agent()
     story.well(60)
+
+
+def test_a_diverged_primary_is_rewound_only_after_the_barrier_and_as_a_new_incarnation() -> None:
+    """Until the barrier, n1's WAL may be needed for another election. After the rewind, n1 no
+    longer has all that its earlier incarnation had."""
+    story = Story(suspect_after=3.0)
+    before = story["n1"].store.incarnation
+    story.isolate("n1", "sql")
+    story.run(0.5)
+    story["n1"].kill()
+    story.block("sql", "n2", "n3")
+    story.until("a member is elected", lambda: story.register.term == 2, 10.0)
+    story.world.net.blocked -= {way for way in story.world.net.blocked if "n1" in way}
+    story.checker.ways.clear()
+    story["n1"].start_agent()
+    story.run(5.0)
+    assert len(story.register.rules) > 1 and "rewind" not in story.checker.ways
+    story.heal()
+    story.well(60)
+    assert "rewind" in story.checker.ways
+    assert story["n1"].store.incarnation != before, "n1 counts as it did before the rewind"
