@@ -128,7 +128,7 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
     patronis = {c.slot: c.definition for c in consumers.all if creators[c] == "Patroni"}
     mode = {"synchronous_mode": "quorum" if plan.synchronous else False}
     system.synchronous, system.was_asynchronous = plan.synchronous, not plan.synchronous
-    common = first.dcs
+    common = first.dynamic
 
     def wait_for_slot(name: str, member: str = "") -> None:
         query = f"SELECT 1 FROM pg_replication_slots WHERE slot_name = '{name}'"
@@ -136,7 +136,7 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
             f"the slot {name}", lambda: first.sql(member or system.primary(), query)
         )
 
-    first.dcs = {**common, "slots": patronis}
+    first.dynamic = {**common, "slots": patronis}
     start("a1")
     for statement in (
         f"CREATE TABLESPACE space LOCATION '{machine.tablespace}'",
@@ -171,7 +171,7 @@ def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -
     say("pgregent runs the cluster, and the consumers run")
 
     source = first.address | ({} if system.by_archive else {"primary_slot_name": CLUSTER_SLOT})
-    second.dcs = {**common, **mode, "slots": slots, "standby_cluster": source}
+    second.dynamic = {**common, **mode, "slots": slots, "standby_cluster": source}
     first.start("a3", "a4")
     second.start()
     for name in system.running():

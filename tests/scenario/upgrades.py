@@ -222,7 +222,7 @@ class Upgrades:
             for path in (*host.glob("data*"), host / "tablespace"):
                 shutil.rmtree(path)
         slot = {} if system.by_archive else {"primary_slot_name": CLUSTER_SLOT}
-        cluster.dcs = {**stored, "standby_cluster": source | slot}
+        cluster.dynamic = {**stored, "standby_cluster": source | slot}
         cluster.scope, cluster.bin_dir = f"{cluster.scope}-next", self._machine.bin_dir
         cluster.start()
         system.wait_replayed(*cluster.names)
