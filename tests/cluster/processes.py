@@ -3,16 +3,13 @@
 import os
 import re
 import signal
-import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from tests.waiting import until
 
-T = TypeVar("T")
 _CLOCK_TICKS = os.sysconf("SC_CLK_TCK")
 _SHARED_MEMORY_FILE = re.compile(r" (/dev/shm/PostgreSQL\.\d+)$", re.MULTILINE)
 
@@ -25,25 +22,6 @@ class Process:
     parent: int
     started: int
     cpu_seconds: float
-
-
-def wait_for(
-    what: str, condition: Callable[[], T | None], *, timeout: float, every: float | None = None
-) -> T:
-    """Return the first true result of `condition`; AssertionError after `timeout` seconds.
-
-    Without `every`, the pauses grow with the wait and with the cost of `condition`: polling takes
-    CPU time from the servers that it waits for."""
-    began = time.monotonic()
-    while True:
-        asked = time.monotonic()
-        result = condition()
-        if result:
-            return result
-        now = time.monotonic()
-        if now - began > timeout:
-            raise AssertionError(f"not within {timeout:g} s: {what}")
-        time.sleep(every or min(max(0.05, (now - began) / 10, 2 * (now - asked)), 0.3))
 
 
 def read_process(pid: int) -> Process | None:

@@ -20,8 +20,6 @@ pytestmark = [pytest.mark.postgresql(18), pytest.mark.slow]
 SITES = {"n1": "a", "n2": "a", "n3": "b", "n4": "c"}
 CONFIRM = """SELECT split_part(application_name, '@', 1) FROM pg_stat_replication
 WHERE sync_state <> 'async' ORDER BY 1"""
-
-
 CLUSTER = partial(Cluster, nodes=len(SITES), arguments=("--sites", ",".join(SITES.values())))
 
 
@@ -45,8 +43,7 @@ def protected_primary(cluster: Cluster) -> str:
     """Wait until PostgreSQL lets exactly the other site's standbys confirm commits."""
     primary = cluster.wait_healthy()
     remote = [(name,) for name, site in SITES.items() if site != SITES[primary]]
-    with psycopg.connect(cluster.superuser(primary), autocommit=True) as conn:
-        until(f"{remote} confirm", lambda: conn.execute(CONFIRM).fetchall() == remote)
+    cluster.wait_sql(primary, CONFIRM, remote)
     until("protection", lambda: not gauge(cluster, primary, "pgregent_site_unprotected"))
     return primary
 

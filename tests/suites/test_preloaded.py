@@ -7,7 +7,8 @@ import pytest
 
 from tests import preloaded
 from tests.cluster.command import COMMAND, Finished, clean_environment, run_command
-from tests.cluster.processes import belonging_to, wait_for
+from tests.cluster.processes import belonging_to
+from tests.waiting import until
 
 OTHER_RELEASE = """
 import os, signal, sys
@@ -48,7 +49,7 @@ def test_it_is_found_and_signalled(variables: dict[str, str], tmp_path: Path) ->
     with (log := tmp_path / "log").open("wb") as output:
         command = [*COMMAND, "wait", str(tmp_path)]
         process = preloaded.start(command, clean_environment(**variables), output, cwd="/")
-    wait_for("its output", log.read_bytes, timeout=30)
+    until("its output", log.read_bytes)
     assert (process.poll(), belonging_to(tmp_path)) == (None, {process.pid})
     process.terminate()
     assert process.wait(30) == -signal.SIGTERM
