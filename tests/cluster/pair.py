@@ -1,4 +1,4 @@
-"""The two members that the Patroni files in tests/seed describe, on loopback behind HAProxy."""
+"""The two members that the Patroni files in tests/lab_report describe, on loopback behind HAProxy."""
 
 import re
 import shutil
@@ -21,7 +21,7 @@ from tests.ports import free_ports
 from tests.waiting import until
 
 GATE = "gate"
-_FOLDER = Path(__file__).resolve().parents[1] / "seed"
+_FOLDER = Path(__file__).resolve().parents[1] / "lab_report"
 _FILES = {
     "postgresql0": ("postgres0.yml", "pg-master"),
     "postgresql1": ("postgres1.yml", "pg-slave"),
