@@ -1,7 +1,6 @@
 """Throw-away Consul servers on loopback: real ones, each in a folder of its own."""
 
 import json
-import shutil
 import tempfile
 import urllib.error
 import urllib.request
@@ -18,6 +17,7 @@ from tests.conformance.server_process import ServerProcess
 from tests.places import fast_parent
 from tests.ports import free_port
 from tests.suites import per_file
+from tests.waiting import LIMIT_S
 
 _ADMIN = str(uuid.uuid4())
 ACL = {
@@ -71,7 +71,7 @@ class ConsulServer(ServerProcess):
         headers = {"X-Consul-Token": _ADMIN}
         request = urllib.request.Request(f"{self.url}/v1/{path}", data, headers, method=method)
         try:
-            with urllib.request.urlopen(request, timeout=10) as answer:
+            with urllib.request.urlopen(request, timeout=LIMIT_S) as answer:
                 return answer.read()
         except urllib.error.HTTPError as error:
             with error:
@@ -116,9 +116,6 @@ class ConsulServer(ServerProcess):
     def destroy_sessions(self) -> None:
         for session in self.ask("GET", "session/list"):
             self.ask("PUT", f"session/destroy/{session['ID']}")
-
-    def wipe(self) -> None:
-        shutil.rmtree(self.folder / "data")
 
 
 def documented_policy(scope: str) -> str:

@@ -3,15 +3,15 @@
 import asyncio
 import base64
 import json
-import shutil
 import ssl
 import tempfile
 import urllib.request
 from collections.abc import AsyncGenerator, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from tests.conformance import zookeeper_servers
 from tests.conformance.server_process import ServerProcess
 from tests.conformance.zookeeper_servers import Proxy
 from tests.places import fast_parent
@@ -50,7 +50,7 @@ class EtcdServer(ServerProcess):
         }
         super().__init__(folder, ["etcd", *(f"--{k}={v}" for k, v in given.items())])
 
-    def ask(self, path: str, message: Mapping[str, Any], timeout_s: float = 5.0) -> dict[str, Any]:
+    def ask(self, path: str, message: Mapping[str, Any], timeout_s: float = 30.0) -> dict[str, Any]:
         """Ask as an operator without a password would. Raises OSError."""
         data = json.dumps(message).encode()
         with urllib.request.urlopen(
@@ -71,16 +71,6 @@ class EtcdServer(ServerProcess):
 
     def member_id(self) -> int:
         return int(self.ask("maintenance/status", {})["header"]["member_id"])
-
-    def wipe(self) -> None:
-        shutil.rmtree(self.folder / "data")
-
-    def copy_data(self, name: str) -> None:
-        shutil.copytree(self.folder / "data", self.folder / name)
-
-    def restore_data(self, name: str) -> None:
-        self.wipe()
-        shutil.copytree(self.folder / name, self.folder / "data")
 
 
 def to_base64(key: str | bytes) -> str:
@@ -277,14 +267,6 @@ class LingeringProxy(Proxy):
             writer.transport.abort()
 
 
-@asynccontextmanager
-async def proxy_to(server: ServerProcess) -> AsyncGenerator[Proxy]:
+def proxy_to(server: ServerProcess) -> AbstractAsyncContextManager[Proxy]:
     """A proxy for clients of this member, which can hold back either direction."""
-    proxy = LingeringProxy(server.port)
-    listener = await asyncio.start_server(proxy.serve, "127.0.0.1", 0)
-    proxy.port = listener.sockets[0].getsockname()[1]
-    try:
-        yield proxy
-    finally:
-        listener.close()
-        proxy.stop()
+    return zookeeper_servers.proxy_to(server, LingeringProxy)

@@ -21,6 +21,7 @@ from tests.conformance.server_process import ServerProcess
 from tests.places import fast_parent
 from tests.ports import free_port
 from tests.suites import per_file
+from tests.waiting import LIMIT_S
 
 NEEDS = ("micromamba", "etcd", "openssl")
 VERBS = ("create", "delete", "get", "list", "patch", "watch")
@@ -90,7 +91,7 @@ class ApiServer(ServerProcess):
         headers = {"Authorization": f"Bearer {self._admin}", "Content-Type": kind}
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(self.url + path, data, headers, method=method)
-        with urllib.request.urlopen(request, timeout=10, context=self._context) as answer:
+        with urllib.request.urlopen(request, timeout=LIMIT_S, context=self._context) as answer:
             text = answer.read().decode()
         return json.loads(text) if text.startswith("{") else text
 

@@ -2,17 +2,17 @@
 
 import ctypes
 import os
+import shutil
 import signal
 import subprocess
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.conformance.zookeeper_servers import PR_SET_PDEATHSIG
+from tests.waiting import LIMIT_S, until
 
-START_S = 90.0
+PR_SET_PDEATHSIG = 1
 _libc = ctypes.CDLL(None)
 
 
@@ -48,14 +48,16 @@ class ServerProcess(ABC):
         self.wait_for(self.is_ready)
 
     def wait_for(self, condition: Callable[[], object]) -> None:
-        deadline = time.monotonic() + START_S
-        while not condition():
-            has_ended = self._process is None or self._process.poll() is not None
-            if has_ended or time.monotonic() > deadline:
-                log = (self.folder / "log").read_text()
-                what = "ended" if has_ended else "is not ready"
-                raise AssertionError(f"{self._command[0]} {what}: {log[-2000:]}")
-            time.sleep(0.02)
+        """Wait until the condition holds. Fail with the server's log, at once if it has ended."""
+
+        def holds() -> object:
+            assert self._process is not None and self._process.poll() is None, "it has ended"
+            return condition()
+
+        try:
+            until(f"{self._command[0]} is ready", holds)
+        except AssertionError as error:
+            raise AssertionError(f"{error}: {(self.folder / 'log').read_text()[-2000:]}") from None
 
     def send(self, number: signal.Signals) -> None:
         assert self._process is not None
@@ -66,7 +68,7 @@ class ServerProcess(ABC):
             self.send(number)
             if number == signal.SIGTERM:
                 self.send(signal.SIGCONT)
-            self._process.wait(START_S)
+            self._process.wait(LIMIT_S)
             self._process = None
 
     @contextmanager
@@ -80,3 +82,13 @@ class ServerProcess(ABC):
         finally:
             if self._process is not None:
                 self.send(signal.SIGCONT)
+
+    def wipe(self) -> None:
+        shutil.rmtree(self.folder / "data")
+
+    def copy_data(self, name: str) -> None:
+        shutil.copytree(self.folder / "data", self.folder / name)
+
+    def restore_data(self, name: str) -> None:
+        self.wipe()
+        shutil.copytree(self.folder / name, self.folder / "data")

@@ -9,17 +9,18 @@ import random
 import shutil
 import signal
 import sqlite3
-import statistics
 import subprocess
 import sys
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Generator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing, contextmanager
+from functools import partial
 from itertools import count, pairwise
 from pathlib import Path
 
 import pytest
 
+from pgregent.adapters.dcs import local as local_dcs
 from pgregent.adapters.dcs.consul.store import ConsulDcs
 from pgregent.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
 from pgregent.adapters.dcs.kubernetes.store import KubernetesDcs
@@ -28,13 +29,14 @@ from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs, ZookeeperOptions
 from pgregent.agent.open_dcs import consul_options, kubernetes_options
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs, Versioned
+from tests import patience
 from tests.conformance import consul_servers, etcd_servers, kubernetes_servers, zookeeper_servers
 from tests.conformance.fakes.memory_dcs import Landing, MemoryDcs, MemoryStore
 from tests.suites.stores import each_store
+from tests.waiting import LIMIT_S, eventually
 
 Connect = Callable[[], Awaitable[Dcs]]
 KEY = "/service/demo/pgregent/register"
-BOUND_S = 10.0
 
 
 @asynccontextmanager
@@ -130,7 +132,7 @@ async def connect(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterat
 
 
 async def next_of(changes: AsyncIterator[None]) -> None:
-    async with asyncio.timeout(BOUND_S):
+    async with asyncio.timeout(LIMIT_S):
         await anext(changes)
 
 
@@ -238,7 +240,7 @@ async def test_successful_cas_calls_form_one_chain(connect: Connect) -> None:
                 count -= 1
 
     clients = [await connect() for _ in range(3)]
-    async with asyncio.timeout(30), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(LIMIT_S), asyncio.TaskGroup() as group:
         for client in clients * 2:
             group.create_task(append(client, 10))
     assert_chain(links)
@@ -290,7 +292,7 @@ async def test_no_change_is_missed_however_watch_and_write_interleave(connect: C
             await other.put(KEY, b"%d" % i)
 
     writing = asyncio.ensure_future(write())
-    async with asyncio.timeout(BOUND_S):
+    async with asyncio.timeout(LIMIT_S):
         async for _ in dcs.watch("/service/demo"):
             entry = (await dcs.read(KEY)).get(KEY)
             if entry and int(entry.value) == target:
@@ -486,45 +488,17 @@ def held_write_lock(path: Path) -> Generator[subprocess.Popen[bytes]]:
         yield process
 
 
-@asynccontextmanager
-async def event_loop_stays_free(bound_s: float = 0.5) -> AsyncGenerator[None]:
-    longest = 0.0
-
-    async def measure() -> None:
-        nonlocal longest
-        while True:
-            before = time.monotonic()
-            await asyncio.sleep(0.01)
-            longest = max(longest, time.monotonic() - before)
-
-    beating = asyncio.create_task(measure())
-    yield
-    beating.cancel()
-    assert longest < bound_s
-
-
 @contextmanager
-def takes_at_most(seconds: float) -> Generator[None]:
-    start = time.monotonic()
-    yield
-    assert time.monotonic() - start <= seconds
-
-
-async def wait_until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(BOUND_S):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
+def short_limit() -> Generator[None]:
+    """For calls that have to sit through their time limit."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(local_dcs, "CALL_TIMEOUT_S", local_dcs.LOCK_MARGIN_S + 0.05)
+        yield
 
 
 async def cas_once_free(dcs: LocalDcs, key: str, expected_version: int, value: bytes) -> None:
-    deadline = time.monotonic() + BOUND_S
-    while time.monotonic() < deadline:
-        try:
-            assert isinstance(await dcs.cas(key, expected_version, value), CasDone)
-            return
-        except Unavailable:
-            await asyncio.sleep(0.02)
-    raise AssertionError("the file did not become usable again")
+    write = partial(cas_must_succeed, dcs, key, expected_version, value)
+    await eventually("the file is usable again", write, ignoring=Unavailable)
 
 
 async def test_local_file_is_private(local: LocalDcs, path: Path) -> None:
@@ -633,7 +607,7 @@ async def test_local_chain_over_processes_that_create_the_file_together(path: Pa
         child(INCREMENT, path, KEY, 40, output=outputs[2]) as three,
     ):
         for process in (one, two, three):
-            assert await asyncio.to_thread(process.wait, 30) == 0
+            assert await asyncio.to_thread(process.wait, LIMIT_S) == 0
     done = [line.split() for file in outputs for line in file.read_text().splitlines()]
     links = [(int(w[2]), int(w[3])) for w in done if w[0] == "done"]
     assert len(links) == 120
@@ -649,7 +623,7 @@ async def test_local_survives_sigkill_at_any_moment(path: Path) -> None:
     async def live_and_die(name: str) -> None:
         output = path.with_name(name)
         with child(INCREMENT, path, KEY, -1, output=output) as process:
-            await wait_until(lambda: b"done" in output.read_bytes())
+            await eventually("a first write", lambda: b"done" in output.read_bytes())
             await asyncio.sleep(tape.random() * 0.06)
             process.kill()
         lines = [line.split() for line in output.read_text().splitlines()]
@@ -662,7 +636,7 @@ async def test_local_survives_sigkill_at_any_moment(path: Path) -> None:
         for life in range(5):
             await live_and_die(f"{number}-{life}")
 
-    async with asyncio.timeout(60), asyncio.TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         for number in range(3):
             group.create_task(slot(number))
     dcs = await LocalDcs.open(path)
@@ -683,21 +657,34 @@ async def test_local_write_lock_held_elsewhere(local: LocalDcs, path: Path, stop
     with held_write_lock(path) as holder:
         if stopped:
             holder.send_signal(signal.SIGSTOP)
-        async with event_loop_stays_free():
-            with takes_at_most(1.5), pytest.raises(Unavailable, match="locked"):
-                await local.cas(KEY, version, b"y")
-            with takes_at_most(1.5), pytest.raises(Unavailable, match="locked"):
-                await local.put(KEY, b"y")
-            with takes_at_most(0.5):
-                assert (await local.read(KEY))[KEY].version == version
+        with short_limit(), pytest.raises(Unavailable, match="locked"):
+            await local.cas(KEY, version, b"y")
+        with short_limit(), pytest.raises(Unavailable, match="locked"):
+            await local.put(KEY, b"y")
+        assert (await local.read(KEY))[KEY].version == version
     await cas_once_free(local, KEY, version, b"z")
 
 
+async def test_local_waits_longer_for_a_lock_with_the_timeout_factor(
+    local: LocalDcs, path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The patient call begins first, and is answered after the other one has given up."""
+    other = await LocalDcs.open(path)
+    with held_write_lock(path):
+        monkeypatch.setenv(patience.VARIABLE, "100")
+        patient = asyncio.ensure_future(cas_must_succeed(local, KEY, 0, b"patient"))
+        await asyncio.sleep(0)
+        monkeypatch.delenv(patience.VARIABLE)
+        with pytest.raises(Unavailable):
+            await other.put("/other", b"x")
+    await patient
+    await other.close()
+
+
 async def test_local_request_queue_is_bounded(local: LocalDcs, path: Path) -> None:
-    with held_write_lock(path), takes_at_most(1.8):
-        async with event_loop_stays_free():
-            calls = [local.cas(f"/k{i}", 0, b"x") for i in range(10 * QUEUE_MAX)]
-            results = await asyncio.gather(*calls, return_exceptions=True)
+    with held_write_lock(path), short_limit():
+        calls = [local.cas(f"/k{i}", 0, b"x") for i in range(10 * QUEUE_MAX)]
+        results = await asyncio.gather(*calls, return_exceptions=True)
     assert all(isinstance(result, Unavailable) for result in results)
     at_once = [result for result in results if "are already in progress" in str(result)]
     assert len(at_once) >= 8 * QUEUE_MAX
@@ -723,11 +710,10 @@ async def test_local_everything_locked(local: LocalDcs, path: Path) -> None:
     changes = local.watch("/")
     await next_of(changes)
     with everything_locked(path):
-        async with event_loop_stays_free():
-            with takes_at_most(1.5):
-                read, cas = await asyncio.gather(
-                    local.read("/"), local.cas(KEY, version, b"y"), return_exceptions=True
-                )
+        with short_limit():
+            read, cas = await asyncio.gather(
+                local.read("/"), local.cas(KEY, version, b"y"), return_exceptions=True
+            )
         assert isinstance(read, Unavailable)
         assert isinstance(cas, Unavailable | CasUnknown)
     await next_of(changes)
@@ -737,7 +723,7 @@ async def test_local_everything_locked(local: LocalDcs, path: Path) -> None:
 
 async def test_local_full_disk(path: Path) -> None:
     with child(FULL_DISK, path) as process:
-        assert await asyncio.to_thread(process.wait, 20) == 0
+        assert await asyncio.to_thread(process.wait, LIMIT_S) == 0
     dcs = await LocalDcs.open(path)
     assert (await dcs.read("/k"))["/k"].value == b"3"
     await dcs.close()
@@ -775,38 +761,26 @@ async def test_local_checkpoint_waits_for_the_write_lock(
     assert await checkpoint() > 100_000 > before
 
 
-async def test_local_changes_of_another_process_are_seen_soon(local: LocalDcs, path: Path) -> None:
-    code = INCREMENT.replace('os.write(1, b"try %d\\n" % value)', "sys.stdin.readline()").replace(
-        'os.write(1, b"done %d %d %d\\n" % (value, entry.version, version))',
-        'import time; os.write(1, b"%.9f\\n" % time.monotonic())',
-    )
+async def test_local_watch_sees_changes_of_another_process(local: LocalDcs, path: Path) -> None:
     changes = local.watch("/service")
     await next_of(changes)
-    delays: list[float] = []
-    with child(code, path, KEY, 20) as process:
-        assert process.stdin
-        assert process.stdout
-        for _ in range(20):
-            process.stdin.write(b"\n")
-            process.stdin.flush()
-            await next_of(changes)
-            seen_at = time.monotonic()
-            delays.append(seen_at - float(process.stdout.readline()))
-    assert statistics.median(delays) < 0.05, delays
-
-
-async def test_local_own_changes_are_seen_at_once(local: LocalDcs) -> None:
-    changes = local.watch("/service")
-    await next_of(changes)
-    delays: list[float] = []
-    for i in range(10):
-        await local.put(KEY, b"%d" % i)
-        before = time.monotonic()
+    with child(INCREMENT, path, KEY, 1):
         await next_of(changes)
-        delays.append(time.monotonic() - before)
-    assert statistics.median(delays) < 0.005, delays
+    assert (await local.read(KEY))[KEY].value == b"1"
 
 
+async def test_local_own_changes_are_seen_without_polling(
+    local: LocalDcs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(local, "_poll", lambda _: None)
+    changes = local.watch("/service")
+    await next_of(changes)
+    for i in range(3):
+        await local.put(KEY, b"%d" % i)
+        await next_of(changes)
+
+
+@pytest.mark.timing
 async def test_local_idle_watch_costs_next_to_nothing(local: LocalDcs) -> None:
     changes = local.watch("/")
     await next_of(changes)

@@ -17,11 +17,10 @@ from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs
 from pgregent.ports.service import Offer
 from tests.api.certificates import Authority
-from tests.cluster.processes import wait_for
 from tests.conformance import consul_servers
 from tests.conformance.consul_servers import ConsulServer, documented_policy
 from tests.conformance.dcs_faults import (
-    PATIENCE_S,
+    limit_calls,
     lose_a_reply_and_delay_a_request,
     read_when_back,
     until_refused,
@@ -29,6 +28,7 @@ from tests.conformance.dcs_faults import (
 from tests.conformance.test_dcs import KEY, cas_must_succeed, next_of
 from tests.doctor.test_host_and_dcs import findings
 from tests.suites import per_file
+from tests.waiting import LIMIT_S, until
 
 pytestmark = pytest.mark.needs("micromamba", "openssl")
 
@@ -50,11 +50,7 @@ async def connect() -> AsyncIterator[Connect]:
 
 
 def leader_of(servers: list[ConsulServer]) -> ConsulServer:
-    return wait_for(
-        "Consul has a leader",
-        lambda: next((server for server in servers if server.is_leader()), None),
-        timeout=PATIENCE_S,
-    )
+    return until("Consul has a leader", lambda: next((s for s in servers if s.is_leader()), None))
 
 
 def leader_first() -> list[ConsulServer]:
@@ -111,6 +107,7 @@ async def test_a_leader_without_a_majority_answers_no_read(connect: Connect) -> 
     with ExitStack() as stack:
         for follower in followers:
             stack.enter_context(follower.frozen())
+        limit_calls(dcs)
         with pytest.raises(Unavailable):
             await dcs.read(KEY)
     assert KEY in await read_when_back(dcs)
@@ -155,7 +152,7 @@ async def test_outcomes_are_true_while_the_leader_is_frozen_and_killed(connect: 
     await dcs.put(KEY, b"")
     appenders = {s: Appender(await connect(s.host), f"{s.name}-") for s in servers}
     acknowledged: set[bytes] = set()
-    async with asyncio.timeout(2 * PATIENCE_S), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(2 * LIMIT_S), asyncio.TaskGroup() as group:
         tasks = [group.create_task(one.run(acknowledged)) for one in appenders.values()]
         await appenders[servers[0]].progress()
         with servers[0].frozen():

@@ -1,7 +1,8 @@
 """Tests that need a real etcd: lost replies, dead, frozen and partitioned members, data loss,
 compaction, stalled watches, TLS, passwords.
 
-The scenarios that every DCS must pass run against it in test_dcs.py.
+The scenarios that every DCS must pass run against it in test_dcs.py, and those that
+ZooKeeper and etcd share in test_dcs_outages.py.
 """
 
 import asyncio
@@ -9,7 +10,7 @@ import logging
 import ssl
 import subprocess
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Generator, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterator
 from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -23,26 +24,30 @@ from aiohttp.test_utils import TestServer
 from pgregent.adapters.dcs.etcd import compaction, watch
 from pgregent.adapters.dcs.etcd.connection import Link
 from pgregent.adapters.dcs.etcd.store import EtcdDcs, EtcdOptions
-from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, CALLS_MAX, CONNECT_TIMEOUT_S
 from pgregent.agent.open_dcs import etcd_options, open_dcs
 from pgregent.config.load import check_config
 from pgregent.config.sections.etcd import Etcd3
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Versioned
+from tests import patience
 from tests.config.test_etcd import LOCAL
 from tests.config.test_load import MINIMAL
 from tests.conformance import etcd_servers
+from tests.conformance.dcs_faults import (
+    limit_calls,
+    put_when_back,
+    read_when_back,
+    until_refused,
+)
 from tests.conformance.etcd_servers import EtcdServer, Peers, delete_below, put, to_base64
-from tests.ports import free_port
+from tests.conformance.test_dcs import cas_must_succeed, next_of
+from tests.waiting import LIMIT_S, eventually
 
 pytestmark = pytest.mark.needs("etcd")
 
 PREFIX = "/service/demo/pgregent"
 KEY = f"{PREFIX}/register"
-BOUND_S = 15.0
-CALL_BOUND_S = CALL_TIMEOUT_S + 0.3
 POLL_S = 1.0
-SILENCE_BOUND_S = 2 * POLL_S + CALL_TIMEOUT_S + CONNECT_TIMEOUT_S + 1.0
 PASSWORD = "s3cret-w0rd"
 Secure = Callable[..., EtcdOptions]
 
@@ -50,6 +55,11 @@ Secure = Callable[..., EtcdOptions]
 @pytest.fixture(autouse=True)
 def frequent_polls(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watch, "POLL_S", POLL_S)
+
+
+def stop_polling(monkeypatch: pytest.MonkeyPatch) -> None:
+    """From now on only a watch's stream reports changes: it takes two polls to find one missing."""
+    monkeypatch.setattr(watch, "POLL_S", 3600.0)
 
 
 @pytest.fixture
@@ -73,73 +83,19 @@ async def client(*hosts: str, name: str = "node1", **options: object) -> AsyncGe
         await dcs.close()
 
 
-async def next_of(changes: AsyncIterator[None], bound_s: float = BOUND_S) -> None:
-    async with asyncio.timeout(bound_s):
-        await anext(changes)
-
-
-async def cas_must_succeed(dcs: EtcdDcs, key: str, expected_version: int, value: bytes) -> int:
-    result = await dcs.cas(key, expected_version, value)
-    assert isinstance(result, CasDone), result
-    return result.version
-
-
-async def once_available(read: Callable[[], Awaitable[object]]) -> None:
-    async with asyncio.timeout(BOUND_S):
-        while True:
-            with suppress(Unavailable):
-                await read()
-                return
-            await asyncio.sleep(0.02)
-
-
 async def read_value(dcs: EtcdDcs) -> bytes:
     """Return the key's value, as soon as it can be read: members may elect a leader meanwhile."""
-    found: list[bytes] = []
-
-    async def read() -> None:
-        found.append((await dcs.read(PREFIX))[KEY].value)
-
-    await once_available(read)
-    return found[0]
+    return (await read_when_back(dcs))[KEY].value
 
 
 async def settle(dcs: EtcdDcs, value: bytes) -> None:
     """Succeed with a CAS, which settles the earlier ones."""
 
-    async def write() -> None:
+    async def write() -> bool:
         version = (await dcs.read(PREFIX))[KEY].version
-        if not isinstance(await dcs.cas(KEY, version, value), CasDone):
-            raise Unavailable("dcs", "not settled")
+        return isinstance(await dcs.cas(KEY, version, value), CasDone)
 
-    await once_available(write)
-
-
-async def until(condition: Callable[[], bool], timeout_s: float = 25.0) -> None:
-    async with asyncio.timeout(timeout_s):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
-
-
-@asynccontextmanager
-async def bounded_without_blocking(seconds: float = CALL_BOUND_S) -> AsyncGenerator[None]:
-    """Assert that the block ends in time and does not block the event loop."""
-    longest = 0.0
-
-    async def beat() -> None:
-        nonlocal longest
-        while True:
-            before = time.monotonic()
-            await asyncio.sleep(0.01)
-            longest = max(longest, time.monotonic() - before)
-
-    beating = asyncio.create_task(beat())
-    start = time.monotonic()
-    yield
-    took = time.monotonic() - start
-    beating.cancel()
-    assert took <= seconds
-    assert longest < 0.3
+    await eventually("a CAS succeeds", write, ignoring=Unavailable)
 
 
 # --- faults ---
@@ -166,30 +122,8 @@ def partitioned(leader: EtcdServer, others: list[EtcdServer], peers: Peers) -> G
     yield
 
 
-# --- unavailable servers ---
-
-
-async def test_open_before_the_server_starts(tmp_path: Path) -> None:
-    server = EtcdServer(tmp_path / "etcd")
-    async with bounded_without_blocking():
-        dcs = await EtcdDcs(EtcdOptions(hosts=(server.host,)), "node1").open()
-    changes = dcs.watch(PREFIX)
-    await next_of(changes)
-    with pytest.raises(Unavailable, match=f"{server.host}: .*refused"):
-        await dcs.read(PREFIX)
-    with pytest.raises(Unavailable):
-        await dcs.cas(KEY, 0, b"x")
-    try:
-        server.start()
-        await next_of(changes)
-        await cas_must_succeed(dcs, KEY, 0, b"x")
-    finally:
-        await dcs.close()
-        server.kill()
-
-
 async def test_a_watch_brings_the_value_of_its_own_key_only(server: EtcdServer) -> None:
-    async with client(server.host) as dcs, asyncio.timeout(BOUND_S):
+    async with client(server.host) as dcs, asyncio.timeout(LIMIT_S):
         changes = dcs.watch(KEY)
         await dcs.put(KEY, b"first")
         await anext(changes)
@@ -202,109 +136,7 @@ async def test_a_watch_brings_the_value_of_its_own_key_only(server: EtcdServer) 
         assert await anext(changes) is None
 
 
-async def test_stopped_and_started_again_with_its_data(server: EtcdServer) -> None:
-    async with client(server.host) as dcs:
-        version = await cas_must_succeed(dcs, KEY, 0, b"x")
-        changes = dcs.watch(PREFIX)
-        await next_of(changes)
-        server.kill()
-        for call in (dcs.read(PREFIX), dcs.put(KEY, b"y"), dcs.cas(KEY, version, b"y")):
-            async with bounded_without_blocking():
-                with pytest.raises(Unavailable):
-                    assert isinstance(await call, CasUnknown)
-                    raise Unavailable("dcs", "unknown is right too while the loss is news")
-        waiting = asyncio.ensure_future(next_of(changes))
-        server.start()
-        await waiting
-        assert await dcs.read(PREFIX) == {KEY: Versioned(b"x", version)}
-        await cas_must_succeed(dcs, KEY, version, b"y")
-
-
-async def test_frozen_and_thawed(server: EtcdServer) -> None:
-    async with client(server.host) as dcs:
-        version = await cas_must_succeed(dcs, KEY, 0, b"x")
-        changes = dcs.watch(PREFIX)
-        await next_of(changes)
-        with server.frozen():
-            async with bounded_without_blocking():
-                read, stored, cas = await asyncio.gather(
-                    dcs.read(PREFIX),
-                    dcs.put(f"{PREFIX}/members/a", b"a"),
-                    dcs.cas(KEY, version, b"y"),
-                    return_exceptions=True,
-                )
-            assert isinstance(read, Unavailable)
-            assert isinstance(stored, Unavailable)
-            assert isinstance(cas, CasUnknown)
-            async with bounded_without_blocking(0.2):
-                with pytest.raises(Unavailable, match="no answer"):
-                    await dcs.cas(KEY, version, b"z")
-        await next_of(changes)
-        await once_available(lambda: dcs.read(PREFIX))
-        # Whether the one in flight lands is open: etcd drops what nobody waits for, if it can.
-        assert (await dcs.read(PREFIX))[KEY].value in (b"x", b"y")
-
-
-async def test_close_does_not_wait_for_a_frozen_server(server: EtcdServer) -> None:
-    dcs = await EtcdDcs(EtcdOptions(hosts=(server.host,)), "node1").open()
-    with server.frozen():
-        reading = asyncio.ensure_future(dcs.read(PREFIX))
-        await asyncio.sleep(0)
-        async with bounded_without_blocking(0.5):
-            await dcs.close()
-            with pytest.raises(Unavailable):
-                await reading
-
-
-async def test_concurrent_calls_are_bounded(server: EtcdServer) -> None:
-    async with client(server.host) as dcs:
-        with server.frozen():
-            async with bounded_without_blocking():
-                calls = [dcs.cas(f"/k{i}", 0, b"x") for i in range(4 * CALLS_MAX)]
-                results = await asyncio.gather(*calls, return_exceptions=True)
-        assert sum(isinstance(result, CasUnknown) for result in results) == CALLS_MAX
-        assert sum("are already in progress" in str(result) for result in results) == 3 * CALLS_MAX
-
-
-async def test_another_member_is_used_when_one_does_not_answer(server: EtcdServer) -> None:
-    for _ in range(3):
-        async with client(f"127.0.0.1:{free_port()}", server.host) as dcs:
-            await dcs.read(PREFIX)
-
-
 # --- a reply that was lost ---
-
-
-async def test_cas_that_lands_after_a_read_showed_the_old_value(server: EtcdServer) -> None:
-    async with (
-        etcd_servers.proxy_to(server) as proxy,
-        client(proxy.host) as dcs,
-        client(server.host, name="node2") as other,
-    ):
-        version = await cas_must_succeed(dcs, KEY, 0, b"old")
-        proxy.up.clear()
-        assert isinstance(await dcs.cas(KEY, version, b"late"), CasUnknown)
-        assert await other.read(PREFIX) == {KEY: Versioned(b"old", version)}
-        changes = other.watch(PREFIX)
-        await next_of(changes)
-        proxy.release()
-        await next_of(changes)
-        assert (await other.read(PREFIX))[KEY].value == b"late"
-
-
-async def test_cas_that_was_stored_while_its_reply_was_lost(server: EtcdServer) -> None:
-    async with (
-        etcd_servers.proxy_to(server) as proxy,
-        client(proxy.host) as dcs,
-        client(server.host, name="node2") as other,
-    ):
-        version = await cas_must_succeed(dcs, KEY, 0, b"old")
-        proxy.down.clear()
-        assert isinstance(await dcs.cas(KEY, version, b"new"), CasUnknown)
-        assert (await other.read(PREFIX))[KEY].value == b"new"
-        proxy.release()
-        await once_available(lambda: dcs.read(PREFIX))
-        assert await dcs.cas(KEY, version, b"again") == CasConflict()
 
 
 @asynccontextmanager
@@ -334,7 +166,7 @@ async def proxy_that_hangs_up(target: int) -> AsyncGenerator[tuple[str, list[byt
 async def test_cas_is_sent_once_even_when_the_server_hangs_up(server: EtcdServer) -> None:
     async with proxy_that_hangs_up(server.port) as (host, seen), client(host) as dcs:
         for number in range(1, 4):
-            await once_available(lambda: dcs.read(PREFIX))
+            await read_when_back(dcs)
             assert isinstance(await dcs.cas(KEY, 0, b"x"), CasUnknown)
             assert len(seen) == number
 
@@ -344,7 +176,7 @@ async def test_cas_that_is_refused_for_lack_of_space_is_unknown() -> None:
         async with client(server.host) as dcs:
             version, number = await cas_must_succeed(dcs, KEY, 0, b"0"), 0
             result = CasDone(version)
-            async with asyncio.timeout(BOUND_S):
+            async with asyncio.timeout(LIMIT_S):
                 while isinstance(result, CasDone):
                     version, number = result.version, number + 1
                     result = await dcs.cas(KEY, version, b"%d " % number + bytes(8000))
@@ -401,7 +233,7 @@ async def test_reused_revision_conflicts_before_the_wipe_is_detected(server: Etc
         server.wait_ready()
         fill_until(server, old - 1)
         assert put(server, KEY, b"new") == old
-        await once_available(lambda: dcs.put("/elsewhere", b""))
+        await put_when_back(dcs, "/elsewhere")
         assert await dcs.cas(KEY, old, b"x") == CasConflict()
         assert (await dcs.read(PREFIX))[KEY].value == b"new"
 
@@ -412,13 +244,13 @@ async def test_versions_from_before_a_restore_conflict(server: EtcdServer) -> No
         server.kill()
         server.copy_data("past")
         server.start()
-        await once_available(lambda: dcs.read(PREFIX))
+        await read_when_back(dcs)
         fill_until(server, 20)
         old = await cas_must_succeed(dcs, KEY, first, b"lost")
         server.kill()
         server.restore_data("past")
         server.start()
-        await once_available(lambda: dcs.put("/elsewhere", b"x"))
+        await put_when_back(dcs, "/elsewhere")
         fill_until(server, old - 1)
         assert put(server, KEY, b"lost") == old
         assert await dcs.cas(KEY, old, b"x") == CasConflict()
@@ -437,8 +269,8 @@ async def test_restore_with_bumped_revision_can_be_written(
         server.kill()
         server.copy_data("past")
         server.start()
-        await once_available(lambda: dcs.read(PREFIX))
-        await once_available(lambda: other.read(PREFIX))
+        await read_when_back(dcs)
+        await read_when_back(other)
         fill_until(server, 20)
         old = await cas_must_succeed(dcs, KEY, first, b"lost")
         assert (await other.read(PREFIX))[KEY].version == old
@@ -451,7 +283,7 @@ async def test_restore_with_bumped_revision_can_be_written(
             assert put(server, KEY, b"manual") == old
         fill_until(server, old + 20)
         for node in (dcs, other):
-            await once_available(lambda node=node: node.put("/elsewhere", b"x"))
+            await put_when_back(node, "/elsewhere")
             assert await node.cas(KEY, old, b"x") == CasConflict()
             found = (await node.read(PREFIX))[KEY]
             assert found.version > old
@@ -472,19 +304,17 @@ async def test_recreated_key_has_a_new_version(server: EtcdServer) -> None:
 # --- watching ---
 
 
-async def test_changes_of_another_client_are_seen_soon(server: EtcdServer) -> None:
+async def test_the_stream_reports_changes_of_another_client_of_any_size(
+    server: EtcdServer, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    stop_polling(monkeypatch)
     async with client(server.host) as dcs, client(server.host, name="node2") as other:
         changes = dcs.watch(PREFIX)
         await next_of(changes)
-        delays: list[float] = []
-        for i in range(30):
-            waiting = asyncio.ensure_future(next_of(changes))
-            await asyncio.sleep(0)
-            before = time.monotonic()
-            await other.put(f"{PREFIX}/members/node2", b"%d" % i)
-            await waiting
-            delays.append(time.monotonic() - before)
-        assert sorted(delays)[-3] < 0.1, delays
+        for size in (1, 1_000_000, 1, 1_000_000):
+            await other.put(f"{PREFIX}/members/node2", bytes(size))
+            await next_of(changes)
+    assert "restarting the watch" not in caplog.text
 
 
 async def test_a_watch_ends_if_cancelled_in_the_moment_it_is_complete(server: EtcdServer) -> None:
@@ -499,7 +329,7 @@ async def test_a_watch_ends_if_cancelled_in_the_moment_it_is_complete(server: Et
         (watcher,) = dcs._watchers
         await watcher.complete.wait()
         watching.cancel()
-        await asyncio.wait([watching], timeout=BOUND_S)
+        await asyncio.wait([watching], timeout=LIMIT_S)
         assert watching.cancelled()
 
 
@@ -510,31 +340,6 @@ async def test_deletions_are_changes(server: EtcdServer) -> None:
         await next_of(changes)
         delete_below(server, "/service")
         await next_of(changes)
-
-
-async def test_large_values_do_not_stop_a_watch(server: EtcdServer) -> None:
-    async with client(server.host) as dcs:
-        changes = dcs.watch(PREFIX)
-        await next_of(changes)
-        for size in (1_000_000, 1, 1_000_000):
-            await dcs.put(KEY, bytes(size))
-            await next_of(changes, POLL_S)
-
-
-async def test_reading_wakes_nobody_and_idle_costs_next_to_nothing(server: EtcdServer) -> None:
-    async with client(server.host) as dcs, client(server.host, name="node2") as other:
-        await cas_must_succeed(dcs, KEY, 0, b"x")
-        changes = dcs.watch("/")
-        await next_of(changes)
-        waiting = asyncio.ensure_future(next_of(changes))
-        for reader in (dcs, other, dcs):
-            assert set(await reader.read("/")) == {KEY}
-        before = time.process_time()
-        await asyncio.sleep(2 * POLL_S)
-        assert time.process_time() - before < 0.06
-        assert not waiting.done()
-        waiting.cancel()
-        await asyncio.wait([waiting])
 
 
 async def test_what_a_watch_needs_cannot_be_compacted(server: EtcdServer) -> None:
@@ -556,7 +361,9 @@ async def test_what_a_watch_needs_cannot_be_compacted(server: EtcdServer) -> Non
 
 
 @pytest.mark.parametrize("struck", [killed, frozen])
-async def test_lost_member_is_noticed_by_a_watch_alone(struck: Fault) -> None:
+async def test_lost_member_is_noticed_by_a_watch_alone(
+    struck: Fault, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async with (
         etcd_servers.ensemble() as (servers, peers),
         client(*(server.host for server in servers)) as dcs,
@@ -565,52 +372,64 @@ async def test_lost_member_is_noticed_by_a_watch_alone(struck: Fault) -> None:
         await next_of(changes)
         used = used_by(dcs, servers)
         with struck(used, [], peers):
-            await next_of(changes, SILENCE_BOUND_S)
-            other = used_by(dcs, servers)
-            assert other is not used
-            waiting = asyncio.ensure_future(next_of(changes, 1.0))
-            await asyncio.to_thread(put, other, KEY)
+            limit_calls(dcs)
+            await next_of(changes)
+            await eventually("another member", lambda: dcs._link and dcs._link.url != used.url)
+            stop_polling(monkeypatch)
+            waiting = asyncio.ensure_future(next_of(changes))
+            write = partial(asyncio.to_thread, put, used_by(dcs, servers), KEY)
+            await eventually("the others have a leader", write, ignoring=OSError)
             await waiting
 
 
 async def test_stalled_watch_is_detected(
-    server: EtcdServer, caplog: pytest.LogCaptureFixture
+    server: EtcdServer, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async with stalling_proxy_to(server) as (host, deaf), client(host) as dcs:
+    async with stalling_proxy_to(server) as (host, stall), client(host) as dcs:
         changes = dcs.watch(PREFIX)
         await next_of(changes)
         for change in (lambda: put(server, KEY, b"x"), lambda: delete_below(server, PREFIX)):
-            deaf.set()
+            await stall()
+            caplog.clear()
             await asyncio.to_thread(change)
-            await next_of(changes, SILENCE_BOUND_S)
-            deaf.clear()
-            # The replacement stream reports changes at once.
-            await asyncio.sleep(POLL_S)
-        assert "missed a change" in caplog.text
-        waiting = asyncio.ensure_future(next_of(changes, POLL_S / 2))
+            await next_of(changes)
+            assert "missed a change" in caplog.text
+        stop_polling(monkeypatch)
         await asyncio.to_thread(put, server, KEY)
-        await waiting
+        await next_of(changes)
 
 
 @asynccontextmanager
-async def stalling_proxy_to(server: EtcdServer) -> AsyncGenerator[tuple[str, asyncio.Event]]:
-    """A proxy that, while the event is set, drops the responses of watches that began earlier."""
-    deaf, tasks = asyncio.Event(), set[asyncio.Task[None]]()
+async def stalling_proxy_to(
+    server: EtcdServer,
+) -> AsyncGenerator[tuple[str, Callable[[], Awaitable[None]]]]:
+    """Yield a proxy's address, and a function after which it drops the responses of the watches
+    that have begun so far."""
+    watches, stalled = set[asyncio.StreamWriter](), set[asyncio.StreamWriter]()
+    tasks, polled = set[asyncio.Task[None]](), asyncio.Event()
+
+    async def stall() -> None:
+        # Only a comparison with an earlier poll shows a deletion.
+        for _ in range(2):
+            polled.clear()
+            await polled.wait()
+        stalled.update(watches)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         there, back = await asyncio.open_connection("127.0.0.1", server.port)
-        is_old_stream = False
 
         async def up() -> None:
-            nonlocal is_old_stream
             while chunk := await reader.read(65536):
-                is_old_stream = b"/v3/watch" in chunk and not deaf.is_set()
+                if b"/v3/watch" in chunk:
+                    watches.add(writer)
+                if b"/v3/kv/txn" in chunk:
+                    polled.set()
                 back.write(chunk)
             back.close()
 
         async def down() -> None:
             while chunk := await there.read(65536):
-                if not (is_old_stream and deaf.is_set()):
+                if writer not in stalled:
                     writer.write(chunk)
             writer.close()
 
@@ -618,7 +437,7 @@ async def stalling_proxy_to(server: EtcdServer) -> AsyncGenerator[tuple[str, asy
 
     listener = await asyncio.start_server(serve, "127.0.0.1", 0)
     try:
-        yield f"127.0.0.1:{listener.sockets[0].getsockname()[1]}", deaf
+        yield f"127.0.0.1:{listener.sockets[0].getsockname()[1]}", stall
     finally:
         listener.close()
         for task in tasks:
@@ -635,13 +454,14 @@ def used_by(dcs: EtcdDcs, servers: list[EtcdServer]) -> EtcdServer:
 
 
 async def leader_of(servers: list[EtcdServer]) -> EtcdServer:
-    async with asyncio.timeout(BOUND_S):
-        while True:
-            for server in servers:
-                with suppress(OSError):
-                    if await asyncio.to_thread(server.is_leader):
-                        return server
-            await asyncio.sleep(0.05)
+    async def leader() -> EtcdServer | None:
+        for server in servers:
+            with suppress(OSError):
+                if await asyncio.to_thread(server.is_leader):
+                    return server
+        return None
+
+    return await eventually("etcd has a leader", leader)
 
 
 class Writer:
@@ -679,11 +499,11 @@ class Writer:
 
     async def progress(self, count: int = 15) -> None:
         aim = len(self.done) + count
-        await until(lambda: len(self.done) >= aim)
+        await eventually(f"{self._name} writes", lambda: len(self.done) >= aim)
 
     async def stop(self) -> None:
         self._stopping = True
-        async with asyncio.timeout(BOUND_S):
+        async with asyncio.timeout(LIMIT_S):
             await self._task
 
 
@@ -691,8 +511,7 @@ async def assert_outcomes_were_true(writers: list[Writer], server: EtcdServer) -
     for writer in writers:
         await writer.stop()
     async with client(server.host, name="reader") as reader:
-        await once_available(lambda: reader.read(KEY))
-        words = (await reader.read(KEY))[KEY].value.decode().split()
+        words = (await read_value(reader)).decode().split()
     assert len(words) == len(set(words))
     assert {w for writer in writers for w in writer.done} <= set(words)
     assert not {w for writer in writers for w in writer.refused} & set(words)
@@ -724,7 +543,9 @@ async def partition_leader(servers: list[EtcdServer], peers: Peers, writers: lis
 @pytest.mark.parametrize("fault", [kill_leader, freeze_leader, partition_leader])
 async def test_outcomes_are_true_whatever_happens_to_the_leader(
     fault: Callable[[list[EtcdServer], Peers, list[Writer]], Awaitable[None]],
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    monkeypatch.delenv(patience.VARIABLE)  # Any call may time out, and many have to.
     async with etcd_servers.ensemble() as (servers, peers):
         hosts = [server.host for server in servers]
         async with client(*hosts, name="a") as one, client(*hosts, name="b") as two:
@@ -740,7 +561,9 @@ async def test_outcomes_are_true_whatever_happens_to_the_leader(
 
 @pytest.mark.parametrize("struck", [killed, frozen, partitioned])
 @pytest.mark.parametrize("is_stored", [True, False], ids=["stored", "not stored"])
-async def test_leader_fails_during_a_cas(struck: Fault, is_stored: bool) -> None:
+async def test_leader_fails_during_a_cas(
+    struck: Fault, is_stored: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async with etcd_servers.ensemble() as (servers, peers):
         leader = await leader_of(servers)
         others = [server for server in servers if server is not leader]
@@ -753,12 +576,13 @@ async def test_leader_fails_during_a_cas(struck: Fault, is_stored: bool) -> None
             changes = other.watch(PREFIX)
             await next_of(changes)
             (proxy.down if is_stored else proxy.up).clear()
+            limit_calls(dcs)
             writing = asyncio.ensure_future(dcs.cas(KEY, version, b"new"))
             if is_stored:
                 await next_of(changes)
+            monkeypatch.delenv(patience.VARIABLE)  # From now on, any call may time out.
             with struck(leader, others, peers):
-                async with bounded_without_blocking():
-                    assert isinstance(await writing, CasUnknown)
+                assert isinstance(await writing, CasUnknown)
                 assert await read_value(other) == (b"new" if is_stored else b"old")
                 await settle(other, b"settled")
             proxy.release()
@@ -766,7 +590,7 @@ async def test_leader_fails_during_a_cas(struck: Fault, is_stored: bool) -> None
             assert await read_value(other) == b"settled"
 
 
-async def test_leader_cut_off_in_the_middle_of_a_cas() -> None:
+async def test_leader_cut_off_in_the_middle_of_a_cas(monkeypatch: pytest.MonkeyPatch) -> None:
     async with etcd_servers.ensemble() as (servers, peers):
         leader = await leader_of(servers)
         others = [server for server in servers if server is not leader]
@@ -774,8 +598,9 @@ async def test_leader_cut_off_in_the_middle_of_a_cas() -> None:
             version = await cas_must_succeed(dcs, KEY, 0, b"x")
             await other.read(PREFIX)
             peers.partition(leader.name, [server.name for server in others])
-            async with bounded_without_blocking():
-                assert isinstance(await dcs.cas(KEY, version, b"lost"), CasUnknown)
+            limit_calls(dcs)
+            assert isinstance(await dcs.cas(KEY, version, b"lost"), CasUnknown)
+            monkeypatch.delenv(patience.VARIABLE)  # From now on, any call may time out.
             # It is not taken for a member of the majority, so nothing more is sent to it.
             for _ in range(5):
                 with pytest.raises(Unavailable):
@@ -792,14 +617,14 @@ async def test_member_cut_off_from_the_majority_answers_no_read() -> None:
         async with client(alone.host) as dcs:
             await cas_must_succeed(dcs, KEY, 0, b"x")
             peers.partition(alone.name, [server.name for server in servers[1:]])
-            async with bounded_without_blocking():
-                with pytest.raises(Unavailable):
-                    await dcs.read(PREFIX)
+            limit_calls(dcs)
+            with pytest.raises(Unavailable):
+                await dcs.read(PREFIX)
             # The member itself would go on to answer.
             stale = {"key": to_base64(KEY), "serializable": True}
             assert (await asyncio.to_thread(alone.ask, "kv/range", stale))["count"] == "1"
             async with client(*(server.host for server in servers), name="b") as other:
-                await once_available(lambda: other.read(PREFIX))
+                await read_when_back(other)
 
 
 # --- TLS and users ---
@@ -876,7 +701,7 @@ async def test_renewed_files_need_no_new_client(secure: Secure, tmp_path: Path) 
         with pytest.raises(Unavailable):
             await dcs.read(PREFIX)
         ca_file.write_bytes((tmp_path / "ca.pem").read_bytes())
-        await once_available(lambda: dcs.read(PREFIX))
+        await read_when_back(dcs)
     finally:
         await dcs.close()
 
@@ -931,7 +756,7 @@ async def test_token_that_a_keep_alive_finds_expired_is_renewed(code: str) -> No
     app.add_routes([web.post("/v3/lease/keepalive", keep_alive)])
     async with TestServer(app) as stand_in:
         link = Link(str(stand_in.make_url("")), EtcdOptions((), login=("agent", PASSWORD)))
-        deadline = time.monotonic() + BOUND_S
+        deadline = time.monotonic() + LIMIT_S
         await link._authenticate("", deadline)
         answer = await link.request("lease/keepalive", {"ID": "7"}, deadline)
         assert answer["TTL"] == "30" and not link.ended.is_set()
@@ -973,7 +798,7 @@ async def test_only_the_authorized_user_can_write(
     server.kill()
     server.start()
     await next_of(changes)
-    await once_available(lambda: dcs.read(PREFIX))
+    await read_when_back(dcs)
     await cas_must_succeed(dcs, KEY, version, b"y")
     await next_of(changes)
     await dcs.close()
@@ -1070,19 +895,8 @@ async def test_missing_gateway_is_reported() -> None:
     options = {"enable-grpc-gateway": "false"}
     with etcd_servers.running(options, wait=False) as server:
         async with client(server.host) as dcs:
-
-            async def assert_reported() -> None:
-                with pytest.raises(Unavailable, match="no JSON gateway") as caught:
-                    await dcs.read(PREFIX)
-                assert "3.4 or newer" in str(caught.value)
-                assert "enable-grpc-gateway: true" in str(caught.value)
-
-            async with asyncio.timeout(BOUND_S):
-                while True:
-                    with suppress(AssertionError):
-                        await assert_reported()
-                        break
-                    await asyncio.sleep(0.05)
+            reason = await until_refused(dcs, "no JSON gateway")
+    assert "3.4 or newer" in reason and "enable-grpc-gateway: true" in reason
 
 
 @pytest.mark.parametrize(

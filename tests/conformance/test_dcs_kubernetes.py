@@ -23,7 +23,7 @@ from pgregent.ports.dcs import CasConflict, CasUnknown
 from tests.api.certificates import Authority
 from tests.conformance import kubernetes_servers
 from tests.conformance.dcs_faults import (
-    PATIENCE_S,
+    limit_calls,
     lose_a_reply_and_delay_a_request,
     read_when_back,
     until_refused,
@@ -32,6 +32,7 @@ from tests.conformance.kubernetes_servers import RBAC, ApiServer, Namespace
 from tests.conformance.test_dcs import KEY, cas_must_succeed, next_of
 from tests.doctor.test_host_and_dcs import findings
 from tests.suites import per_file
+from tests.waiting import LIMIT_S
 
 pytestmark = pytest.mark.needs(*kubernetes_servers.NEEDS)
 
@@ -156,6 +157,8 @@ async def test_no_read_is_answered_from_a_cache(server: ApiServer, connect: Conn
     version = await cas_must_succeed(writer, KEY, 0, b"x")
     await reader.read(KEY)
     with server.etcd.frozen():
+        limit_calls(reader)
+        limit_calls(writer)
         read, written = await asyncio.gather(
             reader.read(KEY), writer.cas(KEY, version, b"y"), return_exceptions=True
         )
@@ -289,7 +292,7 @@ async def test_etcd_is_restored(
         await next_of(changes)
         link = unaware._link
         assert link is not None
-        _, entries = await link.list(time.monotonic() + PATIENCE_S)
+        _, entries = await link.list(time.monotonic() + LIMIT_S)
         known = unaware._versions._known
         known[KEY] = replace(known[KEY], revision=entries[KEY].revision)
         assert await unaware.cas(KEY, lost, b"stale") == CasConflict()

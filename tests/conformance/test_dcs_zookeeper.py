@@ -1,6 +1,7 @@
 """Tests that need a real ZooKeeper: lost replies, dead and frozen servers, data loss, TLS, ACLs.
 
-The scenarios that every DCS must pass run against it in test_dcs.py.
+The scenarios that every DCS must pass run against it in test_dcs.py, and those that
+ZooKeeper and etcd share in test_dcs_outages.py.
 """
 
 import asyncio
@@ -9,8 +10,8 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from collections.abc import AsyncGenerator, Callable, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
 
@@ -19,23 +20,30 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 from kazoo.security import make_acl, make_digest_acl, make_digest_acl_credential
 
-from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, CALLS_MAX, CallLimit
-from pgregent.adapters.dcs.zookeeper import connection
+from pgregent.adapters.dcs import network
 from pgregent.adapters.dcs.zookeeper.connection import Link
 from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs, ZookeeperOptions
 from pgregent.agent.open_dcs import zookeeper_options
 from pgregent.config.sections.zookeeper import Zookeeper
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Versioned
-from tests.conformance import pg, zookeeper_servers
+from tests import patience
+from tests.conformance import zookeeper_servers
+from tests.conformance.dcs_faults import (
+    limit_calls,
+    put_when_back,
+    read_when_back,
+    until_stored,
+)
+from tests.conformance.test_dcs import cas_must_succeed, next_of
 from tests.conformance.zookeeper_servers import ZookeeperServer, operator
+from tests.ports import free_port
+from tests.waiting import LIMIT_S, eventually, until
 
 pytestmark = pytest.mark.needs("zookeeper")
 
 PREFIX = "/service/demo/pgregent"
 KEY = f"{PREFIX}/register"
-BOUND_S = 15.0
-CALL_BOUND_S = CALL_TIMEOUT_S + 0.3
 PASSWORD = "s3cret-w0rd"
 Secure = tuple[ZookeeperServer, Callable[..., ZookeeperOptions]]
 REFUSALS = ("sessionRequireClientSASLAuth", "allowSaslFailedClients")
@@ -65,162 +73,7 @@ async def client(
         await dcs.close()
 
 
-async def next_of(changes: AsyncIterator[None]) -> None:
-    async with asyncio.timeout(BOUND_S):
-        await anext(changes)
-
-
-async def cas_must_succeed(dcs: ZookeeperDcs, key: str, expected_version: int, value: bytes) -> int:
-    result = await dcs.cas(key, expected_version, value)
-    assert isinstance(result, CasDone), result
-    return result.version
-
-
-async def once_available(read: Callable[[], Awaitable[object]]) -> None:
-    async with asyncio.timeout(BOUND_S):
-        while True:
-            with suppress(Unavailable):
-                await read()
-                return
-            await asyncio.sleep(0.02)
-
-
-async def until(condition: Callable[[], bool], timeout_s: float = 25.0) -> None:
-    async with asyncio.timeout(timeout_s):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
-
-
-@asynccontextmanager
-async def bounded_without_blocking(seconds: float = CALL_BOUND_S) -> AsyncGenerator[None]:
-    """Assert that the block ends in time and does not block the event loop."""
-    longest = 0.0
-
-    async def beat() -> None:
-        nonlocal longest
-        while True:
-            before = time.monotonic()
-            await asyncio.sleep(0.01)
-            longest = max(longest, time.monotonic() - before)
-
-    beating = asyncio.create_task(beat())
-    start = time.monotonic()
-    yield
-    took = time.monotonic() - start
-    beating.cancel()
-    assert took <= seconds
-    assert longest < 0.3
-
-
-# --- unavailable servers ---
-
-
-async def test_open_before_the_server_starts(tmp_path: Path) -> None:
-    server = ZookeeperServer(tmp_path / "zookeeper", {})
-    async with bounded_without_blocking():
-        dcs = await ZookeeperDcs(ZookeeperOptions(hosts=(server.host,)), "node1").open()
-    changes = dcs.watch(PREFIX)
-    await next_of(changes)
-    with pytest.raises(Unavailable, match=f"{server.host}: .*refused"):
-        await dcs.read(PREFIX)
-    with pytest.raises(Unavailable):
-        await dcs.cas(KEY, 0, b"x")
-    try:
-        server.start()
-        await next_of(changes)
-        await cas_must_succeed(dcs, KEY, 0, b"x")
-    finally:
-        await dcs.close()
-        server.kill()
-
-
-async def test_stopped_and_started_again_with_its_data(server: ZookeeperServer) -> None:
-    async with client(server.host) as dcs:
-        version = await cas_must_succeed(dcs, KEY, 0, b"x")
-        changes = dcs.watch(PREFIX)
-        await next_of(changes)
-        server.kill()
-        for call in (dcs.read(PREFIX), dcs.put(KEY, b"y"), dcs.cas(KEY, version, b"y")):
-            async with bounded_without_blocking():
-                with pytest.raises(Unavailable):
-                    assert isinstance(await call, CasUnknown)
-                    raise Unavailable("dcs", "unknown is right too while the loss is news")
-        waiting = asyncio.ensure_future(next_of(changes))
-        server.start()
-        await waiting
-        assert await dcs.cas(KEY, version, b"y") == CasConflict()
-        assert await dcs.read(PREFIX) == {KEY: Versioned(b"x", version)}
-        await cas_must_succeed(dcs, KEY, version, b"y")
-
-
-async def test_frozen_and_thawed(server: ZookeeperServer) -> None:
-    async with client(server.host) as dcs:
-        version = await cas_must_succeed(dcs, KEY, 0, b"x")
-        changes = dcs.watch(PREFIX)
-        await next_of(changes)
-        with server.frozen():
-            async with bounded_without_blocking():
-                read, put, cas = await asyncio.gather(
-                    dcs.read(PREFIX),
-                    dcs.put(f"{PREFIX}/members/a", b"a"),
-                    dcs.cas(KEY, version, b"y"),
-                    return_exceptions=True,
-                )
-            assert isinstance(read, Unavailable)
-            assert isinstance(put, Unavailable)
-            assert isinstance(cas, CasUnknown)
-            async with bounded_without_blocking(0.2):
-                with pytest.raises(Unavailable, match="no answer"):
-                    await dcs.cas(KEY, version, b"z")
-        await next_of(changes)
-        await once_available(lambda: dcs.read(PREFIX))
-        # The one in flight may land: the server can also see the closed connection first. The one
-        # that was refused was never sent.
-        assert (await dcs.read(PREFIX))[KEY].value in (b"x", b"y")
-
-
-async def test_close_does_not_wait_for_a_frozen_server(server: ZookeeperServer) -> None:
-    dcs = await ZookeeperDcs(ZookeeperOptions(hosts=(server.host,)), "node1").open()
-    with server.frozen():
-        async with bounded_without_blocking():
-            await dcs.close()
-
-
-async def test_concurrent_calls_are_bounded(server: ZookeeperServer) -> None:
-    async with client(server.host) as dcs:
-        with server.frozen():
-            async with bounded_without_blocking():
-                calls = [dcs.cas(f"/k{i}", 0, b"x") for i in range(4 * CALLS_MAX)]
-                results = await asyncio.gather(*calls, return_exceptions=True)
-        assert sum(isinstance(result, CasUnknown) for result in results) == CALLS_MAX
-        assert sum("are already in progress" in str(result) for result in results) == 3 * CALLS_MAX
-
-
-async def test_another_server_is_used_when_one_does_not_answer(server: ZookeeperServer) -> None:
-    nobody = f"127.0.0.1:{zookeeper_servers.free_port()}"
-    for _ in range(3):
-        async with client(nobody, server.host) as dcs:
-            await dcs.read(PREFIX)
-
-
 # --- a reply that was lost ---
-
-
-async def test_cas_that_lands_after_a_read_showed_the_old_value(server: ZookeeperServer) -> None:
-    async with (
-        zookeeper_servers.proxy_to(server) as proxy,
-        client(proxy.host) as dcs,
-        client(server.host, name="node2") as other,
-    ):
-        version = await cas_must_succeed(dcs, KEY, 0, b"old")
-        proxy.up.clear()
-        assert isinstance(await dcs.cas(KEY, version, b"late"), CasUnknown)
-        assert await other.read(PREFIX) == {KEY: Versioned(b"old", version)}
-        changes = other.watch(PREFIX)
-        await next_of(changes)
-        proxy.release()
-        await next_of(changes)
-        assert (await other.read(PREFIX))[KEY].value == b"late"
 
 
 async def test_late_cas_is_settled_by_a_later_successful_one(server: ZookeeperServer) -> None:
@@ -231,28 +84,14 @@ async def test_late_cas_is_settled_by_a_later_successful_one(server: ZookeeperSe
     ):
         version = await cas_must_succeed(dcs, KEY, 0, b"old")
         proxy.up.clear()
+        limit_calls(dcs)
         assert isinstance(await dcs.cas(KEY, version, b"late"), CasUnknown)
         await other.read(PREFIX)
         newer = await cas_must_succeed(other, KEY, version, b"mine")
         proxy.release()
-        await once_available(lambda: dcs.read(PREFIX))
+        await read_when_back(dcs)
         # What lands comes before what is read on a later connection through the same proxy.
         assert await dcs.read(PREFIX) == {KEY: Versioned(b"mine", newer)}
-
-
-async def test_cas_that_was_stored_while_its_reply_was_lost(server: ZookeeperServer) -> None:
-    async with (
-        zookeeper_servers.proxy_to(server) as proxy,
-        client(proxy.host) as dcs,
-        client(server.host, name="node2") as other,
-    ):
-        version = await cas_must_succeed(dcs, KEY, 0, b"old")
-        proxy.down.clear()
-        assert isinstance(await dcs.cas(KEY, version, b"new"), CasUnknown)
-        assert (await other.read(PREFIX))[KEY].value == b"new"
-        proxy.release()
-        await once_available(lambda: dcs.read(PREFIX))
-        assert await dcs.cas(KEY, version, b"again") == CasConflict()
 
 
 async def test_lost_creation_under_a_new_parent_is_unknown(server: ZookeeperServer) -> None:
@@ -263,8 +102,9 @@ async def test_lost_creation_under_a_new_parent_is_unknown(server: ZookeeperServ
     ):
         await cas_must_succeed(dcs, KEY, 0, b"x")
         proxy.down.clear()
+        limit_calls(dcs)
         assert isinstance(await dcs.cas(f"{PREFIX}/second", 0, b"y"), CasUnknown)
-        assert (await other.read(PREFIX))[f"{PREFIX}/second"].value == b"y"
+        await until_stored(other, f"{PREFIX}/second", b"y")
 
 
 async def test_nothing_is_sent_on_a_later_connection(server: ZookeeperServer) -> None:
@@ -285,7 +125,7 @@ async def test_nothing_is_sent_on_a_later_connection(server: ZookeeperServer) ->
     assert not link.ended.is_set()
     late = link.send(lambda c: c.create_async("/late", b""))
     time.sleep(0.2)  # noqa: ASYNC251
-    async with asyncio.timeout(BOUND_S):
+    async with asyncio.timeout(LIMIT_S):
         await link.ended.wait()
         await late
     assert isinstance(late.result(), KazooException)
@@ -343,16 +183,16 @@ async def test_versions_from_before_a_restore_conflict(server: ZookeeperServer) 
         server.kill()
         server.copy_data("past")
         server.start()
-        await once_available(lambda: dcs.read(PREFIX))
+        await read_when_back(dcs)
         with operator(server.host) as shell:
             fill(shell, 50)
         old = await cas_must_succeed(dcs, KEY, first, b"lost")
         server.kill()
         server.restore_data("past")
         server.start()
-        await once_available(lambda: other.read(PREFIX))
+        await read_when_back(other)
         # Connected, but without having read the key.
-        await once_available(lambda: dcs.put("/elsewhere", b"x"))
+        await put_when_back(dcs, "/elsewhere")
         with operator(server.host) as shell:
             fill_until(shell, old - 1)
             # The same data version and transaction id as those of what was lost.
@@ -389,25 +229,6 @@ async def test_manually_created_key_can_be_written(server: ZookeeperServer) -> N
 # --- watching ---
 
 
-async def test_changes_of_another_client_are_seen_soon(server: ZookeeperServer) -> None:
-    async with client(server.host) as dcs, client(server.host, name="node2") as other:
-        member = f"{PREFIX}/members/node2"
-        await cas_must_succeed(other, KEY, 0, b"x")
-        await other.put(member, b"0")
-        changes = dcs.watch(PREFIX)
-        await next_of(changes)
-        delays: list[float] = []
-        for i in range(30):
-            waiting = asyncio.ensure_future(next_of(changes))
-            await asyncio.sleep(0)
-            before = time.monotonic()
-            await other.put(member, b"%d" % i)
-            await waiting
-            delays.append(time.monotonic() - before)
-        # A polling client would take up to a second.
-        assert sorted(delays)[-3] < 0.5, delays
-
-
 async def test_deleted_and_made_again_under_a_watch(server: ZookeeperServer) -> None:
     shown: list[bytes | None] = []
 
@@ -422,27 +243,11 @@ async def test_deleted_and_made_again_under_a_watch(server: ZookeeperServer) -> 
             for j in range(3):
                 value = b"%d-%d" % (i, j)
                 await other.put(KEY, value)
-                await until(lambda value=value: shown[-1:] == [value], 5.0)
+                await eventually("the value", lambda value=value: shown[-1:] == [value])
             with operator(server.host) as shell:
                 shell.delete("/service", recursive=True)
-            await until(lambda: shown[-1:] == [None], 5.0)
+            await eventually("the deletion", lambda: shown[-1:] == [None])
         following.cancel()
-
-
-async def test_reading_wakes_nobody_and_idle_costs_next_to_nothing(server: ZookeeperServer) -> None:
-    async with client(server.host) as dcs, client(server.host, name="node2") as other:
-        await cas_must_succeed(dcs, KEY, 0, b"x")
-        changes = dcs.watch("/")
-        await next_of(changes)
-        waiting = asyncio.ensure_future(next_of(changes))
-        for reader in (dcs, other, dcs):
-            assert set(await reader.read("/")) == {KEY}
-        before = time.process_time()
-        await asyncio.sleep(1.0)
-        assert time.process_time() - before < 0.02
-        assert not waiting.done()
-        waiting.cancel()
-        await asyncio.wait([waiting])
 
 
 # --- an ensemble ---
@@ -467,14 +272,14 @@ async def append(dcs: ZookeeperDcs, name: str, done: list[str], unknown: list[st
 
 
 def leader_of(servers: list[ZookeeperServer]) -> ZookeeperServer:
-    return next(server for server in servers if server.mode() == "leader")
+    return until("a leader", lambda: next((s for s in servers if s.mode() == "leader"), None))
 
 
 async def connected_to(
     server: ZookeeperServer, hosts: list[str], name: str, caplog: pytest.LogCaptureFixture
 ) -> ZookeeperDcs:
     """A client of the whole ensemble that happens to use this server at first."""
-    async with asyncio.timeout(BOUND_S):
+    async with asyncio.timeout(LIMIT_S):
         while True:
             dcs = await ZookeeperDcs(ZookeeperOptions(hosts=tuple(hosts)), name).open()
             if caplog.records[-1].getMessage() == f"{name}: connected to ZooKeeper {server.host}":
@@ -491,7 +296,7 @@ async def test_leader_killed_and_frozen_in_a_stream_of_writes(
 
     async def progress() -> None:
         aims = {name: len(words) + 15 for name, words in done.items()}
-        await until(lambda: all(len(words) >= aims[name] for name, words in done.items()))
+        await eventually("all write", lambda: all(len(done[name]) >= aims[name] for name in aims))
 
     with zookeeper_servers.ensemble() as servers:
         hosts = [server.host for server in servers]
@@ -517,12 +322,12 @@ async def test_leader_killed_and_frozen_in_a_stream_of_writes(
             dcs = await start("c", frozen)
             await progress()
             with frozen.frozen():
+                limit_calls(dcs)
                 assert isinstance(await dcs.cas(f"{PREFIX}/other", 0, b"x"), CasUnknown)
                 await progress()
             await progress()
         async with client(*hosts, name="reader") as reader:
-            await once_available(lambda: reader.read(KEY))
-            words = (await reader.read(KEY))[KEY].value.decode().split()
+            words = (await read_when_back(reader))[KEY].value.decode().split()
     assert len(words) == len(set(words))
     acknowledged = {word for of_one in done.values() for word in of_one}
     assert acknowledged <= set(words)
@@ -541,9 +346,9 @@ async def test_server_cut_off_from_the_majority_answers_no_read(prefix: str) -> 
             with operator(leader.host) as shell, others[0].frozen(), others[1].frozen():
                 # The server itself would go on to answer.
                 assert shell.get(KEY)[0] == b"x"
-                async with bounded_without_blocking():
-                    with pytest.raises(Unavailable):
-                        await dcs.read(prefix)
+                limit_calls(dcs)
+                with pytest.raises(Unavailable):
+                    await dcs.read(prefix)
 
 
 # --- TLS and permissions ---
@@ -569,9 +374,7 @@ def certify(folder: Path, name: str, extension: str) -> None:
 def secure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Secure]:
     """A server with TLS. Its clients get long timeouts: on a busy machine, a new JVM needs seconds
     for its first handshakes and encrypted requests."""
-    monkeypatch.setattr(CallLimit, "seconds", BOUND_S)
-    monkeypatch.setattr(connection, "CONNECT_TIMEOUT_S", BOUND_S)
-    monkeypatch.setattr(connection, "IO_TIMEOUT_S", BOUND_S)
+    monkeypatch.setenv(patience.VARIABLE, "15")
     ca = "req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -days 2 -subj /CN=test-ca"
     openssl(tmp_path, *ca.split())
     certify(tmp_path, "zookeeper", "subjectAltName = IP:127.0.0.1")
@@ -579,7 +382,7 @@ def secure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Secure]:
     export = "pkcs12 -export -in zookeeper.pem -inkey zookeeper.key -passin file:password"
     (tmp_path / "store-password").write_text(PASSWORD)
     openssl(tmp_path, *export.split(), "-passout", "file:store-password", "-out", "zookeeper.p12")
-    port = zookeeper_servers.free_port()
+    port = free_port()
     config = {
         "secureClientPort": port,
         "secureClientPortAddress": "127.0.0.1",
@@ -609,7 +412,7 @@ async def wait_for_failure(dcs: ZookeeperDcs, reason: str) -> None:
             await dcs.read(PREFIX)
         return reason in failed.value.reason
 
-    await pg.eventually(reason, fails_for_reason, timeout=40.0)
+    await eventually(reason, fails_for_reason)
 
 
 @pytest.mark.needs("openssl")
@@ -622,7 +425,7 @@ async def test_tls(secure: Secure, tmp_path: Path) -> None:
     dcs = await ZookeeperDcs(options, "node1").open()
     await wait_for_failure(dcs, "CERTIFICATE_VERIFY_FAILED")
     ca_file.write_bytes((tmp_path / "ca.pem").read_bytes())
-    await once_available(lambda: dcs.read(PREFIX))
+    await read_when_back(dcs)
     await cas_must_succeed(dcs, KEY, 0, bytes(200_000))
     changes = dcs.watch(PREFIX)
     await next_of(changes)
@@ -645,12 +448,14 @@ async def test_tls_refuses_another_host_name(
     await wait_for_failure(dcs, "CERTIFICATE_VERIFY_FAILED")
     await dcs.close()
     dcs = await ZookeeperDcs(named(verify=False), "node1").open()
-    await once_available(lambda: dcs.read(PREFIX))
-    assert await dcs.read(PREFIX) == {}
+    assert await read_when_back(dcs) == {}
     await dcs.close()
 
 
-async def test_a_handshake_that_times_out_is_reported(server: ZookeeperServer) -> None:
+async def test_a_handshake_that_times_out_is_reported(
+    server: ZookeeperServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(network, "IO_TIMEOUT_S", 0.1)
     with server.frozen():
         async with client(server.host, use_ssl=True, verify=False) as dcs:
             await wait_for_failure(dcs, "timed out")
@@ -683,7 +488,7 @@ async def test_nobody_writes_without_the_credentials(
     version = await cas_must_succeed(dcs, KEY, version, b"z")
     server.kill()
     server.start()
-    await once_available(lambda: dcs.read(PREFIX))
+    await read_when_back(dcs)
     await cas_must_succeed(dcs, KEY, version, b"again")
     await dcs.close()
     assert PASSWORD not in repr(options)
@@ -746,7 +551,7 @@ async def test_session_is_known_after_its_end(server: ZookeeperServer) -> None:
         assert link is not None
         session = link.session
         link.end("test")
-        await until(lambda: link._client.client_id is None)
+        await eventually("the session ends", lambda: link._client.client_id is None)
         assert link.session == session != 0
 
 
@@ -788,7 +593,7 @@ async def test_only_the_sasl_user_can_write(
         version = await cas_must_succeed(dcs, KEY, version, b"y")
         server.kill()
         server.start()
-        await once_available(lambda: dcs.read(PREFIX))
+        await read_when_back(dcs)
         await cas_must_succeed(dcs, KEY, version, b"again")
         await dcs.close()
     assert SASL_PASSWORD not in repr(options)
@@ -816,7 +621,7 @@ async def test_sasl_password_that_is_wrong_and_then_right(
             server.kill()
             server.start()
         for dcs in found:
-            await once_available(partial(dcs.read, PREFIX))
+            await read_when_back(dcs)
     assert PASSWORD not in caplog.text
 
 

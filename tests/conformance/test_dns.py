@@ -20,16 +20,18 @@ from pgregent.adapters.entry.sockets import dial
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor.probe import probe
+from pgregent.api import client
 from pgregent.api.access import _is_among
-from pgregent.api.client import TIMEOUT_S, fetch_statuses
+from pgregent.api.client import fetch_statuses
 from pgregent.api.forward import SignedClient
 from pgregent.api.signed.wal import fetch_wal
 from pgregent.core.errors import Unavailable
+from pgregent.ports.time_limits import time_limit
 from tests.api.members import node, primary, served
+from tests.waiting import LIMIT_S, eventually
 
 KEY = b"k" * 32
 USER = sql.Credentials("postgres", "")
-BOUND_S = 20.0
 
 
 class NameService:
@@ -120,7 +122,7 @@ async def connect(kind: str, host: str, to: Listener) -> None:
         case "sql":
             await sql.connect(sql.Server(host, to.port), USER, timeout=2.0)
         case _:
-            (await dial((host, to.port), BOUND_S)).close()
+            (await dial((host, to.port), LIMIT_S)).close()
 
 
 @pytest.mark.parametrize(
@@ -131,7 +133,7 @@ async def test_a_known_host_is_reached_while_look_ups_hang(
 ) -> None:
     await adapters_dns.resolve_first([dns.host])
     dns.answering.clear()
-    async with asyncio.timeout(BOUND_S):
+    async with asyncio.timeout(LIMIT_S):
         # On a busy machine an attempt may exceed its own time limit.
         while not listener.reached.is_set():
             with suppress(Unavailable):
@@ -140,17 +142,18 @@ async def test_a_known_host_is_reached_while_look_ups_hang(
 
 
 async def test_the_first_look_up_is_outside_the_time_limit(
-    dns: NameService, listener: Listener
+    dns: NameService, listener: Listener, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    dns.delay_s = TIMEOUT_S + 0.2
+    monkeypatch.setattr(client, "TIMEOUT_S", 0.4)
+    dns.delay_s = time_limit(client.TIMEOUT_S) + 0.2
     await fetch_statuses({"b": (dns.host, listener.port)})
-    async with asyncio.timeout(BOUND_S):
+    async with asyncio.timeout(LIMIT_S):
         await listener.reached.wait()
 
 
 async def test_a_look_up_continues_after_its_callers_time_out(dns: NameService) -> None:
     dns.answering.clear()
-    patient = asyncio.create_task(adapters_dns.addresses(dns.host, first_s=BOUND_S))
+    patient = asyncio.create_task(adapters_dns.addresses(dns.host, first_s=LIMIT_S))
     for _ in range(50):
         with pytest.raises(OSError, match="has not answered"):
             await adapters_dns.addresses(dns.host, first_s=0.01)
@@ -160,7 +163,7 @@ async def test_a_look_up_continues_after_its_callers_time_out(dns: NameService) 
 
 async def test_changes_of_a_name(dns: NameService, monkeypatch: pytest.MonkeyPatch) -> None:
     """A deleted name still resolves for outgoing connections, but no longer grants access."""
-    monkeypatch.setattr(adapters_dns, "REFRESH_WAIT_S", BOUND_S)
+    monkeypatch.setattr(adapters_dns, "REFRESH_WAIT_S", LIMIT_S)
     for dns.address, dns.error, found, allowed in (
         ("127.0.0.2", 0, "127.0.0.2", True),
         ("127.0.0.3", 0, "127.0.0.3", True),
@@ -176,10 +179,9 @@ async def test_changes_of_a_name(dns: NameService, monkeypatch: pytest.MonkeyPat
 async def test_closing_a_session_cancels_no_request(dns: NameService) -> None:
     dns.answering.clear()
     async with served(node(primary())) as port:
-        session = http.session(None, BOUND_S)
+        session = http.session(None, LIMIT_S)
         asking = [asyncio.ensure_future(session.get(f"http://{dns.host}:{port}")) for _ in "ab"]
-        while not dns.asked:  # noqa: ASYNC110 (another thread sets it)
-            await asyncio.sleep(0.001)
+        await eventually("the look-up begins", lambda: dns.asked)
         await session.close()
         dns.answering.set()
         await asyncio.wait(asking)
@@ -195,5 +197,5 @@ async def test_a_cancellation_within_aiohttp_is_an_error_of_the_link(
     monkeypatch.setattr(adapters_dns, "addresses", cancelled)
     link = EtcdLink("http://localhost:1", EtcdOptions(()))
     with pytest.raises(OutcomeUnknown, match="closed"):
-        await link.request("kv/range", {}, asyncio.get_running_loop().time() + BOUND_S)
+        await link.request("kv/range", {}, asyncio.get_running_loop().time() + LIMIT_S)
     await link.close()

@@ -1,7 +1,6 @@
 """Patroni's keys on real ZooKeeper, etcd and Consul: ownership, replacement and expiry."""
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any
@@ -17,20 +16,20 @@ from pgregent.ports.patroni_keys import PatroniKeys, Precondition, StoredKey
 from tests.conformance import consul_servers, etcd_servers
 from tests.conformance.test_dcs import STORES
 from tests.suites.stores import each_store
+from tests.waiting import eventually
 
 Store = ConsulDcs | EtcdDcs | ZookeeperDcs
 Connect = Callable[[], Awaitable[Store]]
 LEADER = "/service/demo/leader"
 REGISTER = "/service/demo/pgregent/register"
-TTL_S = 2
-GONE_S = 15.0
+TTL_S, SHORT_TTL_S = 600, 2
 
 
 @pytest.fixture(params=each_store(["consul", "etcd", "zookeeper"]))
 async def connect(
     request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[Connect]:
-    monkeypatch.setattr("pgregent.adapters.dcs.consul.patroni_keys.MIN_TTL_S", TTL_S)
+    monkeypatch.setattr("pgregent.adapters.dcs.consul.patroni_keys.MIN_TTL_S", SHORT_TTL_S)
     clients: list[Any] = []
     async with STORES[request.param](tmp_path) as connect_one:
 
@@ -60,13 +59,6 @@ async def put(keys: PatroniKeys, key: str, value: bytes, *, ephemeral: bool = Fa
         assert await keys.put(key, value, found, ephemeral=ephemeral)
 
 
-async def until_gone(keys: PatroniKeys, key: str = LEADER) -> None:
-    deadline = time.monotonic() + GONE_S
-    while await read_key(keys, key) is not None:
-        assert time.monotonic() < deadline, f"{key} is still there after {GONE_S:g} s"
-        await asyncio.sleep(0.1)
-
-
 async def test_a_plain_key_is_replaced_by_its_version(connect: Connect) -> None:
     dcs = await connect()
     keys, key = dcs.patroni_keys(TTL_S), "/service/demo/sync"
@@ -85,18 +77,23 @@ async def test_a_plain_key_is_replaced_by_its_version(connect: Connect) -> None:
     assert not await keys.put(key, b"three", new), "it was removed"
 
 
+@pytest.mark.timing
 async def test_ephemeral_keys_expire_with_their_agent(connect: Connect) -> None:
-    dcs, other = await connect(), (await connect()).patroni_keys(TTL_S)
-    keys = dcs.patroni_keys(TTL_S)
+    dcs, other = await connect(), (await connect()).patroni_keys(SHORT_TTL_S)
+    keys = dcs.patroni_keys(SHORT_TTL_S)
     await put(keys, LEADER, b"n1", ephemeral=True)
     await put(keys, "/service/demo/history", b"[]")
     # Longer than it would be there if nobody kept it alive.
-    for _ in range(4 * TTL_S):
+    for _ in range(4 * SHORT_TTL_S):
         assert (await read_existing(keys)).held
         await asyncio.sleep(0.5)
     assert not (await read_existing(other)).held
     await dcs.close()
-    await until_gone(other)
+
+    async def is_gone() -> bool:
+        return await read_key(other) is None
+
+    await eventually("the key expires", is_gone)
     assert (await read_existing(other, "/service/demo/history")).value == b"[]"
 
 
@@ -149,10 +146,7 @@ async def test_held_again_after_the_session_was_lost(connect: Connect) -> None:
         link = dcs._link  # pyright: ignore
         assert link is not None
         link.end("cut by the test")
-        deadline = time.monotonic() + GONE_S
-        while dcs._link is link or dcs._link is None:  # pyright: ignore
-            assert time.monotonic() < deadline
-            await asyncio.sleep(0.01)
+        await eventually("a new session", lambda: dcs._link not in (link, None))  # pyright: ignore
         assert not (await read_existing(keys)).held, "the lost session's"
     await put(keys, LEADER, b"n1", ephemeral=True)
     assert (await read_existing(keys)).held

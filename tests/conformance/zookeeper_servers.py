@@ -1,23 +1,19 @@
 """Throw-away ZooKeeper servers: real ones, each in a folder of its own, stopped by process id."""
 
 import asyncio
-import ctypes
-import os
-import shutil
-import signal
 import socket
-import subprocess
 import tempfile
-import time
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 
 from kazoo.client import KazooClient
 
+from tests.conformance.server_process import ServerProcess
 from tests.places import fast_parent
 from tests.ports import free_port
 from tests.suites import per_file
+from tests.waiting import LIMIT_S
 
 JARS = Path("/usr/share/java")
 JAR = JARS / "zookeeper.jar"
@@ -28,23 +24,17 @@ JAVA_OPTIONS = (
     "-XX:TieredStopAtLevel=1",
     "-Dzookeeper.admin.enableServer=false",
 )
-START_S = 30.0
-PR_SET_PDEATHSIG = 1
-_libc = ctypes.CDLL(None)
 
 
-class ZookeeperServer:
+class ZookeeperServer(ServerProcess):
     """One server process and its folder; `config` are further lines of its configuration file."""
 
     def __init__(
         self, folder: Path, config: Mapping[str, object], java: tuple[str, ...] = (), myid: int = 0
     ) -> None:
-        self.folder = folder
         self.port = free_port()
         self.host = f"127.0.0.1:{self.port}"
-        self._java = java
         self._myid = myid
-        self._process: subprocess.Popen[bytes] | None = None
         folder.mkdir()
         lines = {
             "tickTime": 2000,
@@ -56,24 +46,16 @@ class ZookeeperServer:
             **config,
         }
         (folder / "zoo.cfg").write_text("".join(f"{k}={v}\n" for k, v in lines.items()))
+        # The jar names only some of what TLS needs.
+        class_path = f"{JAR}:{JARS}/netty-codec.jar:{JARS}/netty-resolver.jar"
+        super().__init__(folder, ["java", *JAVA_OPTIONS, *java, "-cp", class_path, MAIN, "zoo.cfg"])
 
     def start(self) -> None:
         data = self.folder / "data"
         data.mkdir(exist_ok=True)
         if self._myid:
             (data / "myid").write_text(f"{self._myid}\n")
-        # The jar names only some of what TLS needs.
-        class_path = f"{JAR}:{JARS}/netty-codec.jar:{JARS}/netty-resolver.jar"
-        with (self.folder / "log").open("ab") as log:
-            self._process = subprocess.Popen(
-                ["java", *JAVA_OPTIONS, *self._java, "-cp", class_path, MAIN, "zoo.cfg"],
-                cwd=self.folder,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                # Not to outlive the tests, however they end; so start it in the main thread.
-                preexec_fn=lambda: _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL),  # noqa: PLW1509
-            )
+        super().start()
 
     def mode(self) -> str | None:
         """standalone, leader or follower; None while it does not serve."""
@@ -87,47 +69,8 @@ class ZookeeperServer:
                     return line.removeprefix("Mode: ")
         return None
 
-    def wait_ready(self) -> None:
-        deadline = time.monotonic() + START_S
-        while self.mode() is None:
-            if self._process is None or self._process.poll() is not None:
-                log = (self.folder / "log").read_text()
-                raise AssertionError(f"ZooKeeper ended: {log[-2000:]}")
-            if time.monotonic() > deadline:
-                raise AssertionError("ZooKeeper does not start")
-            time.sleep(0.02)
-
-    def send(self, number: signal.Signals) -> None:
-        assert self._process is not None
-        self._process.send_signal(number)
-
-    def kill(self, number: signal.Signals = signal.SIGKILL) -> None:
-        if self._process is not None:
-            self.send(number)
-            self._process.wait(START_S)
-            self._process = None
-
-    @contextmanager
-    def frozen(self) -> Iterator[None]:
-        self.send(signal.SIGSTOP)
-        try:
-            # Its threads run on until one of them has been scheduled to take the signal.
-            assert self._process is not None
-            os.waitid(os.P_PID, self._process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
-            yield
-        finally:
-            if self._process is not None:
-                self.send(signal.SIGCONT)
-
-    def wipe(self) -> None:
-        shutil.rmtree(self.folder / "data")
-
-    def copy_data(self, name: str) -> None:
-        shutil.copytree(self.folder / "data", self.folder / name)
-
-    def restore_data(self, name: str) -> None:
-        self.wipe()
-        shutil.copytree(self.folder / name, self.folder / "data")
+    def is_ready(self) -> bool:
+        return self.mode() is not None
 
 
 @contextmanager
@@ -152,7 +95,7 @@ def ensemble(count: int = 3) -> Iterator[list[ZookeeperServer]]:
     ports = {i: (free_port(), free_port()) for i in range(1, count + 1)}
     config: dict[str, object] = {
         f"server.{i}": f"127.0.0.1:{peer}:{election}" for i, (peer, election) in ports.items()
-    } | {"initLimit": 5, "syncLimit": 2, "tickTime": 500, "minSessionTimeout": 4000}
+    } | {"initLimit": 40, "syncLimit": 10, "tickTime": 500, "minSessionTimeout": 4000}
     with tempfile.TemporaryDirectory(prefix="pgregent-zookeeper-", dir=fast_parent()) as folder:
         servers = [ZookeeperServer(Path(folder) / str(i), config, myid=i) for i in ports]
         try:
@@ -201,7 +144,7 @@ def shared() -> ZookeeperServer:
 def operator(host: str) -> Iterator[KazooClient]:
     """A plain client, as an operator's shell would be."""
     client = KazooClient(host)
-    client.start(timeout=START_S)
+    client.start(timeout=LIMIT_S)
     try:
         yield client
     finally:
@@ -255,8 +198,8 @@ class Proxy:
 
 
 @asynccontextmanager
-async def proxy_to(server: ZookeeperServer) -> AsyncGenerator[Proxy]:
-    proxy = Proxy(server.port)
+async def proxy_to(server: ServerProcess, kind: type[Proxy] = Proxy) -> AsyncGenerator[Proxy]:
+    proxy = kind(server.port)
     listener = await asyncio.start_server(proxy.serve, "127.0.0.1", 0)
     proxy.port = listener.sockets[0].getsockname()[1]
     try:

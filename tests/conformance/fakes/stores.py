@@ -1,9 +1,8 @@
 """The DCS operations that scenarios use, on the simulator's DCS and on real ones alike."""
 
-import asyncio
 import sqlite3
 from abc import ABC, abstractmethod
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from enum import Enum
@@ -19,9 +18,10 @@ from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Register
 from pgregent.ports.dcs import CasConflict, CasDone, Dcs
 from tests.conformance import etcd_servers, zookeeper_servers
+from tests.conformance.dcs_faults import limit_calls, read_when_back
 from tests.conformance.etcd_servers import EtcdServer
 from tests.conformance.fakes.memory_dcs import Landing, MemoryDcs, MemoryStore
-from tests.conformance.pg import eventually
+from tests.conformance.test_dcs import next_of
 from tests.conformance.zookeeper_servers import Proxy, ZookeeperServer
 from tests.sim.cluster import Cluster
 from tests.sim.world import Proc, Task, Work
@@ -30,6 +30,7 @@ PREFIX = "/service/demo/pgregent"
 REGISTER = f"{PREFIX}/register"
 MEMBERS = f"{PREFIX}/members/"
 BOUND_S = 15.0
+"""Seconds of virtual time within which the simulator's DCS answers."""
 SETTLES_WITHIN = 60.0
 """Seconds of virtual time after which nothing is under way in the simulator's DCS."""
 
@@ -209,17 +210,12 @@ class RealClient(Client):
 
     async def watch(self) -> Callable[[], Awaitable[None]]:
         changes = self.dcs.watch(PREFIX)
-        await _next(changes)
+        await next_of(changes)
 
         async def changed() -> None:
-            await _next(changes)
+            await next_of(changes)
 
         return changed
-
-
-async def _next(changes: AsyncIterator[None]) -> None:
-    async with asyncio.timeout(BOUND_S):
-        await anext(changes)
 
 
 class RealStore(Store):
@@ -242,12 +238,7 @@ class RealStore(Store):
     async def all_answer(self) -> None:
         """Wait until it answers every client."""
         for client in self.clients:
-
-            async def answers(client: RealClient = client) -> bool:
-                await client.read()
-                return True
-
-            await eventually(f"{self.kind} answers", answers)
+            await read_when_back(client.dcs, PREFIX)
 
 
 class MemoryStores(RealStore):
@@ -335,6 +326,7 @@ class ServerStores(RealStore):
         assert isinstance(client, RealClient)
         proxy = self._proxies[client.name]
         (proxy.down if fate is Fate.NOW else proxy.up).clear()
+        limit_calls(client.dcs)
         self._lost = proxy, fate
 
     async def settle(self) -> None:
