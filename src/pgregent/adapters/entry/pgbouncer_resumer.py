@@ -14,8 +14,10 @@ from contextlib import suppress
 from pathlib import Path
 
 from pgregent.adapters.entry.pgbouncer_pause import ChangesFile, undo
+from pgregent.ports.time_limits import time_limit
 
 FROZEN_AFTER_S = 5.0
+"""Longer than a watcher waits for PgBouncer's console, so the timeout factor applies to both."""
 
 
 class Resumer:
@@ -55,7 +57,7 @@ def _main(socket: Path, file: ChangesFile) -> None:
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     ended = False
     while not ended:
-        if select.select([0], [], [], FROZEN_AFTER_S)[0]:
+        if select.select([0], [], [], time_limit(FROZEN_AFTER_S))[0]:
             if os.read(0, 4096):
                 continue
             ended = True
