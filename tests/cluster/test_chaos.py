@@ -23,7 +23,6 @@ from tests.cluster.chaos.hooked_agent import kind_of_write
 from tests.cluster.chaos.leftovers import NEEDS
 from tests.cluster.chaos.rounds import Round, longest_silence
 from tests.cluster.processes import alive
-from tests.sim.tally import core_hash
 from tests.waiting import LIMIT_S, until
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -37,7 +36,7 @@ _SEED = "1605421229"
 @pytest.mark.timing
 @pytest.mark.timeout(SECONDS + _CLOSING_S + 30)
 def test_random_faults_lose_no_commit_and_heal_in_time() -> None:
-    command = [sys.executable, "-m", "tests.cluster.chaos", "--rounds", "1000", "--no-tally"]
+    command = [sys.executable, "-m", "tests.cluster.chaos", "--rounds", "1000"]
     done = subprocess.run(
         [*command, "--limit", str(SECONDS), "--seed", _SEED],
         cwd=ROOT,
@@ -208,7 +207,7 @@ def test_a_run_that_was_killed_is_cleaned_up_after() -> None:
 @pytest.mark.needs(*NEEDS)
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_an_interrupted_run_leaves_nothing(number: signal.Signals) -> None:
-    command = [sys.executable, "-m", "tests.cluster.chaos", "--rounds", "1", "--no-tally"]
+    command = [sys.executable, "-m", "tests.cluster.chaos", "--rounds", "1"]
     run = subprocess.Popen([*command, "--nodes", "3"], cwd=ROOT, stdout=subprocess.PIPE)
     owned = f"{net.PREFIX}-{run.pid}-"
 
@@ -314,30 +313,12 @@ def test_an_agent_dies_at_its_point_once(tmp_path: Path) -> None:
     assert pass_it() == 0
 
 
-def test_the_tally_counts_the_rounds_of_one_core(tmp_path: Path) -> None:
-    path, page = tmp_path / "proof" / "chaos.json", tmp_path / "page.md"
-    page.write_text("before\n<!-- chaos -->\nold\n<!-- end of chaos -->\nafter\n")
-    core = core_hash()
+def test_the_totals_count_the_worst_entry_point_of_each_round() -> None:
     outages = {"entry": 0.25, "gate": 0.5}
     first = Round(["kill-node"], "bank", "zookeeper", outages=outages, acknowledged=7)
     outages = {"entry": 1.5}
     second = Round(["kill-node", "ring"], "bank", "etcd", outages=outages, violations=["lost"])
-    assert tally.add(first, core, path)
-    assert tally.add(second, core, path)
-    assert not tally.add(second, "another", path)
-    # As in rounds from before there was a choice.
-    path.write_text(path.read_text().replace('"dcs": "zookeeper", ', ""))
-    tally.report(page, path)
-    text = page.read_text()
-    assert "2 rounds covered 2 kinds of fault" in text
+    text = tally.summary([first, second])
+    assert "2 rounds, 1 of them failed; etcd, zookeeper; 2 kinds of fault, 7 acknowledged" in text
     assert "median 1.00 s, worst 1.50 s" in text
-    assert "commits: 7. Violations: 1." in text
-    assert "1 rounds had two faults at once; 1 ran on ZooKeeper, 1 on etcd" in text
-    assert "earlier version" not in text
-    assert "old" not in text and text.startswith("before") and text.endswith("after\n")
-    path.write_text(path.read_text().replace(core, "another"))
-    tally.report(page, path)
-    assert "2 rounds" in page.read_text() and "earlier version" in page.read_text()
-    assert tally.read(core, path)["rounds"] == []
-    tally.report(page, tmp_path / "missing.json")
-    assert "No rounds have been recorded" in page.read_text()
+    assert tally.summary([])

@@ -7,8 +7,7 @@ from pathlib import Path
 import click
 
 from pgregent.core.errors import Refused
-from tests.sim.nightly import TALLY, StoredTally
-from tests.sim.nightly import report as write_report
+from tests import checkout
 from tests.sim.pool import cores, play_on_all_cores
 from tests.sim.recording import digests, effects_of
 from tests.sim.schedule import ALL_THEMES, Outcome, play, replay
@@ -22,6 +21,7 @@ SHRINK_SECONDS = 60.0
 """For one of the failures of a run."""
 SHRUNK_AT_MOST = 5
 """Tapes that one run keeps: most of many failures are the same one."""
+INTERRUPTED = 130
 
 theme_option = click.option(
     "--theme",
@@ -80,41 +80,43 @@ def main() -> None:
 def run(
     *, seeds: range, theme: str, jobs: int | None, limit: float | None, keep: Path, cut: bool
 ) -> None:
-    """Play many schedules; exit 1 if one fails, or if something that can strike never did."""
-    tally = Tally()
-    parts = play_on_all_cores(
-        seeds.start, seeds.stop - 1, jobs=jobs or cores(), seconds=limit, theme=theme
-    )
-    for _, part in parts:
-        tally.add(part)
-        for seed, problem in part.failures.items():
-            click.echo(f"seed {seed}: {problem}")
-    failed = _report(tally, with_missing=not theme)
-    if cut:
-        for seed in sorted(tally.failures)[:SHRUNK_AT_MOST]:
-            _shrink(play(seed, theme), keep / f"seed-{seed}.json", SHRINK_SECONDS)
-    sys.exit(failed)
+    """Play many schedules, and end with a line that names the seeds, the commit and the totals.
 
-
-def _report(tally: Tally, *, with_missing: bool) -> bool:
-    """Print the sums; whether something is wrong."""
-    speed = tally.schedules / tally.cpu_s if tally.cpu_s else 0.0
+    Exit 1 if a schedule fails, or if a large batch leaves out a fault. After Ctrl-C, the last line
+    covers the seeds that were played.
+    """
+    tally, code, is_interrupted = Tally(), checkout.describe(), False
+    try:
+        for part in play_on_all_cores(seeds, jobs=jobs or cores(), seconds=limit, theme=theme):
+            tally.add(part)
+            for seed, problem in part.failures.items():
+                click.echo(f"seed {seed}: {problem}")
+    except KeyboardInterrupt:
+        is_interrupted = True
     _table("struck", tally.fault_counts)
     _table("while there was", tally.phase_counts)
-    click.echo(
-        f"{tally.schedules} schedules, {tally.events} events (at least {tally.fewest_events} each),"
-        f" {tally.acked} acknowledged writes, {tally.terms} terms; {speed:.1f} schedules and "
-        f"{tally.events / max(tally.cpu_s, 0.001):,.0f} events per second and core; "
-        f"{len(tally.failures)} bad"
-    )
-    missing = tally.missing() if with_missing else []
+    missing = tally.missing() if tally.schedules >= COVERAGE_MIN_SCHEDULES and not theme else []
     for name in missing:
         click.echo(f"never struck in {tally.schedules} schedules: {name}")
-    if with_missing and tally.schedules < COVERAGE_MIN_SCHEDULES:
-        click.echo(
-            f"(whether everything struck is asked from {COVERAGE_MIN_SCHEDULES} schedules on)"
-        )
-    return bool(tally.failures or missing)
+    try:
+        if cut and not is_interrupted:
+            for seed in sorted(tally.failures)[:SHRUNK_AT_MOST]:
+                _shrink(play(seed, theme), keep / f"seed-{seed}.json", SHRINK_SECONDS)
+    finally:
+        click.echo(_result(seeds[: tally.schedules], theme, code, tally))
+    sys.exit(1 if tally.failures or missing else INTERRUPTED if is_interrupted else 0)
+
+
+def _result(played: range, theme: str, code: str, tally: Tally) -> str:
+    if not played:
+        return "no seed was played"
+    of_theme = f' of the theme "{theme}"' if theme else ""
+    failed = f" (seeds {', '.join(map(str, sorted(tally.failures)))})" if tally.failures else ""
+    return (
+        f"seeds {played[0]}-{played[-1]}{of_theme} on {code}: {tally.schedules:,} schedules, "
+        f"{tally.fault_counts.total():,} faults, {tally.terms:,} terms, {tally.acked:,} "
+        f"acknowledged commits, {tally.cpu_s:,.0f} s of CPU; {len(tally.failures)} failed{failed}"
+    )
 
 
 def _table(title: str, counts: dict[str, int]) -> None:
@@ -204,48 +206,6 @@ def _shrink(outcome: Outcome, path: Path, seconds: float) -> None:
     save(tape, path, problem)
     before, after = len(outcome.tape.strikes or ()), len(tape.strikes or ())
     click.echo(f"{path}: {after} strikes of {before}, settings: {_choices(tape)}: {problem}")
-
-
-@main.command()
-@click.option("--schedules", type=click.IntRange(1), default=300_000, show_default=True)
-@click.option("--limit", type=click.FloatRange(min=0), help="Seconds after which none is begun.")
-@jobs_option
-@click.option("--tally", "path", type=click.Path(dir_okay=False, path_type=Path), default=TALLY)
-@keep_option
-def nightly(
-    *, schedules: int, limit: float | None, jobs: int | None, path: Path, keep: Path
-) -> None:
-    """Play new seeds until the core as it is now has stood so many; Ctrl-C to go on later.
-
-    The sums are kept in docs/proof/simulation.json with a hash of src/pgregent/core; when that has
-    changed they begin anew.
-    """
-    try:
-        proof = StoredTally(path)
-    except Refused as refused:
-        raise click.UsageError(str(refused)) from refused
-    had = len(proof.tally.failures)
-    try:
-        proof.play(schedules, jobs or cores(), lambda p: _progress(p, schedules), limit)
-    except KeyboardInterrupt:
-        click.echo("\nstopped; what was played is kept")
-    click.echo("")
-    failed = _report(proof.tally, with_missing=True)
-    for seed in sorted(proof.tally.failures)[had:][:SHRUNK_AT_MOST]:
-        _shrink(play(seed), keep / f"seed-{seed}.json", SHRINK_SECONDS)
-    sys.exit(failed)
-
-
-@main.command("report")
-def report_command() -> None:
-    """Write the totals for the current core into docs/benchmarks.md."""
-    write_report()
-
-
-def _progress(proof: StoredTally, schedules: int) -> None:
-    tally = proof.tally
-    done = f"core {proof.core}: {tally.schedules} of {schedules} schedules"
-    click.echo(f"\r{done}, {len(tally.failures)} bad, seed {proof.next - 1} ", nl=False)
 
 
 if __name__ == "__main__":

@@ -9,7 +9,6 @@ from collections import deque
 from collections.abc import Generator, Iterator
 from concurrent.futures import Future, ProcessPoolExecutor
 from contextlib import contextmanager
-from itertools import count
 
 from tests.sim.schedule import play
 from tests.sim.tally import Tally
@@ -53,35 +52,26 @@ def _deferred_interrupts() -> Generator[list[int]]:
         signal.signal(signal.SIGINT, before)
 
 
-def _chunks(first: int, last: int | None) -> Iterator[range]:
-    for start in count(first, CHUNK):
-        if last is not None and start > last:
-            return
-        yield range(start, start + CHUNK if last is None else min(start + CHUNK, last + 1))
-
-
 def play_on_all_cores(
-    first: int, last: int | None, *, jobs: int, seconds: float | None, theme: str = ""
-) -> Iterator[tuple[range, Tally]]:
-    """Play the seeds from `first` to `last` (None: on and on) in `jobs` processes, beginning none
-    after `seconds`. Yields what each part came to, in the order of the seeds. Closed, it waits for
-    the parts that are being played."""
+    seeds: range, *, jobs: int, seconds: float | None, theme: str = ""
+) -> Iterator[Tally]:
+    """Play the seeds in `jobs` processes, beginning none after `seconds`. Yields the totals of each
+    part, in the order of the seeds. Closed, it waits for the parts that are being played."""
     until = None if seconds is None else time.monotonic() + seconds
-    chunks = _chunks(first, last)
+    chunks = (seeds[at : at + CHUNK] for at in range(0, len(seeds), CHUNK))
     spawn = multiprocessing.get_context("spawn")
     with _deferred_interrupts() as interrupts, ProcessPoolExecutor(jobs, spawn, _begin) as pool:
-        playing: deque[tuple[range, Future[Tally]]] = deque()
+        playing: deque[Future[Tally]] = deque()
         try:
             while not interrupts:
                 while len(playing) < 2 * jobs and (until is None or time.monotonic() < until):
                     chunk = next(chunks, None)
                     if chunk is None:
                         break
-                    playing.append((chunk, pool.submit(play_all, chunk, theme)))
+                    playing.append(pool.submit(play_all, chunk, theme))
                 if not playing:
                     return
-                chunk, future = playing.popleft()
-                yield chunk, future.result()
+                yield playing.popleft().result()
             raise KeyboardInterrupt
         finally:
             pool.shutdown(cancel_futures=True)

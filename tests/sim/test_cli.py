@@ -1,5 +1,6 @@
 """The pgregent-sim command, as users call it."""
 
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -7,11 +8,23 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from tests.sim import cli, mutants
+from tests import checkout
+from tests.checkout import describe
+from tests.sim import cli
+from tests.sim.chaos import Chaos
 from tests.sim.pool import play_all
-from tests.sim.schedule import play, replay
+from tests.sim.schedule import play
 from tests.sim.tally import COVERAGE_MIN_SCHEDULES, Tally
 from tests.sim.tapefile import load, save
+
+
+@pytest.fixture(autouse=True)
+def _without_other_processes(monkeypatch: pytest.MonkeyPatch) -> None:
+    def in_this_process(seeds: range, *, theme: str, **_: Any) -> Iterator[Tally]:
+        yield play_all(seeds, theme)
+
+    monkeypatch.setattr(cli, "play_on_all_cores", in_this_process)
+    monkeypatch.setattr(checkout, "describe", lambda: "commit abc")
 
 
 def _call(*args: str) -> tuple[int, str]:
@@ -20,44 +33,56 @@ def _call(*args: str) -> tuple[int, str]:
     return found.exit_code, found.output
 
 
-def _in_this_process(
-    first: int, last: int, *, jobs: int, seconds: float | None, theme: str
-) -> Iterator[tuple[range, Tally]]:
-    """So that an injected bug is there too."""
-    seeds = range(first, last + 1)
-    yield seeds, play_all(seeds, theme)
-
-
 @pytest.mark.slow
 def test_a_failure_is_reported_and_shrunk(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    mutants.no_barrier(monkeypatch)
-    monkeypatch.setattr(cli, "play_on_all_cores", _in_this_process)
-    monkeypatch.setattr(cli, "SHRINK_SECONDS", 3.0)
-    seeds = (mutants.NO_BARRIER_SEED, *range(1, 200))
-    outcomes = ((seed, play(seed, "crashes")) for seed in seeds)
-    seed, found = next((s, o) for s, o in outcomes if o.problem.startswith("S"))
-    code, told = _call("run", "--seeds", f"{seed}", "--theme", "crashes", "--keep", str(tmp_path))
-    assert code == 1 and f"seed {seed}: {found.problem}" in told
-    tape, shows = load(tmp_path / f"seed-{seed}.json")
-    assert replay(tape).problem == shows
-    code, told = _call("replay", str(tmp_path / f"seed-{seed}.json"))
+    monkeypatch.setattr(Chaos, "strike", lambda chaos, *_: chaos.cluster.checker.broken("S1: lost"))
+    code, told = _call("run", "--seeds", "3", "--theme", "crashes", "--keep", str(tmp_path))
+    assert code == 1 and "seed 3: S1: lost" in told and told.endswith("; 1 failed (seeds 3)\n")
+    tape, shows = load(tmp_path / "seed-3.json")
+    assert (tape.choices, shows) == ({}, "S1: lost")
+    code, told = _call("replay", str(tmp_path / "seed-3.json"))
     assert code == 1 and shows in told
 
 
-def test_injected_faults_are_counted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cli, "play_on_all_cores", _in_this_process)
-    code, told = _call("run", "--seeds", "1-12", "--theme", "crashes")
-    assert code == 0 and "kill server" in told and "office" in told and "12 schedules" in told
+def test_the_last_line_has_the_seeds_the_commit_and_the_totals() -> None:
+    code, told = _call("run", "--seeds", "2-3", "--theme", "crashes")
+    *counts, last = told.splitlines()
+    assert code == 0 and any(line.endswith(" office") for line in counts)
+    assert last.startswith('seeds 2-3 of the theme "crashes" on commit abc: 2 schedules, ')
+    assert last.endswith("; 0 failed")
 
 
-def test_a_fault_that_never_occurred_fails_the_batch(monkeypatch: pytest.MonkeyPatch) -> None:
-    def played(*args: Any, **options: Any) -> Iterator[tuple[range, Tally]]:
-        yield range(1, COVERAGE_MIN_SCHEDULES + 1), Tally(COVERAGE_MIN_SCHEDULES, cpu_s=1.0)
+def test_an_interrupted_run_names_the_seeds_that_it_played(monkeypatch: pytest.MonkeyPatch) -> None:
+    def interrupted(seeds: range, **_: Any) -> Iterator[Tally]:
+        yield Tally(5)
+        raise KeyboardInterrupt
 
-    monkeypatch.setattr(cli, "play_on_all_cores", played)
-    code, told = _call("run", "--seeds", f"1-{COVERAGE_MIN_SCHEDULES}")
-    assert code == 1 and f"never struck in {COVERAGE_MIN_SCHEDULES} schedules: kill node" in told
-    assert f"never struck in {COVERAGE_MIN_SCHEDULES} schedules: while there was: promotion" in told
+    monkeypatch.setattr(cli, "play_on_all_cores", interrupted)
+    code, told = _call("run", "--seeds", "11-1000")
+    assert code == 130 and told.splitlines()[-1].startswith("seeds 11-15 on commit abc")
+
+
+@pytest.mark.needs("git")
+def test_a_modified_checkout_is_not_taken_for_its_commit(tmp_path: Path) -> None:
+    assert describe(tmp_path) == "an unknown commit"
+    git = ["git", "-C", str(tmp_path), "-c", "user.name=n", "-c", "user.email=n@example.com"]
+    subprocess.run([*git, "init", "-q"], check=True)
+    subprocess.run([*git, "commit", "-q", "--allow-empty", "-m", "empty"], check=True)
+    commit = (tmp_path / ".git/logs/HEAD").read_text().split()[1][:12]
+    assert describe(tmp_path) == f"commit {commit} (unmodified)"
+    (tmp_path / "new.py").touch()
+    assert describe(tmp_path) == f"commit {commit} (modified)"
+
+
+@pytest.mark.parametrize(
+    ("schedules", "expected"), [(COVERAGE_MIN_SCHEDULES - 1, 0), (COVERAGE_MIN_SCHEDULES, 1)]
+)
+def test_a_fault_that_never_occurred_fails_a_large_batch(
+    schedules: int, expected: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(cli, "play_on_all_cores", lambda *_, **__: [Tally(schedules)])
+    code, told = _call("run", "--seeds", f"1-{schedules}")
+    assert (code, told.count("schedules: kill node\n")) == (expected, expected)
 
 
 def test_the_trace_can_be_filtered_by_member() -> None:

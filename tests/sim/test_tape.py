@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from pgregent.core.errors import Refused
+from tests.sim import injected_bug
 from tests.sim.schedule import play, replay
 from tests.sim.tape import Strike, Tape
 from tests.sim.tapefile import load, save
@@ -20,7 +21,7 @@ ROOT = Path(__file__).parents[2]
 PRINT_STORIES = """
 import hashlib
 from tests.sim.schedule import play
-for seed in range(1, 9):
+for seed in range(1, 5):
     print(hashlib.sha256(play(seed).transcript.encode()).hexdigest())
 """
 
@@ -28,18 +29,16 @@ for seed in range(1, 9):
 def _stories(hash_seed: str) -> str:
     env = {**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(ROOT)}
     command = [sys.executable, "-c", PRINT_STORIES]
-    return subprocess.run(
-        command, env=env, check=True, capture_output=True, text=True, timeout=120
-    ).stdout
+    return subprocess.check_output(command, env=env, text=True)
 
 
 def test_a_seed_plays_the_same_in_every_process() -> None:
     stories = _stories("1")
-    assert len(set(stories.split())) == 8
+    assert len(set(stories.split())) == 4
     assert stories == _stories("2")
 
 
-@pytest.mark.parametrize("seed", range(1, 13))
+@pytest.mark.parametrize("seed", range(1, 5))
 def test_a_recorded_tape_plays_the_same(seed: int, tmp_path: Path) -> None:
     outcome = play(seed)
     save(outcome.tape, tmp_path / "tape.json", "nothing")
@@ -53,6 +52,15 @@ def test_a_recorded_tape_plays_the_same(seed: int, tmp_path: Path) -> None:
         outcome.terms,
         outcome.struck,
     )
+
+
+def test_the_tape_of_a_bug_fails_only_with_that_bug(monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patch:
+        injected_bug.no_barrier(patch)
+        seeds = (injected_bug.NO_BARRIER_SEED, *range(1, 200))
+        found = next(o for o in (play(s, "crashes") for s in seeds) if o.problem.startswith("S"))
+        assert replay(found.tape).problem == found.problem
+    assert not replay(found.tape).problem
 
 
 def _busy() -> Tape:

@@ -12,19 +12,17 @@ import signal
 import sys
 import tempfile
 import time
-from collections.abc import Callable
 from pathlib import Path
 
+from tests import checkout
 from tests.cluster import servers
 from tests.cluster.chaos import tally
 from tests.cluster.chaos.clients import NONE
 from tests.cluster.chaos.dcs import DCS
 from tests.cluster.chaos.leftovers import remove_leftovers, what_is_missing
-from tests.cluster.chaos.rounds import Round
 from tests.cluster.chaos.run import NEMESES, PAIRS, SITE_NEMESES, Run, say
 from tests.cluster.chaos.soak import SOAK_NEMESES, Soak
 from tests.cluster.workloads import WORKLOADS
-from tests.sim.tally import core_hash
 
 LAYOUTS = ("abc", "aab", "aabb", "aabbc")
 SKIPPED = 77
@@ -41,12 +39,10 @@ def options() -> argparse.Namespace:
     parser.add_argument("--sites", choices=LAYOUTS, default="", help="each member's site")
     parser.add_argument("--alone", action="store_true", help="never two nemeses at once")
     parser.add_argument("--workload", choices=(*WORKLOADS, NONE), help="none: inserts only")
-    parser.add_argument("--asynchronous", action="store_true", help="inserts only, and no tally")
+    parser.add_argument("--asynchronous", action="store_true", help="inserts only")
     parser.add_argument("--limit", type=float, default=float("inf"), help="seconds")
-    parser.add_argument("--soak", type=float, metavar="MINUTES", help="look for leaks; no tally")
+    parser.add_argument("--soak", type=float, metavar="MINUTES", help="look for leaks")
     parser.add_argument("--bin-dir", type=Path, help="PostgreSQL's programs")
-    parser.add_argument("--no-tally", action="store_true", help="do not add to docs/proof")
-    parser.add_argument("--report", action="store_true", help="only write the table of the tally")
     found = parser.parse_args()
     found.only = [name for name in found.nemesis.split(",") if name]
     known = NEMESES | SITE_NEMESES if found.sites else NEMESES
@@ -59,7 +55,7 @@ def options() -> argparse.Namespace:
     if found.soak is not None:
         if found.sites or found.asynchronous or found.dcs or found.nodes:
             parser.error("--soak always has three synchronous members on etcd")
-        found.rounds, found.limit, found.no_tally = 0, found.soak * 60, True
+        found.rounds, found.limit = 0, found.soak * 60
         found.only = found.only or SOAK_NEMESES
     return found
 
@@ -72,28 +68,15 @@ async def _interruptible(run: Run, bin_dir: Path) -> None:
     await task
 
 
-def recorder() -> Callable[[Round], None]:
-    """Return what adds a round to the tally of the core as it is now."""
-    core = core_hash()
-
-    def record(played: Round) -> None:
-        if not tally.add(played, core):
-            say("  not counted: the core has changed since this run began")
-
-    return record
-
-
 def main() -> int:
     found = options()
-    if found.report:
-        tally.report()
-        return 0
     if missing := what_is_missing():
         say(f"skipped: {missing}")
         return SKIPPED
     remove_leftovers()
     seed = random.SystemRandom().randrange(1 << 32) if found.seed is None else found.seed
     say(f"seed {seed}")
+    code = checkout.describe()
     evidence = Path(tempfile.gettempdir()) / f"pgregent-chaos-{seed}-{int(time.time())}"
     run = (Run if found.soak is None else Soak)(
         seed=seed,
@@ -107,14 +90,13 @@ def main() -> int:
         synchronous=not found.asynchronous,
         evidence=evidence,
         layout=found.sites,
-        record=(lambda _: None) if found.no_tally or found.asynchronous else recorder(),
     )
     try:
         asyncio.run(_interruptible(run, found.bin_dir or servers.preferred()))
     except asyncio.CancelledError:
         say("interrupted")
         return 130
-    say(f"{len(run.played)} rounds, {run.failures} of them failed")
+    say(f"seed {seed} on {code}: {tally.summary(run.played)}")
     return 0 if run.passed() else 1
 
 

@@ -4,7 +4,7 @@ import random
 import shutil
 import time
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -47,7 +47,6 @@ class Run:
     workload: str | None
     synchronous: bool
     evidence: Path
-    record: Callable[[Round], None]
     layout: str = ""
     """If there is one, all rounds are played on one cluster with these sites."""
     played: list[Round] = field(default_factory=list[Round])
@@ -111,7 +110,7 @@ class Run:
                 return
 
     async def play_round(self, player: Player) -> Round:
-        """Play the next round, record it and print it."""
+        """Play the next round, and print it."""
         kinds = self._next()
         workload = self.workload
         if workload is None:
@@ -124,7 +123,6 @@ class Run:
             found.violations.append(f"{type(error).__name__}: {error}")
             say(traceback.format_exc())
         self.played.append(found)
-        self.record(found)
         outages = ", ".join(f"{name} {gap:.2f}" for name, gap in found.outages.items())
         say(
             f"{len(self.played)}{f'/{self.rounds}' if self.rounds else ''} "
