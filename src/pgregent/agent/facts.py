@@ -5,13 +5,13 @@ import hashlib
 import threading
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from concurrent.futures import Future
 from dataclasses import replace
 from typing import TypeVar
 
 from pgregent.adapters.certificates import expiry_times
 from pgregent.adapters.dcs.network import host_of
 from pgregent.adapters.postgres.monitor.disk_space import disk_space
+from pgregent.adapters.postgres.own_thread import start_thread
 from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.queries.doctor import server_facts
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -199,17 +199,7 @@ async def in_own_thread(work: Callable[[], T], name: str) -> T:
     """
     if any(thread.name == name for thread in threading.enumerate()):
         raise Refused("a disk has not answered since an earlier check")
-    result = Future[T]()
-    result.set_running_or_notify_cancel()
-
-    def run() -> None:
-        try:
-            result.set_result(work())
-        except Exception as error:
-            result.set_exception(error)
-
-    threading.Thread(target=run, name=name, daemon=True).start()
-    return await asyncio.wrap_future(result)
+    return await start_thread(work, name)
 
 
 def _read_files(

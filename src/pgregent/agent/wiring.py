@@ -1,6 +1,7 @@
 """Connects an agent's loop, adapters and REST endpoints, and runs them until the agent ends."""
 
 import asyncio
+import importlib
 import logging
 import os
 import signal
@@ -206,7 +207,9 @@ async def _gather_facts(
     access: Access,
     load_config: Callable[[], Loaded],
 ) -> object:
-    from pgregent.agent.facts import gather_facts  # Not at the start: most agents never need it.
+    # Not at the start: most agents never need it. Not on the loop: it reads a dozen files.
+    await asyncio.to_thread(importlib.import_module, "pgregent.agent.facts")
+    from pgregent.agent.facts import gather_facts
 
     return await gather_facts(config, server.config, state, access, load_config)
 
@@ -218,7 +221,8 @@ async def _run_probes(
     agent: Agent,
     load_config: Callable[[], Loaded],
 ) -> object:
-    from pgregent.agent.probes import run_probes  # As above.
+    await asyncio.to_thread(importlib.import_module, "pgregent.agent.probes")  # As above.
+    from pgregent.agent.probes import run_probes
 
     return await run_probes(
         reload.config, dynamic.current, server.config, agent.state, load_config, post=agent.post

@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import asdict, dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -17,12 +18,14 @@ from pgregent.adapters.postgres.archive.flush import archive_all
 from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.datadir.recovery import set_passwords
 from pgregent.adapters.postgres.datadir.swap import check_replaceable
+from pgregent.adapters.postgres.own_thread import in_own_loop
 from pgregent.adapters.postgres.restore.cut_over import old_data_dir
 from pgregent.adapters.postgres.restore.plan import plan
 from pgregent.adapters.postgres.restore.prepare import OUTPUT_FILE, prepare, prepare_undo
 from pgregent.adapters.postgres.restore.request import RestoreRequest
 from pgregent.adapters.postgres.restore.workspace import Prepared, prepared
 from pgregent.adapters.postgres.server import LocalServer
+from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.upgrade.pgbackrest import upgrade_stanza
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.api import signing
@@ -32,6 +35,7 @@ from pgregent.api.signed.route import require_fields, signed_route
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import CutOver, Event
 from pgregent.core.operations.restore import cut_over_refusal, restore_refusal
+from pgregent.core.types.register import Restore
 from pgregent.ports.keyring import Key
 
 _POLL_S = 0.5
@@ -76,7 +80,7 @@ class SignedRestore:
             )
         match body["action"]:
             case "status":
-                return web.json_response(self._status(run))
+                return web.json_response(await self._status(run))
             case "cancel":
                 await self._cancel(run)
             case "archive":
@@ -91,20 +95,23 @@ class SignedRestore:
                 return await self._poll(action, run, asked, lambda: work(asked, stopped))
             case "cut-over":
                 require_fields(body, timeline=int)
-                self._cut_over(body["after"], body["timeline"], stopped, undo)
+                await self._cut_over(body["after"], body["timeline"], stopped, undo)
             case other:
                 expected = "status, cancel, archive, plan, prepare or cut-over"
                 raise invalid_value("action", other, expected)
         return None
 
-    def _status(self, run: str) -> Answer:
-        register, job = self._node.state.register, self._jobs.get("prepare")
-        restore = register.restore if register is not None else None
-        old = old_data_dir(self._server.config, restore) if restore is not None else None
-        return {
-            "busy": job is not None and job.run != run and self._is_watched(job),
-            "old_data": str(old) if old is not None and old.is_dir() else "",
-        }
+    @property
+    def _last_restore(self) -> Restore | None:
+        register = self._node.state.register
+        return register.restore if register is not None else None
+
+    async def _status(self, run: str) -> Answer:
+        job, old = self._jobs.get("prepare"), ""
+        busy = job is not None and job.run != run and self._is_watched(job)
+        with suppress(Refused):
+            old = str(await asyncio.to_thread(_old_data, self._server.config, self._last_restore))
+        return {"busy": busy, "old_data": old}
 
     def _is_watched(self, job: _Job) -> bool:
         return self._node.state.now - job.polled_at < WATCHED_FOR_S and not job.task.done()
@@ -154,23 +161,37 @@ class SignedRestore:
             # archiving, which reports it.
             with suppress(Refused, Unavailable):
                 await upgrade_stanza(config, config.parameters.get("archive_command", ""))
-        return {"failure": await archive_all(config, self._show, checkpoint=checkpoint)}
+        work = partial(archive_all, config, self._show, checkpoint=checkpoint)
+        return {"failure": await in_own_loop(config.data_dir, work)}
 
     async def _plan(self, asked: RestoreRequest | None, stopped: tuple[str, ...]) -> Answer:
+        config, last = self._server.config, self._last_restore
         self._check(stopped)
-        if asked is None:
-            return {"old_data": str(self._old_data())}
-        return asdict(await plan(self._server.config, asked, self._show))
+
+        async def work() -> Answer:
+            if asked is not None:
+                return asdict(await plan(config, asked, self._show))
+            check_replaceable(config)
+            return {"old_data": str(_old_data(config, last))}
+
+        return await in_own_loop(config.data_dir, work)
 
     async def _prepare(self, asked: RestoreRequest | None, stopped: tuple[str, ...]) -> Answer:
-        config, above = self._server.config, self._check(stopped)
-        if asked is None:
-            new = await prepare_undo(config, self._old_data(), above, self._show)
-        else:
-            new = await prepare(config, await plan(config, asked, self._show), above, self._show)
+        config, last, above = self._server.config, self._last_restore, self._check(stopped)
+
+        async def work() -> Prepared:
+            if asked is not None:
+                planned = await plan(config, asked, self._show)
+                return await prepare(config, planned, above, self._show)
+            check_replaceable(config)
+            return await prepare_undo(config, _old_data(config, last), above, self._show)
+
+        new = await in_own_loop(config.data_dir, work)
         # The passwords may have changed during hours of recovery, or since an earlier attempt.
         if asked is None or self._server.config.roles != config.roles:
-            await set_passwords(self._server.config, new.path, config.state_dir / OUTPUT_FILE)
+            output_file = config.state_dir / OUTPUT_FILE
+            update = partial(set_passwords, self._server.config, new.path, output_file)
+            await in_own_loop(config.data_dir, update)
         return _describe(new)
 
     def _check(self, stopped: tuple[str, ...]) -> int:
@@ -178,28 +199,30 @@ class SignedRestore:
         state = self._node.state
         if why := restore_refusal(state, stopped):
             raise Refused(why)
-        check_replaceable(self._server.config)
         assert state.register is not None
         return state.register.newest_term
 
-    def _old_data(self) -> Path:
-        register = self._node.state.register
-        if register is None or register.restore is None:
-            raise Refused("there is no restore to undo", "nothing_to_undo")
-        if not (old := old_data_dir(self._server.config, register.restore)).is_dir():
-            raise Refused(
-                f"{old} does not exist: choose a member that has it with --member", "no_old_data"
-            )
-        return old
-
-    def _cut_over(self, after: int, timeline: int, stopped: tuple[str, ...], undo: bool) -> None:
-        new = prepared(self._server.config)
+    async def _cut_over(
+        self, after: int, timeline: int, stopped: tuple[str, ...], undo: bool
+    ) -> None:
+        new = await asyncio.to_thread(prepared, self._server.config)
         if new is None or new.timeline != timeline:
             raise Refused("the prepared data directory is gone: restore again", "not_prepared")
         event = CutOver(after, new.system_id, timeline, stopped, undo)
         if why := cut_over_refusal(self._node.state, event):
             raise Refused(why)
         self._post(event)
+
+
+def _old_data(config: ServerConfig, restore: Restore | None) -> Path:
+    """Return this member's data directory from before `restore`. Blocks. Raises Refused."""
+    if restore is None:
+        raise Refused("there is no restore to undo", "nothing_to_undo")
+    if not (old := old_data_dir(config, restore)).is_dir():
+        raise Refused(
+            f"{old} does not exist: choose a member that has it with --member", "no_old_data"
+        )
+    return old
 
 
 def _describe(new: Prepared) -> Answer:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from aiohttp import web
 
+from pgregent.adapters.postgres.own_thread import in_own_loop
 from pgregent.adapters.postgres.process.installation import check_new_bin_dir, postgres_version
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.upgrade.check import check
@@ -82,7 +83,9 @@ class SignedUpgrade:
         def on_step(step: str) -> None:
             self._check_step = step
 
-        report = await check(config, bin_dir, sorted({state.me.name, *state.peers}), on_step)
+        members = sorted({state.me.name, *state.peers})
+        work = partial(check, config, bin_dir, members, on_step)
+        report = await in_own_loop(config.data_dir, work)
         if report.is_major and (state.is_primary or state.is_standby_leader):
             failing = (p.text for p in state.postgres.problems if p.kind == ARCHIVE_FAILING)
             report.blockers += filter(None, (upgrade_refusal(state), *failing))

@@ -276,11 +276,13 @@ def spawn(
     *,
     pass_fds: Sequence[int] = (),
     read_only: bool = False,
+    niceness: int | None = None,
 ) -> subprocess.Popen[bytes]:
     """Start a program with the given standard input. `env` is its entire environment; the default
     is the minimal one for PostgreSQL's tools. A `read_only` program may outlive the agent, and so
-    starts without a fork of the agent's memory. Raises Refused."""
-    stdin_fd, prepare = None, None if read_only else partial(die_with_parent, os.getpid())
+    starts without a fork of the agent's memory. Any other gets the nice value `niceness`, and is
+    killed when the calling thread ends. Blocks until the program is loaded. Raises Refused."""
+    stdin_fd, prepare = None, None if read_only else partial(_prepare, os.getpid(), niceness)
     try:
         stdin_fd = _in_memory(stdin) if stdin else None
         return subprocess.Popen(
@@ -313,6 +315,12 @@ def _in_memory(content: bytes) -> int:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     os.pwrite(fd, content, 0)
     return fd
+
+
+def _prepare(parent: int, niceness: int | None) -> None:
+    die_with_parent(parent)
+    if niceness is not None and niceness > os.getpriority(os.PRIO_PROCESS, 0):
+        os.setpriority(os.PRIO_PROCESS, 0, niceness)
 
 
 def die_with_parent(parent: int) -> None:

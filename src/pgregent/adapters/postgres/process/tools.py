@@ -18,6 +18,7 @@ from typing import IO
 
 from pgregent.adapters.postgres.atomic_files import Owner, write_file
 from pgregent.adapters.postgres.conf_format import Upstream, upstream_conninfo
+from pgregent.adapters.postgres.own_thread import program_niceness, start_thread
 from pgregent.adapters.postgres.process.environment import (
     script_environment,
     server_environment,
@@ -265,9 +266,20 @@ async def run(
         if on_line is not None:
             on_line(line)
 
-    pass_on = partial(loop.call_soon_threadsafe, handle_line)
-    process = spawn(argv, owner, env, stdin, cwd, pass_fds=pass_fds, read_only=read_only)
-    ended = asyncio.ensure_future(asyncio.to_thread(_forward_output, process, pass_on))
+    process: subprocess.Popen[bytes] | None = None
+    is_abandoned, niceness = False, program_niceness.get()
+
+    def start_and_follow() -> int:
+        nonlocal process
+        process = spawn(
+            argv, owner, env, stdin, cwd, pass_fds=pass_fds, read_only=read_only, niceness=niceness
+        )
+        if is_abandoned:
+            kill(process)
+        return _forward_output(process, partial(loop.call_soon_threadsafe, handle_line))
+
+    # The start waits for the program's disk, and the program may run for days.
+    ended = start_thread(start_and_follow, "program")
     counters: object = None
     try:
         while not ended.done():
@@ -278,7 +290,7 @@ async def run(
                 raise Unavailable("postgres", reason)
             left = until - loop.time()
             await asyncio.wait({ended}, timeout=left if idle is None else min(left, POLL_EVERY))
-            if idle is not None and not ended.done():
+            if idle is not None and process is not None and not ended.done():
                 with contextlib.suppress(OSError):
                     found = await asyncio.to_thread(activity_counters, process.pid)
                     if found != counters:
@@ -286,8 +298,13 @@ async def run(
         return Result(ended.result(), tuple(lines))
     finally:
         if not ended.done():
-            kill(process)
-            await asyncio.wait({ended}, timeout=_KILL_WAIT_S)
+            is_abandoned = True
+            if process is not None:
+                kill(process)
+            try:
+                await asyncio.wait({ended}, timeout=_KILL_WAIT_S)
+            finally:
+                ended.cancel()
 
 
 def _forward_output(process: subprocess.Popen[bytes], on_line: OnLine) -> int:

@@ -151,13 +151,17 @@ class BaseBackups:
         return [Tablespace(oid, re.sub(r"\\(.)", r"\1", at), sizes[oid]) for oid, at in entries]
 
     async def archived(self, backup: Backup) -> frozenset[str]:
+        return await asyncio.to_thread(self._archived, backup)
+
+    def _archived(self, backup: Backup) -> frozenset[str]:
         folder = self._archive / str(backup.system_id)
         if not folder.exists():
             raise Refused(
                 f"{folder} does not exist, so {self._archive} has no WAL for {backup.label}: "
                 "mount the archive, or check --archive"
             )
-        return frozenset(await asyncio.to_thread(file_names, folder))
+        # With a generator, the agent's other threads can run between the names.
+        return frozenset(name for name in file_names(folder))
 
     async def fetch(self, backup: Backup, name: str, path: Path) -> None:
         argv = ["cp", self._archive / str(backup.system_id) / name, path]

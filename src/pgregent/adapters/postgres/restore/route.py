@@ -62,7 +62,8 @@ class Archive:
     @staticmethod
     async def read(repository: Repository, sample: Backup, scratch: Path) -> "Archive":
         names = await repository.archived(sample)
-        wanted = sorted(filter(timelines.HISTORY_NAME.fullmatch, names))
+        # Not `filter`, which would hold the GIL until it has seen the whole archive.
+        wanted = sorted(name for name in names if timelines.HISTORY_NAME.fullmatch(name))
         histories: dict[int, bytes] = {}
         for at in range(0, len(wanted), _CONCURRENT_FETCHES):
             batch = wanted[at : at + _CONCURRENT_FETCHES]
@@ -80,20 +81,21 @@ class Archive:
     def newest_timeline(self) -> int:
         """The highest number in use, also by a placeholder."""
         used = (int(name[:8], 16) for name in self.names if SEGMENT_NAME.match(name))
-        return max((self.sample.timeline, *self.histories, *used))
+        return max(self.sample.timeline, *self.histories, max(used, default=0))
 
     def leads_to(self, backup: Backup, timeline: int) -> bool:
         """True if the backup ended in the history of `timeline`."""
         fork = timelines.fork_point(self.histories.get(timeline, b""), backup.timeline)
         return backup.timeline == timeline or (fork is not None and backup.end_lsn <= fork)
 
-    def segments(self, timeline: int) -> list[Segment]:
-        """Return all archived segments in the history of `timeline`, in order. Where a timeline's
-        first segment is missing, its parent's file has the WAL up to the fork."""
+    def segments(self, timeline: int, first: int = 0) -> list[Segment]:
+        """Return the archived segments in the history of `timeline`, in order, from number `first`
+        on. Where a timeline's first segment is missing, its parent's file has the WAL up to the
+        fork."""
         size, lineage = self.segment_size, self._lineage(timeline)
         numbers = {segment_number(name, size) for name in self.names if SEGMENT_NAME.match(name)}
         found: list[Segment] = []
-        for number in sorted(numbers):
+        for number in sorted(number for number in numbers if number >= first):
             candidates = [(lineage.name(number), 0)] + [
                 (segment_name(entry.timeline, number, size), entry.switch_lsn)
                 for entry in reversed(lineage.forks_in(number))
@@ -104,8 +106,8 @@ class Archive:
 
     def route(self, backup: Backup, timeline: int) -> Route:
         size, route = self.segment_size, list[Segment]()
-        archived = {segment.number: segment for segment in self.segments(timeline)}
         number = backup.start_lsn // size
+        archived = {segment.number: segment for segment in self.segments(timeline, number)}
         while True:
             segment = archived.get(number)
             if segment is not None and segment.is_whole:

@@ -5,6 +5,7 @@ import contextlib
 import logging
 import shutil
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, slot_files
@@ -18,6 +19,7 @@ from pgregent.adapters.postgres.atomic_files import (
 )
 from pgregent.adapters.postgres.live_config import LiveConfig
 from pgregent.adapters.postgres.monitor.observer import Observer
+from pgregent.adapters.postgres.own_thread import in_own_loop
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.process.progress import CHECKPOINTER, POLL_EVERY, Progress
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -104,21 +106,27 @@ class Upgrader:
     async def prepare(self, upgrade: Upgrade) -> None:
         async with self._lock:
             config, self.step = self._config(), ""
-            new = Installed(Path(upgrade.bin_dir), directories.new_dir(config))
             await asyncio.to_thread(_check_version, config, upgrade)
             async with config.local_session() as conn:
-                cluster = self._cluster = await facts.cluster(conn)
+                self._cluster = await facts.cluster(conn)
                 names = await facts.database_names(conn)
             self._databases = [await facts.database(config, name) for name in names]
             plan = await self._files(directories.begin, config, upgrade.id, upgrade.major)
-            options = [f"--waldir={plan.wal_dir}"] if plan.wal_dir else []
-            options += ["--allow-group-access"] if has_group_access(config.data_dir) else []
-            async with self._workspace() as run:
-                await run.initdb(new, upgrade.major, *options)
-                await run.allow_plugins(new, config)
-                # pg_upgrade asks pg_resetwal for timeline 1, but that never lowers a timeline.
-                first = segment_name(upgrade.term, 1, cluster.segment_size)
-                await run.check(new.bin_dir / "pg_resetwal", "-l", first, new.data_dir)
+            create = partial(self._create_new_cluster, config, upgrade, plan.wal_dir)
+            await in_own_loop(config.data_dir, create)
+
+    async def _create_new_cluster(
+        self, config: ServerConfig, upgrade: Upgrade, wal_dir: str
+    ) -> None:
+        new = Installed(Path(upgrade.bin_dir), directories.new_dir(config))
+        options = [f"--waldir={wal_dir}"] if wal_dir else []
+        options += ["--allow-group-access"] if has_group_access(config.data_dir) else []
+        async with self._workspace() as run:
+            await run.initdb(new, upgrade.major, *options)
+            await run.allow_plugins(new, config)
+            # pg_upgrade asks pg_resetwal for timeline 1, but that never lowers a timeline.
+            first = segment_name(upgrade.term, 1, run.cluster.segment_size)
+            await run.check(new.bin_dir / "pg_resetwal", "-l", first, new.data_dir)
 
     async def drain(self) -> None:
         async with self._lock, self._config().local_session() as conn:
@@ -130,17 +138,8 @@ class Upgrader:
     async def run(self, upgrade: Upgrade) -> Upgraded:
         async with self._lock:
             config = self._config()
-            old = Installed(config.bin_dir, real_data_dir(config).absolute())
-            new = Installed(Path(upgrade.bin_dir), directories.new_dir(config))
             before = await self._files(self._check_stopped_cluster, config, upgrade)
-            async with self._workspace() as run:
-                conf_file, databases = config.conf_file, self._databases
-                for warning in await run.pg_upgrade(old, new, conf_file, databases, self._report):
-                    log.warning("upgrade: %s", warning)
-                await self._files(_check_old_cluster, config, before, run.work_dir)
-                if self._drained.slots and config.major < consumers.KEPT_BY_PG_UPGRADE_SINCE:
-                    await consumers.create_again(run, new, self._drained)
-                await role_settings.restore(run, new)
+            await in_own_loop(config.data_dir, partial(self._pg_upgrade, config, upgrade, before))
             after = await self._files(_finish_new_cluster, config, upgrade, before)
             path = config.state_dir / BUNDLE
             await self._files(path.unlink, missing_ok=True)
@@ -150,6 +149,20 @@ class Upgrader:
             await self._files(directories.complete, config)
             self.step = ""
             return Upgraded(str(after.system_identifier), after.checkpoint_lsn)
+
+    async def _pg_upgrade(
+        self, config: ServerConfig, upgrade: Upgrade, before: ControlData
+    ) -> None:
+        old = Installed(config.bin_dir, real_data_dir(config).absolute())
+        new = Installed(Path(upgrade.bin_dir), directories.new_dir(config))
+        async with self._workspace() as run:
+            conf_file, databases = config.conf_file, self._databases
+            for warning in await run.pg_upgrade(old, new, conf_file, databases, self._report):
+                log.warning("upgrade: %s", warning)
+            await self._files(_check_old_cluster, config, before, run.work_dir)
+            if self._drained.slots and config.major < consumers.KEPT_BY_PG_UPGRADE_SINCE:
+                await consumers.create_again(run, new, self._drained)
+            await role_settings.restore(run, new)
 
     def _check_stopped_cluster(self, config: ServerConfig, upgrade: Upgrade) -> ControlData:
         control, drained = config.control_data(), self._drained
@@ -232,7 +245,7 @@ class Upgrader:
     async def install(self, upgrade: Upgrade, keep: bool) -> bool:
         async with self._lock:
             config = self._config()
-            await programs.clean_up(_work_dir(config), _data_dirs(config))
+            await _stop_programs(config)
             bin_dir = await asyncio.to_thread(_new_bin_dir, config, upgrade)
             if keep:
                 await self._files(directories.install, config, upgrade.id)
@@ -245,7 +258,7 @@ class Upgrader:
     async def revert(self) -> None:
         async with self._lock:
             config = self._config()
-            await programs.clean_up(_work_dir(config), _data_dirs(config))
+            await _stop_programs(config)
             await self._remove_leftovers(config)
 
     async def _remove_leftovers(self, config: ServerConfig) -> None:
@@ -260,7 +273,9 @@ class Upgrader:
                 analyze = not upgrade.is_rollback  # The kept member has its statistics.
                 if self._conclusion.upgrade_id != upgrade.id:
                     self._conclusion = conclusion.Conclusion(upgrade.id)
-                await self._conclusion.run(self._config(), self._report, analyze=analyze)
+                config = self._config()
+                work = partial(self._conclusion.run, config, self._report, analyze=analyze)
+                await in_own_loop(config.data_dir, work)
             finally:
                 self.step = ""
 
@@ -275,6 +290,12 @@ def _work_dir(config: ServerConfig) -> Path:
 
 def _data_dirs(config: ServerConfig) -> tuple[Path, Path]:
     return config.data_dir, directories.new_dir(config)
+
+
+async def _stop_programs(config: ServerConfig) -> None:
+    await in_own_loop(
+        config.data_dir, lambda: programs.clean_up(_work_dir(config), _data_dirs(config))
+    )
 
 
 def _check_version(config: ServerConfig, upgrade: Upgrade) -> None:
