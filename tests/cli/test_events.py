@@ -89,9 +89,12 @@ def test_text_output_has_connection_strings_and_suggestions(
         printer.show(own_event("election", "n1 is gone", member=member))
     elected = own_event("primary", "n2 was elected [term 4]", member="n2", outage_ms=123)
     printer.show(elected)
+    printer.show(own_event("writable", "writes are accepted", members=members, **ready))
+    early = capsys.readouterr().out
+    assert "host=h port=1" in early and "kill" not in early
     printer.show(own_event("ready", "writes are accepted", members=members, **ready))
     printer.close()
-    out = capsys.readouterr().out
+    out = early + capsys.readouterr().out
     assert "n2 was elected [term 4] (write downtime 123 ms)" in out
     assert out.count("n1 is gone") == 1
     assert 'psql "host=h port=1"' in out

@@ -1,110 +1,180 @@
-"""Readiness against one real PostgreSQL, which is its own entry point here."""
+"""`pgregent up` says `ready` only when a failover would work. All servers are real."""
 
 import os
 import signal
-import subprocess
-import time
-from collections.abc import Iterator
-from dataclasses import replace
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 import psycopg
 import pytest
+import yaml
 
-from pgregent.adapters.postgres.atomic_files import Owner
-from pgregent.adapters.postgres.postmaster import postmaster_of
-from pgregent.adapters.postgres.process.installation import service_owner
-from pgregent.adapters.postgres.process.tools import initdb
-from pgregent.adapters.processes import descendants, is_alive
+from pgregent.agent.state_file import SLOTS
 from pgregent.api.client import Statuses
-from pgregent.core.codec import plain
-from pgregent.core.types.register import Incarnation, SyncSet
-from pgregent.up import plan
-from pgregent.up.cluster_dir import ClusterDir, write_file
-from pgregent.up.create import make_cluster
-from pgregent.up.ready import is_redundant, make_ready
+from pgregent.up.plan import UpOptions
+from pgregent.up.prepare import prepare
+from pgregent.up.ready import failover_obstacle
+from tests.cluster.cluster import Cluster
+from tests.cluster.nodes import execute
+from tests.cluster.processes import send
+from tests.waiting import until
 
-START_TIMEOUT_S = 60.0
+pytestmark = pytest.mark.postgresql(18)
+
+# Fails when the file exists, and the agent goes on to its next method.
+HOLD_CLONE = """#!/bin/sh
+until [ -e "$0.released" ]; do sleep 0.1; done
+exit 1
+"""
 
 
-def as_owner(owner: Owner | None) -> dict[str, Any]:
-    return {} if owner is None else {"user": owner.uid, "group": owner.gid, "extra_groups": []}
+class Starting:
+    """A cluster whose `up` runs while the test goes on. Its clones wait for `release_clones`."""
+
+    def __init__(self, cluster: Cluster, pool: ThreadPoolExecutor, options: UpOptions) -> None:
+        self.cluster, self._pool = cluster, pool
+        self.files, lock = prepare(cluster.dir, options)
+        lock.release()
+        self._hold = cluster.base / "hold-clone"
+        self._hold.write_text(HOLD_CLONE)
+        self._hold.chmod(0o755)
+        methods = {
+            "create_replica_methods": ["hold", "basebackup"],
+            "hold": {"command": str(self._hold)},
+        }
+        self.edit(lambda content: content["postgresql"].update(methods))
+
+    def edit(self, change: Callable[[Any], object]) -> None:
+        for node in self.files.nodes:
+            file = self.files.agent_file(node.name)
+            content = yaml.safe_load(file.read_text())
+            change(content)
+            file.write_text(yaml.safe_dump(content))
+
+    def release_clones(self) -> None:
+        self._hold.with_suffix(".released").touch()
+
+    def start_unready(self, waiting_for: str) -> "Future[Any]":
+        """Run `up`, and check that it lets the application write, says what it is waiting for, and
+        is not ready. Return the future of `ready`."""
+        kinds = ("writable", "progress", "ready")
+        before = {kind: len(self.cluster.ever(kind)) for kind in kinds}
+        ready = self._pool.submit(self.cluster.start)
+
+        def said(kind: str) -> list[dict[str, Any]]:
+            return [event.body for event in self.cluster.ever(kind)[before[kind] :]]
+
+        def is_waiting() -> object:
+            return said("writable") and any(waiting_for in e["why"] for e in said("progress"))
+
+        until("`up` is waiting, or ready", lambda: is_waiting() or said("ready"))
+        assert not said("ready")
+        (writable,) = said("writable")
+        execute(writable["dsn"], "CREATE TABLE IF NOT EXISTS kept AS SELECT 42")
+        assert not said("ready")
+        return ready
 
 
 @pytest.fixture
-async def served(cluster: ClusterDir) -> ClusterDir:
-    """A cluster of one node whose data directory is initialised."""
-    cluster = replace(cluster, server=plan.choose_server(None), nodes=cluster.nodes[:1])
-    cluster = replace(cluster, entry_port=cluster.nodes[0].port)
-    cluster.path.mkdir()
-    cluster = make_cluster(cluster)
-    owner, password_file = service_owner(), cluster.path / "password"
-    write_file(password_file, cluster.secret("superuser"))
-    if owner is not None:
-        os.chown(password_file, owner.uid, owner.gid)
-    await initdb(
-        Path(cluster.server.run_dir),
-        cluster.data_dir("n1"),
-        superuser="postgres",
-        pwfile=password_file,
-        owner=owner,
+def starting(bin_dir: Path) -> Iterator[Callable[..., Starting]]:
+    # Closing the cluster ends a `start` that still waits in the pool.
+    with ThreadPoolExecutor(1) as pool, ExitStack() as clusters:
+
+        def make(nodes: int, sites: str | None = None) -> Starting:
+            cluster = Cluster(bin_dir, nodes)
+            clusters.callback(cluster.close)
+            options = UpOptions(nodes, bin_dir, entry_port=0, port_base=0, sites=sites)
+            return Starting(cluster, pool, options)
+
+        yield make
+
+
+def assert_a_kill_causes_a_failover(cluster: Cluster, primary: str) -> None:
+    before = len(cluster.ever("primary"))
+    send(cluster.postgres_processes(primary), signal.SIGKILL)
+    (successor, *_) = until("a primary accepts writes", lambda: cluster.ever("primary")[before:])
+    assert successor.body["member"] != primary
+
+
+@pytest.mark.parametrize(
+    ("nodes", "sites", "mode"),
+    [(3, None, "quorum"), (2, "a,b", "quorum"), (2, None, "off")],
+    ids=["three nodes", "two sites", "asynchronous"],
+)
+def test_ready_waits_for_a_clone_and_then_a_kill_causes_a_failover(
+    starting: Callable[..., Starting], nodes: int, sites: str | None, mode: str
+) -> None:
+    up = starting(nodes, sites)
+    up.edit(lambda content: content["bootstrap"]["dcs"].update(synchronous_mode=mode))
+    ready = up.start_unready("is being cloned")
+    up.release_clones()
+    assert_a_kill_causes_a_failover(up.cluster, ready.result().body["primary"])
+    rows = until(
+        "the entry point reaches the new primary",
+        lambda: execute(up.cluster.dsn, "SELECT * FROM kept"),
+        ignoring=psycopg.OperationalError,
     )
-    return cluster
+    assert rows == [(42,)]
 
 
-@pytest.fixture
-def postmaster(served: ClusterDir) -> Iterator["subprocess.Popen[bytes]"]:
-    data_dir = served.data_dir("n1")
-    argv = [f"{served.server.run_dir}/postgres", "-D", str(data_dir)]
-    argv += ["-p", str(served.nodes[0].port), "-c", "unix_socket_directories="]
-    argv += ["-c", "listen_addresses=127.0.0.1", "-c", "shared_buffers=16MB"]
-    with (served.log_dir("n1") / "postgres.log").open("wb") as log:
-        process = subprocess.Popen(argv, stdout=log, stderr=log, **as_owner(service_owner()))
-    try:
-        yield process
-    finally:
-        process.send_signal(signal.SIGQUIT)
-        process.wait(START_TIMEOUT_S)
-
-
-def statuses(primary: str | None) -> Statuses:
-    status = {"name": "n1", "primary": primary, "serving": primary is not None, "why": "voting"}
-    return Statuses({"n1": status})
-
-
-async def test_the_application_can_write_when_it_is_ready(
-    served: ClusterDir, postmaster: "subprocess.Popen[bytes]"
+def test_a_paused_cluster_that_is_taken_over_is_ready_only_after_resume(
+    starting: Callable[..., Starting],
 ) -> None:
-    assert await make_ready(served, Statuses({"n1": None})) is not None
-    assert await make_ready(served, statuses(None)) == "voting"
-    deadline = time.monotonic() + START_TIMEOUT_S
-    while (waiting_for := await make_ready(served, statuses("n1"))) is not None:
-        assert time.monotonic() < deadline, waiting_for
-    with psycopg.connect(served.dsn(), connect_timeout=5) as conn:
-        conn.execute("CREATE TABLE kept (id int)")
-        row = conn.execute(
-            "SELECT rolsuper, rolreplication FROM pg_roles WHERE rolname = current_user"
-        ).fetchone()
-        assert row == (False, False)
-    assert await make_ready(served, statuses("n1")) is None
-
-    assert postmaster_of(served.data_dir("n1")) == postmaster.pid
-    # More than these may be there for a moment: sessions that are just ending.
-    below = descendants(postmaster.pid)
-    assert sum(is_alive(pid) for pid in below) >= 3
+    up = starting(2)
+    up.release_clones()
+    up.cluster.start()
+    assert up.cluster.cli("pause", "--wait").code == 0
+    os.kill(up.cluster.up_pid, signal.SIGKILL)
+    up.cluster.reap_up()
+    ready = up.start_unready("paused")
+    assert up.cluster.cli("resume").code == 0
+    assert_a_kill_causes_a_failover(up.cluster, ready.result().body["primary"])
 
 
-async def test_a_stale_postmaster_pid_is_ignored(served: ClusterDir) -> None:
-    pid_file = served.data_dir("n1") / "postmaster.pid"
-    for content in (f"{os.getpid()}\n", "4194304\n", "", "x\n"):
-        pid_file.write_text(content)
-        assert postmaster_of(served.data_dir("n1")) is None
-
-
-@pytest.mark.parametrize("standbys", [(), (Incarnation("n2", "b"),)])
-def test_an_asynchronous_cluster_is_redundant_once_it_has_a_standby(
-    cluster: ClusterDir, standbys: tuple[Incarnation, ...]
+def test_a_resumed_cluster_is_not_ready_while_its_only_standby_cannot_start(
+    starting: Callable[..., Starting],
 ) -> None:
-    register = {"rules": [plain(SyncSet(Incarnation("n1", "a"), 0, standbys))]}
-    assert is_redundant(cluster, Statuses({"n1": {"register": register}})) == bool(standbys)
+    up = starting(2)
+    up.release_clones()
+    up.cluster.start()
+    up.cluster.wait_healthy()
+    (standby,) = up.cluster.standbys()
+    assert up.cluster.stop() == 0
+    for name in SLOTS:
+        (up.files.state_dir(standby) / name).write_text("damaged")
+    up.start_unready(f"{standby} does not answer")
+    assert up.cluster.stop() == 2
+
+
+def test_a_single_node_is_ready_when_the_application_can_write(bin_dir: Path) -> None:
+    with Cluster(bin_dir, 1) as cluster:
+        execute(cluster.dsn, "CREATE TABLE kept (id int)")
+        query = "SELECT rolsuper, rolreplication FROM pg_roles WHERE rolname = current_user"
+        assert execute(cluster.dsn, query) == [(False, False)]
+        assert not cluster.ever("writable")
+
+
+def status(**changed: object) -> dict[str, object]:
+    usual = {"primary": "n1", "serving": True, "term": 2, "why": "", "candidates": ["n2"]}
+    return {**usual, "succession": "what the agent says", **changed}
+
+
+@pytest.mark.parametrize(
+    ("primary", "standby"),
+    [
+        (None, status()),
+        (status(serving=False, why="it is starting"), status()),
+        (status(candidates=[]), status()),
+        (status(), None),
+        (status(), status(candidates=[])),
+        (status(), status(term=1)),
+    ],
+)
+def test_the_primary_and_a_standby_both_have_to_report_a_candidate(
+    primary: dict[str, object] | None, standby: dict[str, object] | None
+) -> None:
+    assert failover_obstacle(Statuses({"n1": status(), "n2": status(), "n3": None})) is None
+    assert failover_obstacle(Statuses({"n1": primary, "n2": standby, "n3": None}))

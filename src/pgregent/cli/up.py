@@ -59,6 +59,10 @@ def command(
     one with its data and its original options. The command stays in the foreground and restarts any
     process that dies. Ctrl-C stops the cluster. If `up` itself dies, the cluster keeps running, and
     the next `up` takes it over.
+
+    `up` prints `ready` once the cluster accepts writes and, unless it has only one node, a failover
+    would work. If it has to wait for the latter, it first prints `writable` with the connection
+    string, and then what is missing.
     """
     from pgregent.up.cluster_dir import resolve_dir
     from pgregent.up.event_log import JsonPrinter, PrettyPrinter

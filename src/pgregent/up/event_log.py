@@ -15,6 +15,7 @@ _CHUNK_BYTES = 1 << 20
 _REPEATED_S = 2.0
 _STYLES = {
     "ready": "bold green",
+    "writable": "yellow",
     "primary": "bold",
     "exited": "red",
     "postgres_exited": "red",
@@ -119,8 +120,10 @@ class PrettyPrinter:
         outage_ms = event.get("outage_ms")
         downtime = f" (write downtime {outage_ms} ms)" if outage_ms else ""
         self._print(text.append(f"  {why}{downtime}"))
-        for line in _connection_help(event) if kind == "ready" else ():
-            self._print(Text(line))
+        if kind in ("writable", "ready"):
+            self._print(Text(f"\n  read-write   {event['dsn']}"))
+            for line in _ready_help(event) if kind == "ready" else [""]:
+                self._print(Text(line))
 
     def _is_duplicate(self, kind: str, why: str) -> bool:
         """True if another member has just reported the same cluster-wide event."""
@@ -149,14 +152,12 @@ Printer = JsonPrinter | PrettyPrinter
 Emit = Callable[[Event], None]
 
 
-def _connection_help(event: Event) -> list[str]:
+def _ready_help(event: Event) -> list[str]:
     members = cast(list[dict[str, Any]], event.get("members", []))
     urls = "\n".join(f"    {m['name']}  {m['api_url']}/pgregent/status" for m in members)
     directory = event.get("directory", "")
     pgregent = "pgregent" if shutil.which("pgregent") else sys.argv[0]
     return [
-        "",
-        f"  read-write   {event['dsn']}",
         f"  read-only    {event['dsn_ro']}",
         *(f"  web page     {member['api_url']}/ui" for member in members[:1]),
         "  REST",

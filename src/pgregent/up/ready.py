@@ -1,4 +1,5 @@
-"""Creates the application's role and database, and tries a write through the entry point."""
+"""What `up` waits for: a write of the application through the entry point, and then a standby that
+could take over."""
 
 import asyncio
 
@@ -17,14 +18,31 @@ _WRITE_TIMEOUT_S = 5.0
 _WRITE = "CREATE TEMP TABLE pgregent_ready () ON COMMIT DROP"
 
 
-def is_redundant(cluster: ClusterDir, statuses: Statuses) -> bool:
-    """True if a standby could already take over, or if the cluster has only one node."""
-    register = statuses.best["register"] if statuses.best else None
-    rules = register["rules"] if register else ()
-    return len(cluster.nodes) == 1 or bool(rules and rules[-1]["members"])
+def failover_obstacle(statuses: Statuses) -> str | None:
+    """Return why no standby would take over from the primary now, or None if one would.
+
+    The primary's agent and a standby's agent both have to report a candidate: the primary knows the
+    newest synchronous standby set, but the standbys hold the election with what they know.
+    """
+    own = statuses.by_node.get(statuses.primary or "")
+    if own is None:
+        return "the agent of the primary does not answer"
+    if not own["serving"]:
+        return own["why"]
+    if not _has_candidate(own):
+        return own["succession"]
+    others = [s for s in statuses.by_node.values() if s is not None and s is not own]
+    if any(s["term"] == own["term"] and _has_candidate(s) for s in others):
+        return None
+    return "no standby has confirmed that it could take over"
 
 
-async def make_ready(cluster: ClusterDir, statuses: Statuses) -> str | None:
+def _has_candidate(status: Status) -> bool:
+    # `up` may have taken over agents of an older release, which report only the sentence.
+    return bool(status.get("candidates", status["succession"].startswith("if ")))
+
+
+async def make_writable(cluster: ClusterDir, statuses: Statuses) -> str | None:
     """Create the application's role and database if needed, and test a write through the entry
     point and a login to any pooler. Return None on success, else what is being waited for."""
     best = statuses.best
@@ -58,14 +76,14 @@ async def _try_pooler(cluster: ClusterDir, status: Status) -> str | None:
 async def _make_app(cluster: ClusterDir, primary: str) -> None:
     server = sql.Server(HOST, cluster.node(primary).port)
     superuser = sql.Credentials(SUPERUSER, cluster.secret("superuser"))
-    async with sql.session(server, superuser, timeout=time_limit(_CONNECT_TIMEOUT_S)) as conn:
+    async with sql.session(server, superuser, timeout=_CONNECT_TIMEOUT_S) as conn:
         await role_queries.ensure_role(conn, sql.Credentials(APP, cluster.secret(APP)))
         await role_queries.ensure_database(conn, APP, APP)
 
 
 async def _write_as_app(cluster: ClusterDir) -> None:
     server, app = sql.Server(HOST, cluster.entry_port), sql.Credentials(APP, cluster.secret(APP))
-    async with sql.session(server, app, timeout=time_limit(_CONNECT_TIMEOUT_S), dbname=APP) as conn:
+    async with sql.session(server, app, timeout=_CONNECT_TIMEOUT_S, dbname=APP) as conn:
         write = asyncio.ensure_future(conn.execute(_WRITE))
         timeout = time_limit(_WRITE_TIMEOUT_S)
         # Do not cancel a write that waits for standbys: the cancellation would wait as well.

@@ -5,7 +5,6 @@ import shutil
 import signal
 import sys
 import time
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -15,11 +14,10 @@ from pgregent.up import processes
 from pgregent.up.cluster_dir import ClusterDir
 from pgregent.up.event_log import Event, EventFile, Printer, own_event
 from pgregent.up.pooler import pooler_specs
-from pgregent.up.ready import is_redundant, make_ready
+from pgregent.up.ready import failover_obstacle, make_writable
 from pgregent.up.supervise import EXIT_BAD_INPUT, ProcessSpec, Supervised
 
 _TAIL_POLL_S = 0.05
-_REDUNDANCY_TIMEOUT_S = 30.0
 _STATUS_POLL_S = 0.2
 _STOP_TIMEOUT_S = 60.0
 _GATE_STOP_TIMEOUT_S = 5.0
@@ -130,18 +128,41 @@ class ClusterSupervisor:
             self._printer.show(event)
 
     async def _become_ready(self) -> None:
+        """Report `ready` once writes are accepted and a failover would work, however long that
+        takes. A single node is ready without a failover."""
         started = time.monotonic()
+        statuses = await self._wait_for_writes()
+        outlook = "a single node has no failover"
+        if len(self._cluster.nodes) > 1:
+            statuses = await self._wait_for_candidate()
+            outlook = "a standby can take over"
+        took = time.monotonic() - started
+        why = f"writes are accepted; primary {statuses.primary}, ready after {took:.1f} s"
+        self._printer.show(_connection_event("ready", f"{why}; {outlook}", self._cluster, statuses))
+
+    async def _wait_for_writes(self) -> Statuses:
         while True:
             statuses = await fetch_statuses(self._cluster.agents)
-            waiting_for = await make_ready(self._cluster, statuses)
-            before_timeout = time.monotonic() - started < time_limit(_REDUNDANCY_TIMEOUT_S)
-            if waiting_for is None and before_timeout and not is_redundant(self._cluster, statuses):
-                waiting_for = "writes are accepted; waiting for a synchronous standby"
+            waiting_for = await make_writable(self._cluster, statuses)
             if waiting_for is None:
-                self._printer.show(ready_event(self._cluster, statuses, started))
-                return
-            self._progress(f"{waiting_for} ({describe_members(statuses)})")
+                return statuses
+            self._progress(f"{waiting_for} ({_describe_members(statuses)})")
             await asyncio.sleep(_STATUS_POLL_S)
+
+    async def _wait_for_candidate(self) -> Statuses:
+        """Wait until a failover would work. That may never happen, for example in a paused cluster,
+        so the user gets the connection details first."""
+        statuses = await fetch_statuses(self._cluster.agents)
+        if obstacle := failover_obstacle(statuses):
+            why = f"writes are accepted, but {obstacle}"
+            self._printer.show(_connection_event("writable", why, self._cluster, statuses))
+        while obstacle:
+            members = _describe_members(statuses)
+            self._progress(f"waiting until a failover would work: {obstacle} ({members})")
+            await asyncio.sleep(_STATUS_POLL_S)
+            statuses = await fetch_statuses(self._cluster.agents)
+            obstacle = failover_obstacle(statuses)
+        return statuses
 
     async def _stop(
         self, all_ended: "asyncio.Future[Any]", entry: "list[asyncio.Task[None]]"
@@ -197,24 +218,26 @@ def _when(event: Event) -> float:
     return float(ts) if isinstance(ts, int | float) else 0.0
 
 
-def describe_members(statuses: Statuses) -> str:
-    """Return a summary such as "n1 running, n2 starting, n3 does not answer"."""
-    best: Status = statuses.best or {}
-    states: Mapping[str, str] = {m.get("name"): m.get("state") for m in best.get("members") or ()}
-    silent = statuses.unreachable
-    words = (
-        f"{name} {'does not answer' if name in silent else states.get(name) or 'unknown'}"
-        for name in statuses.by_node
-    )
-    return ", ".join(words)
+def _describe_members(statuses: Statuses) -> str:
+    """Return a summary such as "n1 running, n2 is being cloned, n3 does not answer"."""
+    return ", ".join(f"{name} {_describe(name, own)}" for name, own in statuses.by_node.items())
 
 
-def ready_event(cluster: ClusterDir, statuses: Statuses, started: float) -> Event:
-    """Return the event with the connection details. `started` is in time.monotonic() seconds."""
-    took = time.monotonic() - started
+def _describe(name: str, own: Status | None) -> str:
+    if own is None:
+        return "does not answer"
+    if own.get("clone_failure"):
+        return f"could not be cloned yet: {own['clone_failure']}"
+    if own.get("reinitializing"):
+        return "is being cloned"
+    return next((m["state"] for m in own["members"] if m["name"] == name), "unknown")
+
+
+def _connection_event(kind: str, why: str, cluster: ClusterDir, statuses: Statuses) -> Event:
+    """Return an event with the connection details."""
     return own_event(
-        "ready",
-        f"writes are accepted; primary {statuses.primary}, ready after {took:.1f} s",
+        kind,
+        why,
         dsn=cluster.dsn(),
         dsn_ro=cluster.dsn(read_only=True),
         primary=statuses.primary,
