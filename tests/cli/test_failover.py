@@ -51,14 +51,19 @@ class Agent(ThreadingHTTPServer):
     """Returns the given statuses in order, and repeats the last one. Counts POST requests."""
 
     statuses: list[Any]
-    requests = 0
+    polls = requests = 0
     answer: tuple[int, Any] = 202, {"begun": True}
+
+    def monotonic(self) -> float:
+        """A clock for the command that advances only when the command asks for a status."""
+        return 0.1 * self.polls
 
 
 class Handler(BaseHTTPRequestHandler):
     server: Agent
 
     def do_GET(self) -> None:
+        self.server.polls += 1
         statuses = self.server.statuses
         self._answer(200, statuses.pop(0) if len(statuses) > 1 else statuses[0])
 
@@ -115,6 +120,7 @@ def test_the_primary_cancels_the_switchover(agent: Agent, place: Path):
 def test_the_timeout_does_not_count_the_work_of_a_large_database(
     agent: Agent, place: Path, monkeypatch: pytest.MonkeyPatch, work: str
 ):
+    monkeypatch.setattr("pgregent.client.follow.time", agent)
     monkeypatch.setattr("pgregent.client.switchover._TIMEOUT_S", 0.4)
     replayed = {"replay": range(1, 13), "stalled replay": [1] * 12}.get(work, [0] * 12)
     reports = ({"under_way": work == "checkpoint", "replayed": lsn} for lsn in replayed)
@@ -128,6 +134,7 @@ def test_the_timeout_does_not_count_the_work_of_a_large_database(
 def test_the_work_of_a_standby_counts_only_if_it_can_become_primary(
     agent: Agent, place: Path, monkeypatch: pytest.MonkeyPatch, standby: str
 ):
+    monkeypatch.setattr("pgregent.client.follow.time", agent)
     monkeypatch.setattr("pgregent.client.switchover._TIMEOUT_S", 0.3)
     work = {"under_way": True, "rewinding": standby == "rewinding", "replayed": 0}
     waiting = {**ELECTING, "tags": {"nofailover": standby == "nofailover"}, "work": work}

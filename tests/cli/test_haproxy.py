@@ -5,7 +5,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -13,6 +12,7 @@ from click.testing import CliRunner, Result
 
 from pgregent.cli.haproxy import command, has_ipv6
 from pgregent.core.errors import Refused
+from tests.waiting import LIMIT_S, until
 
 FILE = """\
 scope: {scope}
@@ -70,7 +70,9 @@ def test_config_writes_a_file_that_haproxy_accepts(place: Path):
     result = run("config", write(place, "a"), "--socket", str(socket), "-o", str(out))
     assert (result.exit_code, result.output) == (0, "")
     checked = ["haproxy", "-c", "-f", str(out)]
-    assert subprocess.run(checked, capture_output=True, timeout=30, check=False).returncode == 0
+    assert (
+        subprocess.run(checked, capture_output=True, timeout=LIMIT_S, check=False).returncode == 0
+    )
 
 
 def test_inconsistent_files_are_rejected(place: Path):
@@ -156,14 +158,12 @@ def test_watcher_logs_unreachable_agents_and_exits_on_sigterm(place: Path):
             [sys.executable, "-c", code, "watch", str(file), "--socket", admin], stderr=out
         )
     try:
-        deadline = time.monotonic() + 20
-        while f"a at {address}: could not connect" not in log.read_text():
-            assert time.monotonic() < deadline, log.read_text()
-            time.sleep(0.02)
+        expected = f"a at {address}: could not connect"
+        until("the watcher logs the failure", lambda: expected in log.read_text())
         watch.send_signal(signal.SIGTERM)
-        assert watch.wait(10) == 0
+        assert watch.wait(LIMIT_S) == 0
     finally:
         watch.kill()
-        watch.wait(10)
+        watch.wait(LIMIT_S)
         silent.close()
     assert "secret" not in log.read_text()

@@ -23,17 +23,18 @@ from pgregent.cli.patroni_names import patroni, patronictl
 from pgregent.cli.patroni_names.remove_cluster import check_restorable
 from pgregent.config.client import load_client
 from pgregent.core.errors import Refused
+from tests import patience
 from tests.api.certificates import Authority
 from tests.cluster.command import Finished, clean_environment, run_command
 from tests.cluster.plain import own
-from tests.cluster.processes import kill_all_of, wait_for
+from tests.cluster.processes import kill_all_of
 from tests.conformance.etcd_servers import EtcdServer, put, to_base64
 from tests.places import make_directory
 from tests.ports import free_ports
+from tests.waiting import LIMIT_S, until
 
 HOST = "127.0.0.1"
 LOGIN = {"username": "rest", "password": "rest-pw"}
-WITHIN_S = 60.0
 on_etcd = pytest.mark.needs("etcd", "openssl")
 
 
@@ -65,7 +66,8 @@ def variables(member: dict[str, Any]) -> dict[str, str]:
         *server["authentication"].items(),
     ):
         flat |= {f"{prefix}_{k}": v for k, v in section.items() if isinstance(v, str)}
-    return {f"PATRONI_{name.upper()}": value for name, value in flat.items()}
+    timing = {f"PGREGENT_{key.upper()}": str(v) for key, v in member.get("pgregent", {}).items()}
+    return {f"PATRONI_{name.upper()}": value for name, value in flat.items()} | timing
 
 
 class Cluster:
@@ -86,6 +88,7 @@ class Cluster:
             own(place)
             member = self.members[name] = member_file(name, place, pair, self.etcd.host)
             member["restapi"] |= tls
+            member["pgregent"] = patience.cluster_timing()
             member["postgresql"]["bin_dir"] = str(bin_dir)
         self.file = self.write("n1/patroni.yml", **self.members["n1"])
         self.dcs = {"etcd3": {"hosts": self.etcd.host}}
@@ -117,7 +120,7 @@ class Cluster:
         for agent in self.agents:
             agent.send_signal(signal.SIGINT)
         while self.agents:
-            assert self.agents.pop().wait(WITHIN_S) == 0
+            assert self.agents.pop().wait(LIMIT_S) == 0
 
     def ours(self, *words: str, typed: str = "") -> Finished:
         return finished(patronictl.command, "-c", self.admin, *words, typed=typed)
@@ -148,12 +151,10 @@ class Cluster:
             return (pair[0], pair[1]) if pair[0] and pair[1] and is_published else None
 
         try:
-            found = wait_for("a healthy cluster", roles, timeout=WITHIN_S, every=0.2)
+            return until("a healthy cluster", roles)
         except AssertionError as error:
             logs = (log.read_text()[-3000:] for log in self.base.glob("n?.log"))
             raise AssertionError("\n".join((str(error), *logs))) from None
-        assert found
-        return found
 
     def stored(self, scope: str = "demo") -> dict[str, str]:
         start = f"/service/{scope}/"
@@ -179,7 +180,7 @@ def finished(command: Any, *words: str, typed: str = "", **env: str) -> Finished
 
 def run_patronis(program: str, *words: str, typed: str = "") -> Finished:
     command = (str(Path(sys.executable).with_name(program)), *words)
-    return run_command(*command, timeout=WITHIN_S, typed=typed, PGPASSWORD="super-pw")
+    return run_command(*command, typed=typed, PGPASSWORD="super-pw")
 
 
 @pytest.fixture(scope="module")
@@ -197,7 +198,7 @@ def cluster(bin_dir: Path) -> Iterator[Cluster]:
         kill_all_of(found.base)
         found.etcd.kill()
         for agent in found.agents:
-            agent.wait(10)
+            agent.wait(LIMIT_S)
         shutil.rmtree(found.base)
 
 

@@ -6,14 +6,16 @@ import signal
 import subprocess
 import sys
 import textwrap
-import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
+
+import pytest
 
 from pgregent.config.lockfile import lock_holder
 from pgregent.up.event_log import Event
 from pgregent.up.supervise import ProcessSpec, Supervised
+from tests.waiting import LIMIT_S, eventually
 
 HOLD = """
     import sys, signal
@@ -32,13 +34,6 @@ def spec(folder: Path, source: str) -> ProcessSpec:
     return ProcessSpec("agent n1", argv, folder / "agent.log", folder / "lock")
 
 
-async def until(what: str, condition: Callable[[], object], timeout: float = 15) -> None:
-    deadline = time.monotonic() + timeout
-    while not condition():
-        assert time.monotonic() < deadline, f"not within {timeout} s: {what}"
-        await asyncio.sleep(0.02)
-
-
 @asynccontextmanager
 async def supervised(one: ProcessSpec) -> AsyncIterator[tuple[Supervised, list[Event]]]:
     events: list[Event] = []
@@ -48,20 +43,20 @@ async def supervised(one: ProcessSpec) -> AsyncIterator[tuple[Supervised, list[E
         yield process, events
     finally:
         process.stop(signal.SIGKILL)
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(LIMIT_S):
             await task
 
 
 async def test_a_killed_process_is_started_again(tmp_path: Path) -> None:
     one = spec(tmp_path, HOLD)
     async with supervised(one) as (process, events):
-        await until("it runs", lambda: lock_holder(one.lock))
+        await eventually("it runs", lambda: lock_holder(one.lock))
         first = lock_holder(one.lock)
         assert first == process.pid
         assert first is not None
         assert os.getsid(first) == first
         os.kill(first, signal.SIGKILL)
-        await until("another runs", lambda: lock_holder(one.lock) not in (None, first))
+        await eventually("another runs", lambda: lock_holder(one.lock) not in (None, first))
         exited = next(e for e in events if e["event"] == "exited")
         assert exited["pid"] == first
         assert "SIGKILL" in exited["why"]
@@ -74,16 +69,16 @@ async def test_a_living_process_is_adopted_and_replaced_when_it_dies(tmp_path: P
         one.argv, stdout=subprocess.DEVNULL, start_new_session=True
     )
     try:
-        await until("it runs", lambda: lock_holder(one.lock) == other.pid)
+        await eventually("it runs", lambda: lock_holder(one.lock) == other.pid)
         async with supervised(one) as (process, events):
-            await until("it is adopted", lambda: process.pid == other.pid)
+            await eventually("it is adopted", lambda: process.pid == other.pid)
             assert "adopted" in events[0]["why"]
             other.kill()
-            await asyncio.to_thread(other.wait, 10)
-            await until("another runs", lambda: lock_holder(one.lock) not in (None, other.pid))
+            await asyncio.to_thread(other.wait, LIMIT_S)
+            await eventually("another runs", lambda: lock_holder(one.lock) not in (None, other.pid))
     finally:
         other.kill()
-        other.wait(10)
+        other.wait(LIMIT_S)
 
 
 SLOW = """
@@ -108,16 +103,18 @@ async def test_a_stray_starting_process_cannot_take_the_lock(tmp_path: Path) -> 
     other = subprocess.Popen(one.argv, start_new_session=True)  # noqa: ASYNC220
     try:
         async with supervised(one) as (process, events):
-            await until("ours is started", lambda: process.pid)
+            await eventually("ours is started", lambda: process.pid)
             (tmp_path / f"go.{other.pid}").touch()
-            await until("the other one has tried", lambda: other.poll() or lock_holder(one.lock))
+            await eventually(
+                "the other one has tried", lambda: other.poll() or lock_holder(one.lock)
+            )
             (tmp_path / f"go.{process.pid}").touch()
-            assert await asyncio.to_thread(other.wait, 10) == 2
+            assert await asyncio.to_thread(other.wait, LIMIT_S) == 2
             assert lock_holder(one.lock) == process.pid
             assert [e["event"] for e in events] == ["started"]
     finally:
         other.kill()
-        other.wait(10)
+        other.wait(LIMIT_S)
 
 
 async def test_exit_code_2_is_final_and_its_error_is_kept(tmp_path: Path) -> None:
@@ -125,20 +122,22 @@ async def test_exit_code_2_is_final_and_its_error_is_kept(tmp_path: Path) -> Non
     events: list[Event] = []
     process = Supervised(spec(tmp_path, source), events.append)
     (tmp_path / "agent.log").write_text("pgregent: error: of yesterday\n")
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(LIMIT_S):
         await process.run()
     assert process.error == "bad\nworse"
     assert [e["event"] for e in events] == ["started", "exited"]
     assert events[-1]["code"] == 2
 
 
-async def test_restarts_back_off(tmp_path: Path) -> None:
+async def test_restarts_back_off(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    # However slowly Python starts, no run counts as a stable one.
+    monkeypatch.setattr("pgregent.up.supervise._STABLE_AFTER_S", 3600)
     async with supervised(spec(tmp_path, "raise SystemExit('broken')")) as (_, events):
 
         def exits() -> list[Event]:
             return [e for e in events if e["event"] == "exited"]
 
-        await until("three exits", lambda: len(exits()) >= 3)
+        await eventually("three exits", lambda: len(exits()) >= 3)
         delays = ("in 0.1 s", "in 0.2 s", "in 0.4 s")
         for event, delay in zip(exits(), delays, strict=False):
             assert event["code"] == 1 and "broken" in event["why"]
@@ -150,9 +149,9 @@ async def test_stop_ends_it_and_nothing_starts_again(tmp_path: Path) -> None:
     events: list[Event] = []
     process = Supervised(one, events.append)
     task = asyncio.create_task(process.run())
-    await until("it runs", lambda: lock_holder(one.lock))
+    await eventually("it runs", lambda: lock_holder(one.lock))
     process.stop(signal.SIGTERM)
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(LIMIT_S):
         await task
     assert lock_holder(one.lock) is None
     assert [e["event"] for e in events] == ["started", "exited"]
@@ -161,7 +160,7 @@ async def test_stop_ends_it_and_nothing_starts_again(tmp_path: Path) -> None:
 async def test_a_failed_start_is_reported_and_retried(tmp_path: Path) -> None:
     one = ProcessSpec("gate", ("/nonexistent/program",), tmp_path / "log", tmp_path / "lock")
     async with supervised(one) as (_, events):
-        await until("two attempts", lambda: len(events) >= 2)
+        await eventually("two attempts", lambda: len(events) >= 2)
         assert events[0]["event"] == "exited" and one.argv[0] in events[0]["why"]
     with suppress(ProcessLookupError):
         assert lock_holder(one.lock) is None

@@ -2,12 +2,9 @@
 
 import json
 import os
-import queue
 import signal
 import subprocess
 import sys
-import threading
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -18,18 +15,19 @@ import pytest
 from pgregent.cli.list import NO_ANSWER
 from pgregent.config.lockfile import lock_holder
 from pgregent.up import processes
-from pgregent.up.cluster_dir import open_cluster
+from pgregent.up.cluster_dir import ClusterDir, open_cluster
 from tests.cli.refusals import assert_names
 from tests.cli.standin import REFUSAL, SUCCESSION
 from tests.cluster.command import OBEYING_MODES
+from tests.cluster.nodes import Events
+from tests.waiting import LIMIT_S, until
 
 STANDIN = Path(__file__).with_name("standin.py")
 FREE = ("--entry-port", "0", "--port-base", "0")
-TIMEOUT_S = 20.0
 
 
 class Up:
-    """One running `up --json`; its events are read as they come."""
+    """One running `up --json`. Unlike a Cluster, it has no PostgreSQL and never becomes ready."""
 
     def __init__(self, path: Path, *arguments: str) -> None:
         self.path = path
@@ -37,33 +35,23 @@ class Up:
             [sys.executable, str(STANDIN), "up", str(path), *arguments],
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
-            text=True,
         )
-        self._events: queue.Queue[dict[str, Any]] = queue.Queue()
-        threading.Thread(target=self._read, daemon=True).start()
-
-    def _read(self) -> None:
         assert self.process.stdout is not None
-        for line in self.process.stdout:
-            self._events.put(json.loads(line))
+        self._events = Events(self.process.stdout)
 
-    def event(self, kind: str, **fields: object) -> dict[str, Any]:
-        """Wait for an event of that kind with those fields."""
-        deadline = time.monotonic() + TIMEOUT_S
-        while True:
-            event = self._events.get(timeout=max(0.01, deadline - time.monotonic()))
-            if event["event"] == kind and all(event.get(k) == v for k, v in fields.items()):
-                return event
+    def events(self, kind: str, count: int = 1, **fields: object) -> list[dict[str, Any]]:
+        """Wait for `count` events of that kind with those fields, and return all such events."""
+        until(f"{count} × {kind}", lambda: len(self._events.named(kind, 0, **fields)) >= count)
+        return [event.body for event in self._events.named(kind, 0, **fields)]
+
+    def ended(self) -> tuple[int, str]:
+        """Wait until `up` exits; return its exit code and standard error."""
+        assert self.process.stderr is not None
+        return self.process.wait(LIMIT_S), self.process.stderr.read().decode()
 
     def end(self, number: signal.Signals = signal.SIGINT) -> tuple[int, str]:
-        """Signal `up` and wait: its exit code and standard error."""
         self.process.send_signal(number)
-        try:
-            code = self.process.wait(TIMEOUT_S)
-        except subprocess.TimeoutExpired:
-            raise AssertionError(f"it goes on after: {list(self._events.queue)}") from None
-        assert self.process.stderr is not None
-        return code, self.process.stderr.read()
+        return self.ended()
 
 
 @pytest.fixture
@@ -77,7 +65,7 @@ def ups(place: Path) -> Iterator[Callable[..., Up]]:
     yield start
     for one in made:
         one.process.kill()
-        one.process.wait(TIMEOUT_S)
+        one.process.wait(LIMIT_S)
         if (one.path / "cluster.json").exists():
             for pid in running_pids(one.path):
                 os.kill(pid, signal.SIGKILL)
@@ -89,16 +77,9 @@ def running_pids(path: Path) -> list[int]:
     return [pid for lock in locks if (pid := lock_holder(lock)) is not None]
 
 
-def until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < deadline, f"not within {TIMEOUT_S} s: {what}"
-        time.sleep(0.02)
-
-
 def wait_until_all_run(up: Up) -> None:
     """Wait until the three agents and the entry point run."""
-    assert {up.event("hello")["member"] for _ in range(3)} == {"n1", "n2", "n3"}
+    assert {event["member"] for event in up.events("hello", 3)} == {"n1", "n2", "n3"}
     until("all four run", lambda: len(running_pids(up.path)) == 4)
 
 
@@ -107,7 +88,7 @@ def run(*arguments: str, under: Sequence[str] = ()) -> subprocess.CompletedProce
         [*under, sys.executable, "-m", "pgregent.cli.main", *arguments],
         capture_output=True,
         text=True,
-        timeout=TIMEOUT_S,
+        timeout=LIMIT_S,
         check=False,
     )
 
@@ -128,10 +109,9 @@ def test_ctrl_c_stops_everything_and_the_next_up_resumes(ups: Callable[..., Up])
 def test_a_second_up_is_refused(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
     wait_until_all_run(up)
-    second = ups()
-    assert second.process.wait(TIMEOUT_S) == 2
-    assert second.process.stderr is not None
-    assert f"running for {up.path} (process {up.process.pid})" in second.process.stderr.read()
+    code, message = ups().ended()
+    assert code == 2
+    assert f"running for {up.path} (process {up.process.pid})" in message
     assert up.end()[0] == 0
 
 
@@ -140,11 +120,10 @@ def test_a_killed_up_leaves_the_cluster_to_the_next_one(ups: Callable[..., Up]) 
     wait_until_all_run(up)
     before = running_pids(up.path)
     up.process.kill()
-    up.process.wait(TIMEOUT_S)
+    up.process.wait(LIMIT_S)
     assert running_pids(up.path) == before
     again = ups()
-    for _ in range(4):
-        assert "adopted" in again.event("started")["why"]
+    assert all("adopted" in event["why"] for event in again.events("started", 4))
     assert running_pids(up.path) == before
     assert again.end()[0] == 0
     assert running_pids(up.path) == []
@@ -155,14 +134,14 @@ def test_killed_processes_are_started_again(ups: Callable[..., Up]) -> None:
     wait_until_all_run(up)
     for pid in running_pids(up.path):
         os.kill(pid, signal.SIGKILL)
-    assert {up.event("exited")["process"] for _ in range(4)} == {
+    assert {event["process"] for event in up.events("exited", 4)} == {
         *("agent n1", "agent n2", "agent n3"),
         "gate",
     }
     until("all four run", lambda: len(running_pids(up.path)) == 4)
     # They may not have installed their signal handlers yet.
     assert up.end()[0] == 0
-    assert [up.event("exited")["why"] for _ in range(4)] == ["process stopped"] * 4
+    assert [event["why"] for event in up.events("exited", 8)[4:]] == ["process stopped"] * 4
 
 
 def test_agent_restart_replaces_one_agent(ups: Callable[..., Up]) -> None:
@@ -193,10 +172,10 @@ def test_up_reports_agents_that_cannot_start_and_exits(ups: Callable[..., Up]) -
     for node in cluster.nodes:
         (cluster.node_dir(node.name) / "refuse").touch()
     again = ups()
-    assert REFUSAL in again.event("exited", code=2)["why"]
-    stopped = again.event("stopped")
+    assert REFUSAL in again.events("exited", code=2)[0]["why"]
+    (stopped,) = again.events("stopped")
     assert f"agent n3: {REFUSAL}" in stopped["why"]
-    assert again.process.wait(TIMEOUT_S) == 2
+    assert again.process.wait(LIMIT_S) == 2
     assert running_pids(up.path) == []
 
 
@@ -228,6 +207,13 @@ def test_list_why_ps_and_dsn_show_the_agents_status(ups: Callable[..., Up]) -> N
     silent = run("list", *directory)
     assert silent.returncode == 1
     assert "`pgregent up`" in silent.stderr
+
+
+def test_a_stale_postmaster_pid_is_ignored(cluster: ClusterDir) -> None:
+    cluster.data_dir("n1").mkdir(parents=True)
+    for content in (f"{os.getpid()}\n", "4194304\n", "", "x\n"):
+        (cluster.data_dir("n1") / "postmaster.pid").write_text(content)
+        assert processes.member_processes(cluster, "n1").postmaster is None
 
 
 def test_a_refusal_changes_nothing(place: Path) -> None:
