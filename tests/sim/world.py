@@ -194,6 +194,12 @@ class Task:
     def cancel(self) -> None:
         self.cancelled = True
 
+    def _end(self, result: Any, error: Exception | None) -> None:
+        """A task that has ended holds no generator or closure, so that it can be pickled."""
+        self.cancelled, done = True, self._done
+        del self._work, self._done
+        done(result, error)
+
     def _resume(self, value: Any) -> None:
         if self.cancelled:
             self._work.close()
@@ -204,11 +210,9 @@ class Task:
             else:
                 given = self._work.send(value)
         except StopIteration as stop:
-            self.cancelled = True
-            self._done(stop.value, None)
+            self._end(stop.value, None)
         except (Refused, Unavailable) as error:
-            self.cancelled = True
-            self._done(None, error)
+            self._end(None, error)
         else:
             if isinstance(given, Signal):
                 given.wait(lambda v: self._world.call(0.0, self._proc, self._resume, v))

@@ -1,7 +1,9 @@
 """A story: a cluster in virtual time, scripted faults, and checks of how its members react."""
 
+import pickle
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -12,12 +14,21 @@ from tests.sim.cluster import Cluster
 from tests.sim.node import Node
 
 ANNOUNCED = re.compile(r"\[(\w+)\] (.*)")
+_starts: dict[str, bytes] = {}
 
 
 class Story:
     """Nodes n1, n2, …; n1 begins as the primary of term 1. A failed check prints the trace."""
 
+    copies_start = False
+    """Whether to copy the new cluster of an earlier story with the same arguments. The copy behaves
+    the same, and saves a third of a typical story's time. conftest.py sets this."""
+
     def __init__(self, nodes: int = 3, *, seed: int = 1, clients: bool = True, **settings: Any):
+        arguments = repr((nodes, seed, clients, sorted(settings.items())))
+        if self.copies_start and arguments in _starts:
+            vars(self).update(pickle.loads(_starts[arguments]))
+            return
         self.cluster = Cluster(f"story {seed}", nodes, **settings)
         self.world, self.dcs = self.cluster.world, self.cluster.dcs
         self.checker = self.cluster.checker
@@ -27,6 +38,10 @@ class Story:
         # Within its startup_grace an agent does not take silence for evidence.
         self.run(4.0)
         self.chapter()
+        if self.copies_start:
+            # A cluster with work under way has generators or closures, and cannot be pickled.
+            with suppress(TypeError, AttributeError, pickle.PicklingError):
+                _starts[arguments] = pickle.dumps(vars(self))
 
     def __getitem__(self, name: str) -> Node:
         return self.cluster[name]
