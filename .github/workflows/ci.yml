@@ -14,10 +14,30 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  ci:
-    # It has only cgroup v2, so the suite kubernetes-node is left out, and pytest's summary says so.
+  areas:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "names=$(python3 -m tests.suites.areas)" >>"$GITHUB_OUTPUT"
+
+  # One job runs .ci/run, and each of the others runs one area of `make test-all`.
+  test:
+    needs: areas
+    name: ${{ matrix.area || '.ci/run' }}
+    strategy:
+      fail-fast: false
+      matrix:
+        area: ${{ fromJSON(needs.areas.outputs.names) }}
+        include:
+          - area: ""
+    # It has only cgroup v2, so the tests that need kubernetes-node are left out, and pytest says so.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v6
         with:
@@ -40,11 +60,15 @@ jobs:
       #   /dev             new loop devices appear only there; it also has a large /dev/shm
       #   other volumes    an overlay file system cannot store its changes on another one
       #   cp               git refuses a checkout of another user
-      - name: Run .ci/run on Debian 12
+      - name: Run the tests on Debian 12
+        env:
+          COMMAND: >-
+            ${{ matrix.area && format('apt-get update -qq && apt-get install -y -qq python3-venv
+            && make test-all AREA={0}', matrix.area) || '.ci/run' }}
         run: |
           docker run --rm --privileged --cgroupns host --init --env CI --env LANG=C.UTF-8 \
             --volume /dev:/dev --volume /tmp --volume /var/tmp --volume /var/lib/docker \
             --volume "$RUNNER_TEMP/bin/micromamba:/usr/bin/micromamba:ro" \
             --volume "$GITHUB_WORKSPACE:/checkout:ro" \
             buildpack-deps:bookworm \
-            sh -c 'cp -r /checkout /srv/pgregent && exec /srv/pgregent/.ci/run'
+            sh -c "cp -r /checkout /srv/pgregent && cd /srv/pgregent && $COMMAND"

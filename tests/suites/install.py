@@ -1,17 +1,21 @@
-"""python -m tests.suites.install [--without SUITE]: install the packages of Debian and of
-conda-forge that the extended tests lack. Other options, which are meant for pytest, are ignored."""
+"""python -m tests.suites.install [OPTIONS OF PYTEST]: install what the selected tests need from
+Debian and conda-forge, and start a container engine if they need one. It runs as root."""
 
-import argparse
+import contextlib
+import io
 import os
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests import conda
 from tests.scenario import versions
 from tests.suites.needs import NEEDS, missing_packages, why_unmet
 
+_ENGINE = Path(__file__).resolve().parents[2] / ".ci/container-engine"
 _CREATECLUSTER = Path("/etc/postgresql-common/createcluster.conf")
 _SERVICES = {
     "etcd-server": "etcd",
@@ -51,49 +55,53 @@ def install(packages: list[str]) -> None:
         subprocess.run(["systemctl", "disable", "--now", *services], check=True)
 
 
-def install_from_conda() -> int:
+def install_from_conda() -> None:
     """A test would install these, too, but within its time limit."""
+    for major in versions.RELEASES:
+        versions.bin_dir_of(major)
+    conda.bin_dir(conda.CONSUL)
+    conda.bin_dir(conda.KUBERNETES)
+
+
+def needs_of_tests(options: list[str]) -> set[str]:
+    """Return the needs of the tests that these options select. Exits if pytest refuses them."""
+    needs = set[str]()
+
+    class Collector:
+        def pytest_collection_finish(self, session: pytest.Session) -> None:
+            marks = (mark for item in session.items for mark in item.iter_markers("needs"))
+            needs.update(name for mark in marks for name in mark.args)
+
+    with contextlib.redirect_stdout(io.StringIO()) as output:
+        code = pytest.main(["--collect-only", "-qq", *options], plugins=[Collector()])
+    if code:
+        print(output.getvalue().strip() or "The options select no test.", file=sys.stderr)
+        sys.exit(code)
+    return needs & NEEDS.keys()
+
+
+def main() -> int:
+    needs = needs_of_tests(sys.argv[1:])
     try:
-        for major in versions.RELEASES:
-            versions.bin_dir_of(major)
-        conda.bin_dir(conda.CONSUL)
-        conda.bin_dir(conda.KUBERNETES)
+        if packages := missing_packages(needs):
+            if shutil.which("apt-get") is None:
+                print(f"cannot install without apt-get: {' '.join(packages)}", file=sys.stderr)
+                return 2
+            print(f"installing {' '.join(packages)}", flush=True)
+            install(packages)
+        # Without micromamba or an engine, the tests that need them fail and say so.
+        if "micromamba" in needs and not why_unmet("micromamba"):
+            install_from_conda()
+        if "containers" in needs:
+            subprocess.run([_ENGINE], check=False)
     except subprocess.SubprocessError as error:
         print(
-            f'{error} To do without: make test-all PYTEST="--without micromamba"', file=sys.stderr
-        )
-        return 1
-    return 0
-
-
-def install_from_debian(packages: list[str]) -> int:
-    names = " ".join(packages)
-    if not packages:
-        return 0
-    if os.geteuid() != 0 or shutil.which("apt-get") is None:
-        print(f"cannot install without root and apt-get: {names}", file=sys.stderr)
-        return 2
-    print(f"installing {names}", flush=True)
-    try:
-        install(packages)
-    except subprocess.CalledProcessError as error:
-        print(
-            f"`{' '.join(error.cmd)}` failed. The packages are those of Debian 12; to do without "
-            'one, leave out its suite: make test-all PYTEST="--without SUITE"',
+            f"{error} The packages are those of Debian 12 and conda-forge. To do without one, "
+            'leave out the tests that need it: make test-all PYTEST="--without NEED"',
             file=sys.stderr,
         )
         return 1
     return 0
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
-    parser.add_argument("--without", action="append", default=[])
-    wanted = NEEDS.keys() - set(parser.parse_known_args()[0].without)
-    if code := install_from_debian(missing_packages(wanted)):
-        return code
-    # Without the program, the tests that need it fail and say so.
-    return install_from_conda() if "micromamba" in wanted and not why_unmet("micromamba") else 0
 
 
 if __name__ == "__main__":

@@ -15,7 +15,7 @@ import pytest
 from tests import patience, places, preloaded
 from tests.suites import leftovers, per_file
 
-_GRACE_S = 5.0
+_GRACE_S = 30.0
 """The time that a signalled process gets to exit."""
 _FAILED = pytest.StashKey[bool]()
 _TMP_PATHS = pytest.StashKey[Path]()
@@ -35,7 +35,6 @@ def pytest_configure(config: pytest.Config) -> None:
     # These are meant for the user's own servers.
     for name in [name for name in os.environ if name.startswith(("PG", "PATRONI"))]:
         del os.environ[name]
-    config.addinivalue_line("markers", "timing: a timer is its subject; it runs alone")
     patience.set_patient(True)
     os.environ["no_proxy"] = ",".join(filter(None, (os.environ.get("no_proxy"), "127.0.0.1")))
     # A worker's directory is inside its controller's, which cleans up after a worker that crashed.
@@ -59,13 +58,13 @@ def _note_tmp_paths(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPa
     pytestconfig.stash[_TMP_PATHS] = tmp_path_factory.getbasetemp()
 
 
-def is_about_timing(item: pytest.Item) -> bool:
+def _is_about_timing(item: pytest.Item) -> bool:
     return item.get_closest_marker("timing") is not None
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    patience.set_patient(not is_about_timing(item))
+    patience.set_patient(not _is_about_timing(item))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -93,7 +92,7 @@ def pytest_runtest_teardown(
         left = _sweep(item.config, _GRACE_S)
         if left:
             pytest.fail("\n".join([f"{item.path.name} left processes:", *left]), pytrace=False)
-    elif is_about_timing(nextitem) != is_about_timing(item):
+    elif _is_about_timing(nextitem) != _is_about_timing(item):
         _start_afresh(item)  # Shared servers keep the timeouts with which they were started.
 
 

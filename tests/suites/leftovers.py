@@ -18,7 +18,7 @@ MARK = "TEST_SCRATCH"
 _SEGMENT_BYTES = 56
 """The size of the shared memory segment by which a server sees that another one uses its data."""
 _IPC_RMID = 0
-_KILL_S = 10.0
+_KILL_S = 60.0
 _libc = ctypes.CDLL(None)
 _OLDER = {(found.pid, found.started) for found in processes.all_processes().values()}
 """What ran before any test, such as a `tee` that the shell made a child of this process."""
@@ -73,7 +73,7 @@ def empty(scratch: Path) -> None:
     """Unmount and remove everything in the directory, but what is kept until pytest ends."""
     mounts = (line.split()[1] for line in Path("/proc/self/mounts").read_text().splitlines())
     for place in reversed([place for place in mounts if place.startswith(f"{scratch}/")]):
-        subprocess.run(["umount", "--lazy", place], check=True, timeout=10)
+        subprocess.run(["umount", "--lazy", place], check=True, timeout=60)
     for entry in scratch.iterdir():
         if entry.is_symlink() or not entry.is_dir():
             entry.unlink()

@@ -1,5 +1,5 @@
-"""What a test can need beyond what `make up` needs. Each entry is a suite that `make test` leaves
-out; a test joins it with `@pytest.mark.needs(NAME)`."""
+"""What a test can need beyond what `make up` needs. `make test` leaves out a test that names an
+entry with `@pytest.mark.needs(NAME)`."""
 
 import os
 import shutil

@@ -1,8 +1,8 @@
 """A pytest plugin: the fixture `bin_dir`, and the versions of PostgreSQL on which a test runs.
 
-`@pytest.mark.postgresql(15, 18)` runs a test once for each version. A run on the embedded 16 or 18
-can be a basic test. One on Debian's 15, or on conda-forge's 14 or 17, is extended without a further
-mark. `@pytest.mark.every_version` adds the other versions, in the suite `exhaustive`.
+`@pytest.mark.postgresql(15, 18)` runs a test once for each version. 16 and 18 are embedded. A run
+on Debian's 15, or on conda-forge's 14 or 17, gets the mark `needs`. `@pytest.mark.every_version`
+adds the other versions, with the mark `exhaustive`.
 `--bin-dir` replaces Debian's by another installation.
 """
 
@@ -34,7 +34,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "postgresql(*versions): those of `bin_dir`; default: 15")
-    config.addinivalue_line("markers", "every_version: `make test-release` runs it on each version")
+    config.addinivalue_line("markers", "every_version: its area runs it on each version")
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:

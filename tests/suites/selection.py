@@ -1,71 +1,122 @@
 """A pytest plugin: which tests a run has, and which it leaves out.
 
-A basic test needs only what `make up` needs. Any other is extended: it is marked `needs`, `slow`
-or `exhaustive`, and these marks name its suites. No test is skipped: one whose needs are not met
-fails.
+`--suite` selects the tests of `make test`, those of `.ci/run`, or an area. No test is skipped: one
+whose needs are not met fails.
 """
 
 from collections import Counter
 from collections.abc import Generator
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.suites.areas import AREAS, IN_CI, SHARED_CLUSTER, area_of
 from tests.suites.needs import NEEDS, why_unmet
 
-_BY_DURATION = {
-    "slow": "needs nothing, but does not fit into the ten minutes of `make test`",
-    "exhaustive": "searches a model within its widest bounds, or is a long variant of another test",
+_MARKS = {
+    "slow": "needs no program, but takes too long for `make test`",
+    "exhaustive": "is a wider variant of another test, which only its area runs",
+    "timing": "has a timer as its subject: it gets the product's default timeouts, and runs alone",
 }
-SUITES = (*NEEDS, *_BY_DURATION)
-_LEFT_OUT = pytest.StashKey[list[list[str]]]()
-"""The suites of each extended test that the options left out."""
+_LEFT_OUT = pytest.StashKey[dict[str, int]]()
+"""The number of tests that were left out: by area for `make test`, and by need for `--without`."""
 
 
 def needs_of(item: pytest.Item) -> set[str]:
     return {name for mark in item.iter_markers("needs") for name in mark.args}
 
 
-def suites_of(item: pytest.Item) -> set[str]:
-    """Empty for a basic test."""
-    return needs_of(item) | {name for name in _BY_DURATION if item.get_closest_marker(name)}
+def _name(item: pytest.Item) -> str:
+    return item.nodeid.removeprefix("tests/")
 
 
-def is_wide(config: pytest.Config) -> bool:
-    return "exhaustive" not in config.getoption("without")
+def _area(item: pytest.Item) -> str:
+    path = _name(item).partition("::")[0]
+    if area := area_of(path):
+        return area
+    raise pytest.UsageError(f"tests/{path} belongs to no area: add it to tests/suites/areas.py")
 
 
-@pytest.fixture
-def wide(pytestconfig: pytest.Config) -> bool:
-    """False with `--without exhaustive`. For a test whose set-up is too long to have a variant."""
-    return is_wide(pytestconfig)
+def _is_quick(item: pytest.Item) -> bool:
+    if needs_of(item) or any(item.get_closest_marker(name) for name in _MARKS):
+        return False
+    starts_postgresql = "bin_dir" in getattr(item, "fixturenames", ())
+    return not starts_postgresql or _name(item).startswith(SHARED_CLUSTER)
+
+
+def _is_in(suite: str, item: pytest.Item) -> bool:
+    if suite == "quick":
+        return _is_quick(item)
+    if suite == "ci":
+        is_listed = _name(item).startswith(IN_CI)
+        return is_listed and not item.get_closest_marker("exhaustive") and not _is_quick(item)
+    return suite in ("all", _area(item))
+
+
+def _check_ci(items: list[pytest.Item]) -> None:
+    """A test that was renamed must not drop out of `.ci/run` unnoticed."""
+    chosen = [item for item in items if _is_in("ci", item)]
+    problems = [
+        *(f"{one} selects no test" for one in IN_CI if not _has_prefix(chosen, one)),
+        *(f"the area {area} has no test" for area in AREAS.keys() - set(map(_area, chosen))),
+    ]
+    if problems:
+        raise pytest.UsageError(f"IN_CI of tests/suites/areas.py: {'; '.join(problems)}")
+
+
+def _has_prefix(items: list[pytest.Item], prefix: str) -> bool:
+    return any(_name(item).startswith(prefix) for item in items)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--half", choices=("basic", "extended"), help="run only these tests")
     parser.addoption(
-        "--without", action="append", default=[], choices=SUITES, help="leave out this suite"
+        "--suite",
+        choices=("all", "quick", "ci", *AREAS),
+        default="all",
+        help="run the tests of `make test` (quick), the further ones of .ci/run (ci), or an area",
+    )
+    parser.addoption(
+        "--without", action="append", default=[], choices=NEEDS, help="leave out what needs this"
     )
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", f"needs(*names): what the test needs of {', '.join(NEEDS)}")
-    for name, meaning in _BY_DURATION.items():
+    for name, meaning in _MARKS.items():
         config.addinivalue_line("markers", f"{name}: {meaning}")
-    config.stash[_LEFT_OUT] = []
+    config.stash[_LEFT_OUT] = {}
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """An area does not spend time on importing the tests of the others."""
+    suite = config.getoption("suite")
+    if suite in AREAS and collection_path.match("test_*.py"):
+        path = collection_path.relative_to(config.rootpath).as_posix().removeprefix("tests/")
+        return area_of(path) not in (suite, None) or None
+    return None
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    half, without = config.getoption("half"), set(config.getoption("without"))
+    suite, without = config.getoption("suite"), set(config.getoption("without"))
+    order = {area: place for place, area in enumerate(AREAS)}
+    if suite == "ci" and config.args_source is not pytest.Config.ArgsSource.ARGS:
+        _check_ci(items)
     kept: list[pytest.Item] = []
     dropped: list[pytest.Item] = []
-    for item in items:
-        suites = suites_of(item)
-        is_dropped = half == ("basic" if suites else "extended") or suites & without
-        (dropped if is_dropped else kept).append(item)
+    left_out = Counter[str]()
+    for item in sorted(items, key=lambda item: order[_area(item)]):
+        if not _is_in(suite, item):
+            dropped.append(item)
+            left_out.update([_area(item)] if suite == "quick" else [])
+        elif unwanted := needs_of(item) & without:
+            dropped.append(item)
+            left_out[f"without {min(unwanted)}"] += 1
+        else:
+            kept.append(item)
     items[:] = kept
     config.hook.pytest_deselected(items=dropped)
-    config.stash[_LEFT_OUT] = [sorted(suites) for suites in map(suites_of, dropped) if suites]
+    config.stash[_LEFT_OUT] = dict(left_out)
     if hasattr(config, "workeroutput"):
         config.workeroutput["left_out"] = config.stash[_LEFT_OUT]
 
@@ -83,7 +134,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         if name not in NEEDS:
             pytest.fail(f"unknown need {name!r}: add it to tests/suites/needs.py", pytrace=False)
         if why := why_unmet(name):
-            remedy = f"Run `make test-all`, or leave the suite out with `--without {name}`."
+            remedy = f"Run `make test-all`, or leave such tests out with `--without {name}`."
             pytest.fail(f"the test needs {name}: {why}. {remedy}", pytrace=False)
 
 
@@ -102,6 +153,7 @@ def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest
 
 
 def _refuse_skip(report: pytest.TestReport | pytest.CollectReport) -> None:
+    """An expected failure is no skip: it has run, and pytest's summary names it."""
     if report.skipped and not hasattr(report, "wasxfail"):
         reason = report.longrepr
         report.outcome = "failed"
@@ -118,9 +170,7 @@ def pytest_terminal_summary(
     """Just above pytest's own last line, which has the total."""
     yield
     if left_out := config.stash[_LEFT_OUT]:
-        counts = Counter(suite for suites in left_out for suite in suites)
-        names = ", ".join(f"{suite} ({count})" for suite, count in sorted(counts.items()))
-        terminalreporter.section(f"{len(left_out)} tests left out")
-        terminalreporter.line(f"Their suites (a test can be in several): {names}")
-        if config.getoption("half") == "basic":
-            terminalreporter.line("`make test-all` installs what they need, and runs them too.")
+        terminalreporter.section(f"{sum(left_out.values())} tests left out")
+        terminalreporter.line(", ".join(f"{name} ({n})" for name, n in sorted(left_out.items())))
+        if config.getoption("suite") == "quick":
+            terminalreporter.line("`make test-all AREA=NAME` runs one of these areas.")

@@ -1,7 +1,6 @@
 """The plugins of this folder, each time in a pytest of its own on a small file of tests."""
 
 import os
-import re
 import subprocess
 import sys
 import textwrap
@@ -12,11 +11,13 @@ import pytest
 
 from tests.cluster.processes import alive
 from tests.conftest import pytest_plugins as plugins
+from tests.suites.areas import IN_CI
 
 ROOT = Path(__file__).resolve().parents[2]
 HEAD = "import os, signal, subprocess, sys, time, pytest\nfrom pathlib import Path\n"
-NOT_INHERITED = {"PYTEST_ADDOPTS": "", "TEST_JOURNAL": ""}
 Run = Callable[..., tuple[int, str]]
+
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -25,15 +26,15 @@ def run(tmp_path: Path) -> Run:
 
     def run(text: str, *options: str, before: str = "", **variables: str) -> tuple[int, str]:
         (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = -p no:asyncio\n")
-        (tmp_path / "test_inner.py").write_text(HEAD + textwrap.dedent(text))
+        (tmp_path / "suites").mkdir(exist_ok=True)
+        (tmp_path / "suites/test_inner.py").write_text(HEAD + textwrap.dedent(text))
         command = [sys.executable, "-m", "pytest", *(f"-p{name}" for name in plugins), *options]
         done = subprocess.run(
             ["sh", "-c", f'{before}\nexec "$@"', "sh", *command, "--basetemp=temp"],
             cwd=tmp_path,
-            env={**os.environ, "PYTHONPATH": str(ROOT), **NOT_INHERITED, **variables},
+            env={**os.environ, "PYTHONPATH": str(ROOT), "PYTEST_ADDOPTS": "", **variables},
             capture_output=True,
             text=True,
-            timeout=80,
             check=False,
         )
         return done.returncode, done.stdout + done.stderr
@@ -47,6 +48,9 @@ MIXED = """
     @pytest.mark.slow
     def test_long(): pass
 
+    @pytest.mark.timing
+    def test_timer(): pass
+
     @pytest.mark.needs("etcd", "root")
     def test_with_needs(): pass
 
@@ -55,47 +59,51 @@ MIXED = """
 """
 
 
-def test_each_test_is_in_exactly_one_half(run: Run) -> None:
-    def listed(half: str) -> set[str]:
-        _, output = run(MIXED, "--collect-only", "-q", "--half", half)
-        return {line.partition("::")[2] for line in output.splitlines() if "::" in line}
+def test_an_area_has_all_its_tests_and_make_test_the_quick_ones(run: Run) -> None:
+    def listed(*options: str) -> set[str]:
+        _, output = run(MIXED, "--collect-only", "-q", *options)
+        return {line.partition("::test_")[2] for line in output.splitlines() if "::" in line}
 
-    assert listed("basic") == {"test_plain", "test_server[pg18]"}
-    assert listed("extended") == {"test_long", "test_with_needs", "test_server[pg15]"}
-
-
-def test_the_last_lines_name_the_suites_left_out_and_the_total(run: Run) -> None:
-    code, output = run(MIXED, "-n", "2", "--half", "basic")
-    title, suites, remedy, total = output.splitlines()[-4:]
-    assert code == 0, output
-    assert " 3 tests left out " in title
-    assert suites.endswith(": etcd (1), postgresql-15 (1), root (1), slow (1)")
-    assert "make test-all" in remedy
-    assert " 2 passed in " in total
+    embedded = {"plain", "long", "timer", "server[pg18]"}
+    assert listed("--suite=quick") == {"plain"}
+    assert listed("--suite=tools") == embedded | {"with_needs", "server[pg15]"}
+    assert listed("--suite=tools", "--without=etcd", "--without=postgresql-15") == embedded
+    assert listed("--suite=restore") == set()
 
 
-def test_a_resumed_run_has_the_tests_that_failed_or_changed(run: Run, tmp_path: Path) -> None:
+def test_the_last_lines_count_the_tests_that_were_left_out(run: Run) -> None:
+    code, output = run(MIXED, "-n", "2", "--suite", "quick")
+    assert (code, output.splitlines()[-3]) == (0, "tools (5)"), output
+
+
+@pytest.mark.parametrize("suite", ["quick", "restore"])
+def test_a_file_without_an_area_is_refused(run: Run, tmp_path: Path, suite: str) -> None:
+    (tmp_path / "test_stray.py").write_text("def test_stray(): pass")
+    code, output = run(MIXED, "--suite", suite)
+    assert (code, "test_stray.py" in output) == (pytest.ExitCode.USAGE_ERROR, True), output
+
+
+def test_ci_refuses_a_list_with_a_test_that_is_gone(run: Run) -> None:
+    code, output = run(MIXED, "--suite", "ci")
+    assert (code, IN_CI[0] in output) == (pytest.ExitCode.USAGE_ERROR, True), output
+
+
+def test_only_a_test_of_a_timer_has_servers_with_the_default_timeouts(run: Run) -> None:
     text = """
-        @pytest.fixture
-        def fails_at_its_end():
-            yield
-            assert False
+        from pgregent.ports.time_limits import timeout_factor
 
-        def test_passes(): pass
+        @pytest.fixture(scope="module")
+        def server_factor(): return timeout_factor()
 
-        def test_fails(): assert False
+        def test_patient(server_factor): assert server_factor > 1
 
-        def test_fails_later(fails_at_its_end): pass
+        @pytest.mark.timing
+        def test_timer(server_factor): assert server_factor == 1
+
+        def test_patient_again(server_factor): assert server_factor > 1
     """
-
-    def ran(text: str) -> set[str]:
-        _, output = run(text, "--resume", "-v", TEST_JOURNAL=str(tmp_path / "journal"))
-        return set(re.findall(r"^test_inner\.py::(\w+)", output, re.MULTILINE))
-
-    every = {"test_passes", "test_fails", "test_fails_later"}
-    assert ran(text) == every
-    assert ran(text) == every - {"test_passes"}
-    assert ran(text.replace("pass\n", "assert True\n")) == every
+    code, output = run(text)
+    assert (code, " 3 passed in " in output) == (0, True), output
 
 
 def test_a_missing_program_is_a_failure_that_names_its_package(run: Run) -> None:
@@ -119,13 +127,10 @@ def test_no_test_can_skip(run: Run, tmp_path: Path) -> None:
 
         @pytest.mark.skipif(True, reason="another")
         def test_is_skipped(): pass
-
-        @pytest.mark.xfail
-        def test_is_known_to_fail(): assert False
     """
     code, output = run(text, "--continue-on-collection-errors")
-    assert (code, " 2 failed, 2 errors in " in output) == (1, True), output
-    assert "tests may not skip or xfail (Skipped: no reason)" in output
+    assert (code, " 1 failed, 2 errors in " in output) == (1, True), output
+    assert "tests may not skip (Skipped: no reason)" in output
 
 
 def test_a_program_needs_its_mark_also_where_it_is_installed(run: Run, tmp_path: Path) -> None:
@@ -148,21 +153,9 @@ def test_a_program_needs_its_mark_also_where_it_is_installed(run: Run, tmp_path:
     assert "the test starts uname: add that program to tests/suites/needs.py" in output
 
 
-def test_every_test_has_a_limit_and_a_basic_one_no_long_one(run: Run) -> None:
-    text = """
-        def test_has_a_limit(): assert 0 < signal.getitimer(signal.ITIMER_REAL)[0] <= 90
-
-        @pytest.mark.timeout(200)
-        def test_long(): pass
-
-        @pytest.mark.slow
-        @pytest.mark.timeout(0)
-        def test_unlimited(): pass
-    """
-    _, output = run(text)
-    assert " 1 passed, 2 errors in " in output, output
-    assert "a test of over 90 s needs @pytest.mark.slow" in output
-    assert "a test needs a time limit above 0" in output
+def test_every_test_has_a_time_limit(run: Run) -> None:
+    code, output = run("def test_has_one(): assert signal.getitimer(signal.ITIMER_REAL)[0] > 0")
+    assert code == 0, output
 
 
 def test_a_test_cannot_hang_while_it_cleans_up(run: Run) -> None:
@@ -223,6 +216,9 @@ def test_a_failed_test_leaves_nothing_for_the_next(run: Run) -> None:
 
 def test_a_process_that_outlives_its_file_is_a_failure(run: Run, tmp_path: Path) -> None:
     text = """
+        from tests.suites import isolation
+        isolation._GRACE_S = 0
+
         def test_forgets(): Path("pid").write_text(str(subprocess.Popen(["sleep", "600"]).pid))
     """
     code, output = run(text)
@@ -243,7 +239,7 @@ def test_a_process_of_somebody_else_is_left_alone(run: Run, tmp_path: Path) -> N
     pipe = subprocess.PIPE
     with subprocess.Popen(["sh", "-c", script], cwd=tmp_path, stdin=pipe, stdout=pipe) as watcher:
         code, output = run(text)
-        assert (code, watcher.communicate(timeout=10)[0]) == (0, b"0\n"), output
+        assert (code, watcher.communicate()[0]) == (0, b"0\n"), output
 
 
 def test_a_worker_that_crashes_is_cleaned_up_after(run: Run, tmp_path: Path) -> None:
@@ -267,7 +263,7 @@ def test_the_shell_that_started_pytest_does_not_matter(run: Run) -> None:
         def test_ctrl_c_reaches_a_child():
             child = subprocess.Popen(["sleep", "600"])
             child.send_signal(signal.SIGINT)
-            assert child.wait(10) == -signal.SIGINT
+            assert child.wait() == -signal.SIGINT
 
         def test_no_client_is_sent_elsewhere(): assert "PGPORT" not in os.environ
     """

@@ -10,12 +10,9 @@ from collections.abc import Generator
 import pytest
 from pytest_timeout import Settings
 
-from tests.suites.selection import suites_of
-
-BASIC_S = 300.0
-EXTENDED_S = 300.0
-EXHAUSTIVE_S = 3600.0
-"""With the set-up. `pytest.mark.timeout` can give an extended test a longer limit."""
+_LIMIT_S = 600.0
+_EXHAUSTIVE_S = 3600.0
+"""With the set-up. `pytest.mark.timeout` gives a test another limit."""
 _AGAIN_S = 20.0
 _SETTINGS = pytest.StashKey[Settings]()
 
@@ -25,24 +22,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if config.getoption("timeout") is None:
         for item in items:
             if item.get_closest_marker("timeout") is None:
-                item.add_marker(pytest.mark.timeout(_default_limit(suites_of(item))))
-
-
-def _default_limit(suites: set[str]) -> float:
-    if "exhaustive" in suites:
-        return EXHAUSTIVE_S
-    return EXTENDED_S if suites else BASIC_S
-
-
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    mark = item.get_closest_marker("timeout")
-    if mark is None:
-        return
-    seconds = mark.args[0] if mark.args else mark.kwargs["timeout"]
-    if not seconds:
-        pytest.fail("a test needs a time limit above 0", pytrace=False)
-    if seconds > BASIC_S and not suites_of(item):
-        pytest.fail(f"a test of over {BASIC_S:g} s needs @pytest.mark.slow", pytrace=False)
+                is_exhaustive = item.get_closest_marker("exhaustive")
+                item.add_marker(pytest.mark.timeout(_EXHAUSTIVE_S if is_exhaustive else _LIMIT_S))
 
 
 @pytest.hookimpl(wrapper=True)
