@@ -1,4 +1,4 @@
-"""The two members that the Patroni files in tests/lab_report describe, on loopback behind HAProxy."""
+"""The two members that the files in tests/lab_report describe, on loopback behind HAProxy."""
 
 import re
 import shutil

@@ -1,4 +1,4 @@
-"""The cluster of tests/lab_report as Patroni itself creates it. Our agents then get the same files."""
+"""The cluster of tests/lab_report as Patroni creates it. Our agents then get the same files."""
 
 from pathlib import Path
 
