@@ -16,7 +16,7 @@ from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
 from pgregent.core.types.observation import PgState, Postgres
 from tests.api.members import N1, N2, PRIMARY, STANDBY, primary, standby, with_register
-from tests.conformance import pg
+from tests.waiting import LIMIT_S, eventually
 
 STOPPED, STARTING, ABSENT, UNKNOWN = (
     Postgres(state)
@@ -41,10 +41,7 @@ class Scripts:
         return [line.removeprefix("an argument ") for line in text.splitlines()]
 
     async def wait_for_calls(self, count: int) -> list[str]:
-        async def enough() -> bool:
-            return len(self.lines()) >= count
-
-        await pg.eventually(f"{count} calls", enough)
+        await eventually(f"{count} calls", lambda: len(self.lines()) >= count)
         return self.lines()
 
 
@@ -170,18 +167,12 @@ async def test_a_new_script_kills_the_previous_one_and_its_children(
     scripts, state = Scripts(tmp_path, then), standby()
     one = watch(state, scripts)
     await observe(one, state, STANDBY)
-
-    async def waits() -> bool:
-        return pids.exists() and pids.read_text().endswith("\n")
-
-    await pg.eventually("it waits", waits)
+    await eventually("it waits", lambda: pids.exists() and pids.read_text().endswith("\n"))
     await observe(one, state, STOPPED)
     assert await scripts.wait_for_calls(2) == ["on_start replica demo", "on_stop replica demo"]
-
-    async def gone() -> bool:
-        return not any(is_running(int(pid)) for pid in pids.read_text().split())
-
-    await pg.eventually("both are gone", gone)
+    await eventually(
+        "both are gone", lambda: not any(is_running(int(pid)) for pid in pids.read_text().split())
+    )
 
 
 def is_running(pid: int) -> bool:
@@ -202,22 +193,24 @@ async def test_script_failures_are_logged(
     scripts, state = Scripts(tmp_path, '[ "$2" = on_stop ] && exit 3; exec sleep 600'), standby()
     one = watch(state, scripts)
 
-    async def logged(text: str) -> bool:
+    def logged(text: str) -> bool:
         return text in caplog.text
 
     with caplog.at_level(logging.WARNING):
         await observe(one, state, STANDBY)
-        await pg.eventually(
-            "too long", lambda: logged(f"on_start: killed {scripts.file} after 0.2 s")
-        )
+        await eventually("too long", lambda: logged(f"on_start: killed {scripts.file} after 0.2 s"))
+        monkeypatch.setattr(callbacks, "TIME_LIMIT", LIMIT_S)
         await observe(one, state, STOPPED)
-        await pg.eventually("its code", lambda: logged(f"{scripts.file} exited with code 3"))
+        await eventually("its code", lambda: logged(f"{scripts.file} exited with code 3"))
         scripts.file.unlink()
         await observe(one, state, STANDBY)
-        await pg.eventually("none", lambda: logged(f"could not run {scripts.file}: No such file"))
+        await eventually("none", lambda: logged(f"could not run {scripts.file}: No such file"))
 
 
-async def test_on_stop_runs_when_the_agent_exits(tmp_path: Path, watch: Watch) -> None:
+async def test_on_stop_runs_when_the_agent_exits(
+    tmp_path: Path, watch: Watch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(callbacks, "LAST_LIMIT", LIMIT_S)
     scripts, state = Scripts(tmp_path), standby()
     one = watch(state, scripts)
     await observe(one, state, STANDBY)
@@ -235,7 +228,7 @@ async def test_an_agent_that_leaves_postgresql_running_does_not_wait(
     one = watch(state, scripts)
     await observe(one, state, PRIMARY)
     await scripts.wait_for_calls(1)
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(LIMIT_S):
         await one.close()
 
 
@@ -248,13 +241,12 @@ async def test_the_wait_for_callbacks_at_exit_is_limited(
     await observe(one, state, STANDBY)
     await scripts.wait_for_calls(1)
     state.postgres = STOPPED
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(LIMIT_S):
         await one.close()
-
-    async def gone() -> bool:
-        return not any(is_child_sleep(int(p)) for p in os.listdir("/proc") if p.isdigit())
-
-    await pg.eventually("it is gone", gone)
+    await eventually(
+        "it is gone",
+        lambda: not any(is_child_sleep(int(p)) for p in os.listdir("/proc") if p.isdigit()),
+    )
 
 
 def is_child_sleep(pid: int) -> bool:

@@ -4,8 +4,7 @@ import asyncio
 import json
 import logging
 import os
-import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
@@ -18,6 +17,7 @@ from pgregent.config.load import parse_dynamic
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import Dcs, Versioned
 from tests.conformance.fakes.memory_dcs import MemoryDcs
+from tests.waiting import eventually
 
 KEY = "/service/demo/config"
 OURS = '{"synchronous_mode": true, "maximum_lag_on_failover": 111}'
@@ -63,13 +63,6 @@ async def stored(dcs: Dcs) -> object:
 
 async def put(dcs: Dcs, text: str) -> None:
     await dcs.put(KEY, text.encode())
-
-
-async def until(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 5
-    while not holds():
-        assert time.monotonic() < deadline, f"not within 5 s: {what}"
-        await asyncio.sleep(0.01)
 
 
 @asynccontextmanager
@@ -207,9 +200,9 @@ async def test_unknown_keys_survive_other_changes(dcs: LocalDcs, tmp_path: Path)
     await load(config)
     async with watched(config):
         await put(dcs, NEWER)
-        await until("it is used", lambda: config.current.maximum_lag_on_failover == 222)
+        await eventually("it is used", lambda: config.current.maximum_lag_on_failover == 222)
         await config.patch({"ttl": 40, "postgresql": {"use_slots": False}})
-        await until("it is used, too", lambda: config.current.ttl == 40)
+        await eventually("it is used, too", lambda: config.current.ttl == 40)
         expected = json.loads(NEWER) | {"ttl": 40}
         expected["postgresql"]["use_slots"] = False
         assert await stored(dcs) == expected
@@ -250,7 +243,7 @@ async def empty(dcs: LocalDcs, path: Path) -> None:
         await dcs.put(KEY, b"")
     with pytest.raises(Unavailable):
         await dcs.read(KEY)
-    await until("nobody has the old one", lambda: not _is_open(f"{path}.aside"))
+    await eventually("nobody has the old one", lambda: not _is_open(f"{path}.aside"))
     await (await LocalDcs.open(path)).close()
 
 
@@ -275,12 +268,10 @@ async def put_elsewhere(place: Path, text: str) -> None:
 
 
 async def stored_again(dcs: Dcs, text: str) -> None:
-    async with asyncio.timeout(5):
-        while True:
-            with suppress(Unavailable):
-                if await stored(dcs) == json.loads(text):
-                    return
-            await asyncio.sleep(0.01)
+    async def is_stored() -> bool:
+        return await stored(dcs) == json.loads(text)
+
+    await eventually("it is stored again", is_stored, ignoring=Unavailable)
 
 
 async def test_the_configuration_is_restored_to_an_emptied_dcs(
@@ -299,7 +290,7 @@ async def test_a_change_is_used_and_kept(dcs: LocalDcs, away: MemoryDcs, tmp_pat
     await load(config)
     async with watched(config) as applied:
         await put_elsewhere(tmp_path, THEIRS)
-        await until("it is used", lambda: config.current.maximum_lag_on_failover == 222)
+        await eventually("it is used", lambda: config.current.maximum_lag_on_failover == 222)
         assert [dynamic.maximum_lag_on_failover for dynamic in applied] == [222]
         await empty(dcs, tmp_path / "dcs.sqlite")
         await stored_again(dcs, THEIRS)
@@ -314,13 +305,13 @@ async def test_a_wrong_change_is_an_error_and_not_kept(
     await load(config)
     async with watched(config) as applied:
         await put(dcs, wrong)
-        await until(
+        await eventually(
             "the error is logged", lambda: f"configuration: the DCS key {KEY}" in caplog.text
         )
         assert applied == []
         await put(dcs, THEIRS)
         copy = tmp_path / "n1" / COPY_FILE
-        await until("it goes on", lambda: json.loads(copy.read_text()) == json.loads(THEIRS))
+        await eventually("it goes on", lambda: json.loads(copy.read_text()) == json.loads(THEIRS))
     assert config.current.maximum_lag_on_failover == 222
 
 
@@ -331,7 +322,7 @@ async def test_the_watch_outlives_an_outage(
     config = member(away, tmp_path, "n1")
     await load(config)
     async with watched(config):
-        await until("it has tried", lambda: "could not read the dynamic" in caplog.text)
+        await eventually("it has tried", lambda: "could not read the dynamic" in caplog.text)
         away.set_unavailable(False)
         await stored_again(away, OURS)
 
@@ -350,7 +341,7 @@ async def test_a_change_is_applied_although_the_read_after_it_fails(
 
     monkeypatch.setattr(dcs, "read", fail_once)
     async with watched(config) as applied:
-        await until("it is applied", lambda: bool(applied))
+        await eventually("it is applied", lambda: bool(applied))
 
 
 async def test_a_change_that_cannot_be_used_is_not_kept(
@@ -360,7 +351,7 @@ async def test_a_change_that_cannot_be_used_is_not_kept(
     await load(config)
     async with watched(config):
         await put(dcs, f'{{"synchronous_mode": true, "maximum_lag_on_failover": {UNUSABLE}}}')
-        await until("the error is logged", lambda: "it cannot be used" in caplog.text)
+        await eventually("the error is logged", lambda: "it cannot be used" in caplog.text)
     assert config.current.maximum_lag_on_failover == 111
     assert json.loads((tmp_path / "n1" / COPY_FILE).read_text()) == json.loads(OURS)
 

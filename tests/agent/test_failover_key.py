@@ -3,7 +3,6 @@
 import asyncio
 import json
 import re
-import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
@@ -24,9 +23,10 @@ from pgregent.core.events import Event, Switchover
 from pgregent.core.state import State
 from pgregent.ports.dcs import Dcs
 from tests.api.members import node, primary, standby
-from tests.conformance import pg
+from tests.conformance.dcs_faults import until_stored
 from tests.conformance.test_dcs import STORES
 from tests.suites.stores import each_store
+from tests.waiting import LIMIT_S, eventually
 
 KEY = "/service/demo/failover"
 
@@ -51,13 +51,6 @@ class World:
 
     connect: Callable[[], Awaitable[Dcs]]
     dcs: Dcs
-
-    async def until_it_holds(self, value: bytes) -> None:
-        async def holds() -> bool:
-            found = (await self.dcs.read(KEY)).get(KEY)
-            return found is not None and found.value == value
-
-        await pg.eventually(f"the key holds {value!r}", holds)
 
     @asynccontextmanager
     async def member(self, state: State) -> AsyncGenerator[Member]:
@@ -96,22 +89,22 @@ def request(at: datetime, **named: str) -> bytes:
 
 
 async def test_a_request_is_carried_out_once(world: World) -> None:
-    async with asyncio.timeout(30), world.member(primary()) as leader:
+    async with asyncio.timeout(LIMIT_S), world.member(primary()) as leader:
         await world.dcs.put(KEY, b'{"leader": "n1", "member": "n2"}')
         assert await leader.posted.get() == Switchover(3, "n2")
-        await world.until_it_holds(NO_REQUEST)
+        await until_stored(world.dcs, KEY, NO_REQUEST)
         await world.dcs.put(KEY, b'{"member": "n3"}')
         assert await leader.posted.get() == Switchover(3, "n3")
-        await world.until_it_holds(NO_REQUEST)
+        await until_stored(world.dcs, KEY, NO_REQUEST)
         assert leader.posted.empty()
         assert leader.announced.empty()
 
 
 async def test_a_request_is_refused_with_an_event(world: World) -> None:
-    async with asyncio.timeout(30), world.member(primary()) as leader:
+    async with asyncio.timeout(LIMIT_S), world.member(primary()) as leader:
         await world.dcs.put(KEY, b'{"leader": "n2"}')
         announced = await leader.announced.get()
-        await world.until_it_holds(NO_REQUEST)
+        await until_stored(world.dcs, KEY, NO_REQUEST)
     where = f"rejected the switchover request in the DCS key {KEY}"
     why = "leader name does not match: n1 is the leader"
     assert announced == Announce("refused", f"{where}: {why}", 3)
@@ -119,45 +112,39 @@ async def test_a_request_is_refused_with_an_event(world: World) -> None:
 
 
 async def test_a_scheduled_switchover_starts_when_due(world: World) -> None:
-    """Asked of a standby, shown by all, and begun by the primary."""
+    """Asked of a standby, shown by all, and begun by the primary. That is paused at first, so the
+    request stays for as long as the members need to show it."""
+    state = primary(paused=True)
     async with (
-        asyncio.timeout(30),
-        world.member(primary()) as leader,
+        asyncio.timeout(LIMIT_S),
+        world.member(state) as leader,
         world.member(standby()) as n2,
     ):
-        at, began = in_seconds(1.5), time.monotonic()
+        at = in_seconds(0.4)
         await n2.key.schedule(ScheduledSwitchover(at, "n1", "n2"))
         shown = {"at": at.isoformat(), "from": "n1", "to": "n2"}
-
-        async def is_shown() -> bool:
-            return leader.shown() == n2.shown() == shown
-
-        await pg.eventually("both show it", is_shown)
+        await eventually("both show it", lambda: leader.shown() == n2.shown() == shown)
+        state.settings = replace(state.settings, paused=False)
         assert await leader.posted.get() == Switchover(3, "n2")
-        assert time.monotonic() - began >= 1.45
-
-        async def is_gone() -> bool:
-            return leader.shown() is n2.shown() is None
-
-        await pg.eventually("nobody shows it any more", is_gone)
+        assert datetime.now(UTC) >= at
+        await eventually("nobody shows it any more", lambda: leader.shown() is n2.shown() is None)
         assert n2.posted.empty()
 
 
 async def test_a_scheduled_switchover_survives_a_restart_and_can_be_cancelled(world: World) -> None:
     at = in_seconds(3600)
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(LIMIT_S):
         async with world.member(primary()) as leader:
             await leader.key.schedule(ScheduledSwitchover(at, "n1", ""))
         async with world.member(primary()) as leader:
-
-            async def is_shown() -> bool:
-                return leader.shown() == {"at": at.isoformat(), "from": "n1"}
-
-            await pg.eventually("the next agent shows it", is_shown)
+            await eventually(
+                "the next agent shows it",
+                lambda: leader.shown() == {"at": at.isoformat(), "from": "n1"},
+            )
             assert await leader.key.cancel()
             assert leader.shown() is None
             assert not await leader.key.cancel()
-        await world.until_it_holds(NO_REQUEST)
+        await until_stored(world.dcs, KEY, NO_REQUEST)
 
 
 def test_an_empty_request_asks_for_nothing() -> None:
@@ -181,9 +168,9 @@ def test_requests_that_are_refused(value: str, why: str) -> None:
 
 
 def test_an_overdue_switchover_is_rejected() -> None:
-    late, too_late = in_seconds(1 - MAX_OVERDUE_S), in_seconds(-1 - MAX_OVERDUE_S)
+    late, too_late = in_seconds(-MAX_OVERDUE_S / 3), in_seconds(-1 - MAX_OVERDUE_S)
     assert due_switchover(primary(), request(late, leader="n1")) == Switchover(3, "")
-    with pytest.raises(Refused, match="and is 16 s overdue"):
+    with pytest.raises(Refused, match=r"and is \d+ s overdue"):
         due_switchover(primary(), request(too_late, leader="n1"))
 
 

@@ -22,6 +22,7 @@ from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
 from pgregent.core.types.settings import Settings
 from pgregent.ports.dcs import CasResult, Versioned
 from tests.conformance.fakes.memory_dcs import MemoryDcs
+from tests.waiting import LIMIT_S, eventually
 
 KEYS = Keys("/service/demo/pgregent")
 OTHER = Incarnation("n2", "b")
@@ -125,7 +126,7 @@ def member(state_dir: Path, dcs: MemoryDcs, clock: Clock) -> tuple[Agent, Listen
 async def running(agent: Agent) -> AsyncGenerator["asyncio.Task[None]"]:
     task = asyncio.create_task(agent.run())
     try:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(LIMIT_S):
             yield task
     finally:
         task.cancel()
@@ -176,8 +177,8 @@ async def test_state_that_cannot_be_saved_is_not_acted_on(tmp_path: Path) -> Non
     agent, listener = member(state_dir, dcs, clock)
     state_dir.rmdir()
     async with running(agent) as task:
-        ended, _ = await asyncio.wait({task}, timeout=5.0)
-        assert ended, "it goes on"
+        await eventually("it ends or publishes", lambda: task.done() or listener.knows.is_set())
+        assert task.done(), "it goes on"
         with pytest.raises(Unavailable, match="could not save"):
             await task
     assert not any(sent for sent, _ in listener.published)

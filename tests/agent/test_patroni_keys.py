@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, replace
@@ -46,11 +45,11 @@ from tests.api.members import (
 from tests.conformance.test_dcs import STORES
 from tests.conformance.test_patroni_keys import Connect, Store
 from tests.suites.stores import each_store
+from tests.waiting import LIMIT_S, eventually
 
 BASE = "/service/demo"
 KEYS = Keys(f"{BASE}/pgregent")
 NEXT_TERM = replace(REGISTER, seq=8, term=4, primary=N2, rules=(SyncSet(N2, 1, (N1,)),))
-LIMIT_S = 10.0
 
 
 @dataclass
@@ -73,11 +72,14 @@ class World:
         return {key: entry.version for key, entry in (await self.dcs.read(BASE)).items()}
 
     async def until(self, what: str, holds: Callable[[dict[str, str]], bool]) -> dict[str, str]:
-        deadline = time.monotonic() + LIMIT_S
-        while not holds(seen := await self.seen()):
-            assert time.monotonic() < deadline, f"not within {LIMIT_S:g} s: {what}: {seen}"
-            await asyncio.sleep(0.02)
-        return seen
+        """Wait until the keys are as wanted, and return them."""
+
+        async def wanted() -> list[dict[str, str]]:
+            seen = await self.seen()
+            assert holds(seen), seen
+            return [seen]
+
+        return (await eventually(what, wanted, ignoring=AssertionError))[0]
 
     async def store(self, register: Register) -> None:
         entry = (await self.dcs.read(KEYS.register)).get(KEYS.register)
@@ -219,14 +221,16 @@ async def test_a_scheduled_restart_is_in_the_members_key_before_the_response(wor
         assert "scheduled_restart" not in json.loads((await world.seen())["members/n2"])
 
 
-async def test_the_leader_key_is_removed_when_the_primary_stops_serving(world: World) -> None:
+async def test_the_leader_key_is_removed_when_the_primary_stops_serving(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The change itself causes that, and not the next routine check of the keys."""
+    monkeypatch.setattr(writer.PatroniKeyWriter, "_round_s", lambda _: 3600.0)
     state = primary()
     async with world.member(state):
         await world.until("all keys", complete)
         state.operations.demotion = Shutdown(0.0, holding=True)
-        stopped = time.monotonic()
         seen = await world.until("it is gone", absent("leader"))
-        assert time.monotonic() - stopped < writer.ROUND_S
         assert {"initialize", "sync", "status", "history", "members/n1"} <= set(seen)
         state.operations.demotion = None
         await world.until("it is back", leader("n1"))
@@ -293,6 +297,7 @@ async def test_positions_alone_are_written_seldom(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(writer, "ROUND_S", 0.05)
+    monkeypatch.setattr(writer, "POSITIONS_S", 3600.0)
     state = primary()
     async with world.member(state):
         await world.until("all keys", complete)
@@ -306,7 +311,10 @@ async def test_positions_alone_are_written_seldom(
         assert json.loads(seen["members/n1"])["xlog_location"] == END + 10
 
 
-async def test_an_exiting_agent_removes_its_keys(world: World) -> None:
+async def test_an_exiting_agent_removes_its_keys(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(writer, "LEAVE_S", LIMIT_S)
     async with world.member(primary()) as keeper:
         await world.until("all keys", complete)
     await keeper.remove_keys()
@@ -317,7 +325,7 @@ async def test_a_write_in_progress_does_not_outlive_the_agent(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A request that has been sent takes effect even if its sender is cancelled."""
-    monkeypatch.setattr(writer, "LEAVE_S", 10.0)
+    monkeypatch.setattr(writer, "LEAVE_S", LIMIT_S)
     # In ZooKeeper, the very first write only creates the parent nodes.
     async with world.member(primary()) as earlier:
         await world.until("all keys", complete)

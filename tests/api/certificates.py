@@ -3,7 +3,7 @@
 import subprocess
 from pathlib import Path
 
-_OPENSSL_S = 30
+from tests.waiting import LIMIT_S
 
 
 class Authority:
@@ -63,7 +63,7 @@ class Authority:
             ("openssl", *arguments),
             cwd=self._place,
             capture_output=True,
-            timeout=_OPENSSL_S,
+            timeout=LIMIT_S,
             check=False,
             stdin=subprocess.DEVNULL,
         )

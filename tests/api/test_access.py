@@ -14,6 +14,7 @@ from pgregent.api import access
 from pgregent.api.access import Access
 from pgregent.config.sections.rest import RestSecurity
 from tests.api.members import LOOPBACK, node, primary, served
+from tests.waiting import LIMIT_S
 
 CHANGE, SIGNED = "/change", "/signed"
 AUTHENTICATION = {"username": "admin", "password": "a:pass word"}
@@ -36,7 +37,7 @@ async def port(members: Iterable[str] = (), **rest: Any) -> AsyncIterator[int]:
 async def send(
     at: int, path: str = CHANGE, verb: str = "POST", headers: Mapping[str, str] | None = None
 ) -> tuple[int, str, Mapping[str, str]]:
-    limit = aiohttp.ClientTimeout(total=5)
+    limit = aiohttp.ClientTimeout(total=LIMIT_S)
     url = f"http://{LOOPBACK}:{at}{path}"
     async with (
         aiohttp.ClientSession(timeout=limit) as session,

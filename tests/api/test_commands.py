@@ -27,6 +27,7 @@ from pgregent.core.errors import Refused, Unavailable
 from tests.api.members import LOOPBACK, node, primary, served
 from tests.api.test_cluster import set_api_url
 from tests.conformance.fakes.memory_dcs import MemoryDcs
+from tests.waiting import LIMIT_S
 
 STORED = {"synchronous_mode": True, "postgresql": {"parameters": {"work_mem": "8MB"}}}
 FILE = """\
@@ -226,8 +227,8 @@ def test_list_is_shown_again_until_ctrl_c(agent: Agent) -> None:
             assert line, "the command has exited"
             titles += "Cluster: demo" in line
         watching.send_signal(signal.SIGINT)
-        _, errors = watching.communicate(timeout=30)
+        _, errors = watching.communicate(timeout=LIMIT_S)
     finally:
         watching.kill()
-        watching.wait(10)
+        watching.wait(LIMIT_S)
     assert (watching.returncode, errors) == (1, "\nAborted!\n")

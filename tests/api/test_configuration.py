@@ -20,6 +20,7 @@ from pgregent.config.load import FINDINGS_MAX, parse_dynamic, parse_stored
 from pgregent.ports.dcs import CasConflict, CasResult, CasUnknown, Dcs
 from tests.api.members import LOOPBACK, node, primary, served
 from tests.conformance.fakes.memory_dcs import MemoryDcs
+from tests.waiting import LIMIT_S
 
 KEY = "/service/demo/config"
 INITIAL = {
@@ -36,7 +37,7 @@ class Agent:
 
     async def ask(self, verb: str, body: Any = None, path: str = "/config") -> tuple[int, Any]:
         data = body if isinstance(body, bytes) else json.dumps(body).encode()
-        limit = aiohttp.ClientTimeout(total=5)
+        limit = aiohttp.ClientTimeout(total=LIMIT_S)
         async with (
             aiohttp.ClientSession(timeout=limit) as session,
             session.request(

@@ -1,11 +1,9 @@
 """An agent injects a drill's fault only if its configuration allows drills."""
 
-import asyncio
 import contextlib
 import json
 import subprocess
 import sys
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
 
@@ -18,6 +16,7 @@ from pgregent.api.signed import drill
 from pgregent.api.signing import DRILL, HEADER, sign
 from pgregent.api.status import run_id
 from tests.api.members import LOOPBACK, node, primary, served
+from tests.waiting import eventually, until
 
 KEY = b"the cluster's key"
 PARENT = "import subprocess; subprocess.run(['sleep', '600'])"
@@ -30,8 +29,7 @@ def postmaster() -> Iterator[int]:
     """A process with a child, as a postmaster has them."""
     process = subprocess.Popen([sys.executable, "-c", PARENT])
     # A child that appeared only during the teardown would be left behind.
-    while not descendants(process.pid) and process.poll() is None:
-        time.sleep(0.01)
+    until("it has a child", lambda: descendants(process.pid))
     yield process.pid
     faults.kill_at_once([*descendants(process.pid), process.pid])
     process.wait()
@@ -56,19 +54,8 @@ async def agent(postmaster: int, *, allowed: bool) -> AsyncIterator[Ask]:
         yield ask
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110 (nobody tells)
-            await asyncio.sleep(0.01)
-
-
 def is_frozen(pid: int) -> bool:
     return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "T"
-
-
-async def with_child(postmaster: int) -> int:
-    await until(lambda: len(descendants(postmaster)) == 1)
-    return descendants(postmaster)[0]
 
 
 async def test_no_fault_is_injected_unless_drills_are_enabled(postmaster: int) -> None:
@@ -79,7 +66,7 @@ async def test_no_fault_is_injected_unless_drills_are_enabled(postmaster: int) -
         assert (await ask("disk", NOW))[0] == 400
         assert is_alive(postmaster)
         assert await ask("postgres", NOW) == (202, "")
-        await until(lambda: not is_alive(postmaster))
+        await eventually("it is killed", lambda: not is_alive(postmaster))
 
 
 async def test_a_rejected_partition_reports_the_reason(postmaster: int) -> None:
@@ -88,18 +75,21 @@ async def test_a_rejected_partition_reports_the_reason(postmaster: int) -> None:
 
 
 async def test_killed_processes_die_with_their_children(postmaster: int) -> None:
-    child = await with_child(postmaster)
+    (child,) = descendants(postmaster)
     async with agent(postmaster, allowed=True) as ask:
         assert await ask("node", NOW) == (202, "")
-        await until(lambda: not is_alive(postmaster) and not is_alive(child))
+        await eventually(
+            "both are killed", lambda: not is_alive(postmaster) and not is_alive(child)
+        )
 
 
+@pytest.mark.timing
 async def test_frozen_processes_are_resumed(
     postmaster: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(faults, "FREEZE_S", 0.5)
-    child = await with_child(postmaster)
+    (child,) = descendants(postmaster)
     async with agent(postmaster, allowed=True) as ask:
         assert await ask("freeze", NOW) == (202, "")
-        await until(lambda: is_frozen(postmaster) and is_frozen(child))
-        await until(lambda: not is_frozen(postmaster) and not is_frozen(child))
+        await eventually("both are frozen", lambda: is_frozen(postmaster) and is_frozen(child))
+        await eventually("both run", lambda: not is_frozen(postmaster) and not is_frozen(child))

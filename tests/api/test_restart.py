@@ -17,6 +17,7 @@ from pgregent.core.state import State
 from pgregent.core.state.operations import Reinitializing, Restarting
 from pgregent.core.types.observation import Postgres
 from tests.api.members import LOOPBACK, N1, node, primary, served, standby
+from tests.waiting import LIMIT_S
 
 Reaction = Callable[[State], None]
 LATER = "2130-01-01T00:00+01:00"
@@ -37,7 +38,7 @@ class Agent:
         asyncio.get_running_loop().call_soon(self.react, self.state)
 
     async def ask(self, path: str, body: Any = None, verb: str = "POST") -> tuple[int, str]:
-        limit = aiohttp.ClientTimeout(total=10)
+        limit = aiohttp.ClientTimeout(total=LIMIT_S)
         data = None if body is None else json.dumps(body)
         async with (
             aiohttp.ClientSession(timeout=limit) as session,

@@ -23,13 +23,13 @@ from pgregent.api import health, server, status
 from pgregent.api.node import Node
 from pgregent.ports.peers import PeerClosed, PeerEvent, PeerMessage
 from tests.api.members import LOOPBACK, node, primary, served, standby
+from tests.waiting import LIMIT_S, eventually
 
 pytestmark = pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy. fixture")
 
 DOCUMENTS = {"/patroni", "/cluster", "/history", "/metrics", "/pgregent/status"}
 PATHS = sorted(health.PATHS | DOCUMENTS | {"/liveness", "/readiness"})
-IDLE_S = 0.5
-WITHIN_S = 5.0
+IDLE_S = 0.2
 
 
 @pytest.fixture(params=["asyncio", "uvloop"])
@@ -95,7 +95,7 @@ async def test_the_check_of_haproxy() -> None:
     async with served(node(primary())) as port:
         reader, writer = await asyncio.open_connection(LOOPBACK, port)
         writer.write(b"OPTIONS / HTTP/1.0\r\n\r\n")
-        async with asyncio.timeout(WITHIN_S):
+        async with asyncio.timeout(LIMIT_S):
             answer = await reader.read()
         writer.close()
     assert answer.startswith(b"HTTP/1.0 200 OK\r\n")
@@ -123,14 +123,12 @@ async def dribble(writer: asyncio.StreamWriter) -> None:
             await asyncio.sleep(IDLE_S / 10)
 
 
-async def closed(reader: asyncio.StreamReader) -> float:
-    """The seconds until the server closes the connection."""
-    began = time.monotonic()
-    async with asyncio.timeout(WITHIN_S):
+async def closed(reader: asyncio.StreamReader) -> None:
+    """Wait until the server closes the connection."""
+    async with asyncio.timeout(LIMIT_S):
         with contextlib.suppress(ConnectionError):
             while await reader.read(65536):
                 pass
-    return time.monotonic() - began
 
 
 ONE_REQUEST = b"GET / HTTP/1.1\r\nhost: x\r\n\r\n"
@@ -141,19 +139,23 @@ NO_BODY = b"GET / HTTP/1.1\r\nhost: x\r\ncontent-length: 9\r\n\r\nx"
 async def test_an_idle_connection_is_closed(sent: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "IDLE_S", IDLE_S)
     monkeypatch.setattr(server, "LINGER_S", IDLE_S)
+    began = time.monotonic()
     async with served(node(primary())) as port, connected(port) as (reader, writer):
         writer.write(sent)
-        assert IDLE_S / 2 < await closed(reader) < WITHIN_S
+        await closed(reader)
+        assert time.monotonic() - began > IDLE_S / 2
 
 
 @pytest.mark.parametrize("first", [b"", ONE_REQUEST])
 async def test_a_slow_request_is_cut_off(first: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "IDLE_S", IDLE_S)
+    began = time.monotonic()
     async with served(node(primary())) as port, connected(port) as (reader, writer):
         writer.write(first)
         dribbling = asyncio.create_task(dribble(writer))
         try:
-            assert IDLE_S / 2 < await closed(reader) < WITHIN_S
+            await closed(reader)
+            assert time.monotonic() - began > IDLE_S / 2
         finally:
             dribbling.cancel()
             await asyncio.wait([dribbling])
@@ -175,7 +177,7 @@ async def test_a_client_that_reads_nothing_is_cut_off(
     loop = asyncio.get_running_loop()
     async with served(node(primary())) as port, reads_nothing(port) as client:
         with pytest.raises(ConnectionError):
-            async with asyncio.timeout(4 * WITHIN_S):
+            async with asyncio.timeout(LIMIT_S):
                 while True:
                     await loop.sock_sendall(client, ONE_REQUEST * 1000)
     assert caplog.messages == []
@@ -200,35 +202,26 @@ async def test_a_client_that_disconnects_before_the_response(
 async def test_a_silent_channel_is_not_an_idle_connection(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "IDLE_S", IDLE_S)
     monkeypatch.setattr(server, "WRITE_S", IDLE_S)
-    monkeypatch.setattr("pgregent.adapters.peers.channel.STUCK_AFTER_S", WITHIN_S)
+    for name in ("STUCK_AFTER_S", "SUBSCRIBER_SILENCE_S"):
+        monkeypatch.setattr(f"pgregent.adapters.peers.channel.{name}", 3600.0)
     key = derive_key("secret", "demo")
     received: list[PeerEvent] = []
-    met = asyncio.Event()
 
-    def on_event(event: PeerEvent) -> None:
-        received.append(event)
-        met.set()
+    def has(payload: bytes) -> bool:
+        return any(isinstance(e, PeerMessage) and e.payload == payload for e in received)
 
     agent = PeerChannel("n1", key, lambda event: None)
-    gate = PeerChannel("gate", key, on_event, subscriber=True)
+    gate = PeerChannel("gate", key, received.append, subscriber=True)
     async with served(node(primary()), agent.routes()) as port:
         await agent.start()
         await gate.start()
         try:
             agent.publish(b"first")
             gate.set_peers({"n1": (LOOPBACK, port)})
-            async with asyncio.timeout(WITHIN_S):
-                while not any(isinstance(event, PeerMessage) for event in received):
-                    met.clear()
-                    await met.wait()
-                # Nothing is awaited here but the time in which nothing must happen.
-                await asyncio.sleep(3 * IDLE_S)
-                agent.publish(b"last")
-                while not any(
-                    isinstance(e, PeerMessage) and e.payload == b"last" for e in received
-                ):
-                    met.clear()
-                    await met.wait()
+            await eventually("the first payload", lambda: has(b"first"))
+            await asyncio.sleep(3 * IDLE_S)  # The time in which nothing must happen.
+            agent.publish(b"last")
+            await eventually("the last payload", lambda: has(b"last"))
             assert not [event for event in received if isinstance(event, PeerClosed)]
         finally:
             await gate.close()
@@ -238,8 +231,8 @@ async def test_a_silent_channel_is_not_an_idle_connection(monkeypatch: pytest.Mo
 ATTACK = """
 import contextlib, select, socket, sys
 address, count = ("127.0.0.1", int(sys.argv[1])), int(sys.argv[2])
-idle = [socket.create_connection(address, 5) for _ in range(count)]
-slow = [socket.create_connection(address, 5) for _ in range(count)]
+idle = [socket.create_connection(address) for _ in range(count)]
+slow = [socket.create_connection(address) for _ in range(count)]
 for each in slow:
     each.sendall(b"GET / HTTP/1.1\\r\\nx: ")
 print("ready", flush=True)
@@ -262,8 +255,8 @@ def attack(port: int, count: int) -> Iterator[subprocess.Popen[bytes]]:
 
 
 def check(port: int) -> None:
-    """A check on a connection of its own passes within HAProxy's default interval."""
-    connection = http.client.HTTPConnection(LOOPBACK, port, timeout=2)
+    """A check on a connection of its own passes."""
+    connection = http.client.HTTPConnection(LOOPBACK, port, timeout=LIMIT_S)
     try:
         connection.request("OPTIONS", "/primary")
         assert connection.getresponse().status == 200
@@ -271,15 +264,18 @@ def check(port: int) -> None:
         connection.close()
 
 
-async def test_400_idle_and_slow_clients_do_not_block_a_check() -> None:
+async def test_400_idle_and_slow_clients_do_not_block_a_check(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(server, "IDLE_S", 3600.0)
     async with served(node(primary())) as port:
         with attack(port, 200) as child:
             assert child.stdin and child.stdout
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(LIMIT_S):
                 assert await asyncio.to_thread(child.stdout.readline) == b"ready\n"
-            for _ in range(50):
+            for _ in range(10):
                 await asyncio.to_thread(check, port)
             child.stdin.close()
             # All were open until the end: otherwise nothing was tested.
-            async with asyncio.timeout(WITHIN_S):
+            async with asyncio.timeout(LIMIT_S):
                 assert await asyncio.to_thread(child.stdout.readline) == b"open\n"

@@ -18,6 +18,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.keyring import Keyring
 from tests.api.members import LOOPBACK, node, primary, served
 from tests.conformance.fakes.memory_dcs import MemoryDcs
+from tests.waiting import LIMIT_S
 
 KEY = b"the cluster's key"
 DCS_KEY = "/service/demo/config"
@@ -42,7 +43,7 @@ class Agent:
 
     async def ask(self, path: str, asked: Any, key: bytes = KEY) -> tuple[int, Any]:
         body = asked if isinstance(asked, bytes) else json.dumps(asked).encode()
-        limit = aiohttp.ClientTimeout(total=5)
+        limit = aiohttp.ClientTimeout(total=LIMIT_S)
         async with (
             aiohttp.ClientSession(timeout=limit) as session,
             session.post(

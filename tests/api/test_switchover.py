@@ -40,6 +40,7 @@ from tests.api.members import (
     standby,
     with_register,
 )
+from tests.waiting import LIMIT_S
 
 KEY = b"the cluster's key"
 FAILURE = "the candidate can no longer take over"
@@ -98,7 +99,7 @@ class Agent:
         asyncio.get_running_loop().call_soon(self.react, self.state, event)
 
     async def ask(self, path: str, body: Any, verb: str = "POST") -> tuple[int, str]:
-        limit, url = aiohttp.ClientTimeout(total=10), f"http://{LOOPBACK}:{self.port}{path}"
+        limit, url = aiohttp.ClientTimeout(total=LIMIT_S), f"http://{LOOPBACK}:{self.port}{path}"
         async with (
             aiohttp.ClientSession(timeout=limit) as session,
             session.request(verb, url, data=json.dumps(body)) as answer,
@@ -266,7 +267,7 @@ async def test_an_aborted_switchover_reports_the_reason() -> None:
 
 
 async def test_a_stalled_switchover_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(switchover, "WAIT_S", 0.5)
+    monkeypatch.setattr(switchover, "WAIT_S", 0.04)
     async with agent(ready_for_switchover()) as asked:
         code, text = await asked.ask("/failover", {"candidate": "n2"})
         assert (code, asked.code) == (503, "timed_out")

@@ -4,8 +4,7 @@ import asyncio
 import contextlib
 import ssl
 import sys
-import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +24,7 @@ from pgregent.core.errors import Refused
 from pgregent.ports.peers import Evidence, PeerClosed, PeerConnected, PeerEvent, PeerMessage
 from tests.api.certificates import Authority
 from tests.api.members import LOOPBACK, node, primary, served
+from tests.waiting import LIMIT_S, eventually
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy. fixture"),
@@ -74,7 +74,7 @@ async def port(rest: RestSecurity) -> AsyncIterator[int]:
 
 
 async def asked(at: int, tls: ssl.SSLContext, verb: str = "GET", path: str = "/primary") -> Any:
-    limit = aiohttp.ClientTimeout(total=5)
+    limit = aiohttp.ClientTimeout(total=LIMIT_S)
     async with (
         aiohttp.ClientSession(timeout=limit) as session,
         session.request(verb, f"https://{LOOPBACK}:{at}{path}", ssl=tls) as answer,
@@ -212,7 +212,7 @@ async def test_a_client_without_a_tls_handshake_is_disconnected(
         reader, writer = await asyncio.open_connection(LOOPBACK, at)
         try:
             with contextlib.suppress(ConnectionError):
-                async with asyncio.timeout(5):
+                async with asyncio.timeout(LIMIT_S):
                     assert await reader.read() == b""
         finally:
             writer.close()
@@ -245,13 +245,6 @@ class Peer:
         return any(isinstance(e, PeerMessage) and e.payload == payload for e in self.events)
 
 
-async def until(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 10
-    while not holds():
-        assert time.monotonic() < deadline, f"not within 10 s: {what}"
-        await asyncio.sleep(0.01)
-
-
 async def test_the_peer_channel_works_over_tls(
     authority: Authority, agent: tuple[Path, Path]
 ) -> None:
@@ -262,11 +255,11 @@ async def test_the_peer_channel_works_over_tls(
         two.channel.set_peers({"n1": (LOOPBACK, at_one)})
         one.channel.publish(b"from one" * 10_000)
         two.channel.publish(b"from two")
-        await until("n2 hears n1", lambda: two.has(b"from one" * 10_000))
-        await until("n1 hears n2", lambda: one.has(b"from two"))
+        await eventually("n2 hears n1", lambda: two.has(b"from one" * 10_000))
+        await eventually("n1 hears n2", lambda: one.has(b"from two"))
         for n in range(50):
             one.channel.publish(b"%d" % n)
-        await until("the newest arrives", lambda: two.has(b"49"))
+        await eventually("the newest arrives", lambda: two.has(b"49"))
         assert one.channel.reasons() == two.channel.reasons() == {}
     ends = [e.evidence for e in two.events if isinstance(e, PeerClosed)]
     assert ends in ([Evidence.PEER_LEFT], [Evidence.LOCAL])
@@ -287,12 +280,12 @@ async def test_a_peer_that_is_killed_is_known_to_be_gone(
         )
         try:
             assert process.stdout
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(LIMIT_S):
                 port_of_two = int(await process.stdout.readline())
             one.channel.set_peers({"n2": (LOOPBACK, port_of_two)})
-            await until("n1 hears n2", lambda: one.has(b"alive"))
+            await eventually("n1 hears n2", lambda: one.has(b"alive"))
             process.kill()
-            await until("n1 knows", lambda: isinstance(one.events[-1], PeerClosed))
+            await eventually("n1 knows", lambda: isinstance(one.events[-1], PeerClosed))
             end = one.events[-1]
             assert isinstance(end, PeerClosed)
             assert end.evidence is Evidence.PEER_CLOSED
@@ -311,7 +304,7 @@ async def test_an_agent_with_an_untrusted_certificate_cannot_connect(
     async with one.started() as at_one, two.started() as at_two:
         one.channel.set_peers({"n2": (LOOPBACK, at_two)})
         two.channel.set_peers({"n1": (LOOPBACK, at_one)})
-        await until(
+        await eventually(
             "n1 is rejected", lambda: "could not connect" in one.channel.reasons().get("n2", "")
         )
         assert not any(isinstance(e, PeerConnected) for e in (*one.events, *two.events))
@@ -325,7 +318,7 @@ async def test_an_agent_without_tls_reports_the_failed_connection(
     async with one.started() as at_one, two.started() as at_two:
         one.channel.set_peers({"n2": (LOOPBACK, at_two)})
         two.channel.set_peers({"n1": (LOOPBACK, at_one)})
-        await until(
+        await eventually(
             "n1 reports the reason",
             lambda: "could not connect" in one.channel.reasons().get("n2", ""),
         )

@@ -14,7 +14,7 @@ from pgregent.api import server
 from pgregent.api.tls import client_context, server_context
 from pgregent.config.sections.rest import Ctl, RestSecurity
 
-LOOPBACK, LIMIT_S = "127.0.0.1", 60
+LOOPBACK, LIMIT_S = "127.0.0.1", 300
 
 
 async def run(name: str, other: int, certfile: str, keyfile: str, cafile: str) -> None:
