@@ -94,7 +94,6 @@ chaos: dev
 	$(BIN)/python -m tests.cluster.chaos --rounds $(ROUNDS) $(CHAOS)
 	$(if $(CHAOS),,$(BIN)/python -m tests.cluster.chaos --rounds $(ROUNDS) --sites aabbc \
 		--nemesis site-lost,site-isolated,site-link-cut)
-	$(BIN)/python -m tests.cluster.chaos --report
 
 MINUTES = 120
 soak: dev
