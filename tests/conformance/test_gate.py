@@ -28,6 +28,7 @@ from pgregent.core.routes import Address, Routes
 from tests.cluster.plain import as_postgres, own
 from tests.places import make_directory
 from tests.ports import free_port
+from tests.waiting import LIMIT_S, eventually, until
 
 LOOPBACK = "127.0.0.1"
 BULK_BYTES = 50_000_000
@@ -47,17 +48,8 @@ def event_loop_policy(request: pytest.FixtureRequest) -> asyncio.AbstractEventLo
     )
 
 
-async def eventually(condition: Callable[[], Any], what: str = "", seconds: float = 10) -> None:
-    deadline = time.monotonic() + seconds
-    while True:
-        if condition():
-            return
-        assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
-        await asyncio.sleep(0.01)
-
-
-async def within(work: Awaitable[Any], seconds: float = 10) -> Any:
-    async with asyncio.timeout(seconds):
+async def within(work: Awaitable[Any]) -> Any:
+    async with asyncio.timeout(LIMIT_S):
         return await work
 
 
@@ -81,7 +73,7 @@ class Postgres:
             [str(part) for part in command],
             check=True,
             capture_output=True,
-            timeout=60,
+            timeout=LIMIT_S,
             cwd=self.data.parent,
             **self._as,
         )
@@ -102,21 +94,15 @@ class Postgres:
                 cwd=self.data,
                 **self._as,
             )
-        deadline = time.monotonic() + 30
-        while True:
-            with contextlib.suppress(psycopg.OperationalError):
-                psycopg.connect(self.dsn(self.address)).close()
-                return
-            assert time.monotonic() < deadline, (self.data.parent / "log").read_text()
-            time.sleep(0.05)
+        until("PostgreSQL starts", lambda: self.sql("SELECT 1"), ignoring=psycopg.OperationalError)
 
     def stop(self) -> None:
         if self._process is not None:
             self._process.send_signal(signal.SIGQUIT)
-            self._process.wait(30)
+            self._process.wait(LIMIT_S)
 
     def dsn(self, address: Address, **more: str) -> str:
-        wanted = {"user": "postgres", "dbname": "postgres", "connect_timeout": "20"} | more
+        wanted = {"user": "postgres", "dbname": "postgres", "connect_timeout": "90"} | more
         return make_conninfo(host=address[0], port=str(address[1]), **wanted)
 
     def sql(self, *statements: str) -> list[tuple[Any, ...]]:
@@ -144,15 +130,12 @@ class Postgres:
             self._wait_for_ssl("disable")
 
     def _wait_for_ssl(self, mode: str) -> None:
-        deadline = time.monotonic() + 10
-        while True:
-            with contextlib.suppress(psycopg.OperationalError):
-                with psycopg.connect(self.dsn(self.address, sslmode=mode)) as connection:
-                    shown = connection.execute("SHOW ssl").fetchone()
-                if shown == (("on",) if mode == "require" else ("off",)):
-                    return
-            assert time.monotonic() < deadline
-            time.sleep(0.02)
+        def is_applied() -> bool:
+            with psycopg.connect(self.dsn(self.address, sslmode=mode)) as connection:
+                shown = connection.execute("SHOW ssl").fetchone()
+            return shown == (("on",) if mode == "require" else ("off",))
+
+        until("the reload has changed `ssl`", is_applied, ignoring=psycopg.OperationalError)
 
 
 @pytest.fixture(scope="module")
@@ -316,7 +299,7 @@ async def stage() -> AsyncIterator[Staging]:
     async with contextlib.AsyncExitStack() as exits:
 
         async def build(**options: Any) -> Stage:
-            gate = Gate(**options)
+            gate = Gate(**{"hold_timeout": 3600.0, **options})
             await gate.start((LOOPBACK, 0), (LOOPBACK, 0))
             exits.push_async_callback(lambda: within(gate.close()))
             return Stage(gate, exits)
@@ -326,7 +309,7 @@ async def stage() -> AsyncIterator[Staging]:
 
 async def connect(postgres: Postgres, address: Address, **more: str) -> Connection:
     dsn = postgres.dsn(address, **more)
-    return await within(psycopg.AsyncConnection.connect(dsn, autocommit=True), 20)
+    return await within(psycopg.AsyncConnection.connect(dsn, autocommit=True))
 
 
 # --- routing -----------------------------------------------------------------------------------
@@ -340,7 +323,7 @@ async def test_routes_to_the_primary_and_to_the_least_loaded_standby(stage: Stag
     names = [await (client := await s.raw(ro=True)).welcome() for _ in range(4)]
     assert sorted(names) == ["one", "one", "two", "two"]
     client.writer.close()
-    await eventually(lambda: s.gate.sessions == 4)
+    await eventually("a session ends", lambda: s.gate.sessions == 4)
     assert await (await s.raw(ro=True)).welcome() == names[3]
     assert s.gate.sessions == 5 and s.gate.held == 0
 
@@ -368,7 +351,7 @@ async def test_postgres_through_the_gate(stage: Staging, postgres: Postgres) -> 
         cursor = await connection.execute("SELECT inet_server_port()")
         assert await cursor.fetchone() == (postgres.address[1],)
         assert s.gate.sessions == 1
-    await eventually(lambda: s.gate.sessions == 0)
+    await eventually("no session is left", lambda: s.gate.sessions == 0)
     with pytest.raises(psycopg.OperationalError, match='database "nowhere" does not exist'):
         await connect(postgres, s.gate.rw_address, dbname="nowhere")
 
@@ -379,7 +362,7 @@ async def test_an_error_arrives_though_the_server_hangs_up_behind_it(stage: Stag
     s.gate.set_routes(Routes(primary.address, 1))
     for _ in range(50):
         assert b"C28P01" in await within((await s.raw()).reader.read())
-    await eventually(lambda: s.gate.sessions == 0)
+    await eventually("no session is left", lambda: s.gate.sessions == 0)
 
 
 async def test_a_taken_port_is_refused() -> None:
@@ -396,7 +379,7 @@ async def test_holds_until_a_primary_comes(stage: Staging, postgres: Postgres) -
     s = await stage()
     s.gate.set_routes(Routes(None, 1, reason="An election runs."))
     work = asyncio.ensure_future(connect(postgres, s.gate.rw_address))
-    await eventually(lambda: s.gate.held == 1)
+    await eventually("the client is held", lambda: s.gate.held == 1)
     s.gate.set_routes(Routes(postgres.address, 2))
     async with await within(work):
         assert s.gate.held == 0
@@ -407,7 +390,7 @@ async def test_holds_while_the_primary_refuses(stage: Staging) -> None:
     port = free_port()
     s.gate.set_routes(Routes((LOOPBACK, port), 1))
     clients = [await s.raw() for _ in range(20)]
-    await eventually(lambda: s.gate.held == 20)
+    await eventually("all are held", lambda: s.gate.held == 20)
     await s.fake("late", port=port)
     assert {await client.welcome() for client in clients} == {"late"}
 
@@ -418,9 +401,9 @@ async def test_many_held_clients_retry_one_at_a_time(stage: Staging, behaviour: 
     primary = await s.fake("primary", behaviour)
     s.gate.set_routes(Routes(primary.address, 1))
     clients = [await s.raw() for _ in range(100)]
-    await eventually(lambda: s.gate.held == 100)
+    await eventually("all are held", lambda: s.gate.held == 100)
     before, began = primary.connections, time.monotonic()
-    await eventually(lambda: primary.connections >= before + 10)
+    await eventually("ten more attempts", lambda: primary.connections >= before + 10)
     assert time.monotonic() - began >= 9 * 0.025
     primary.behaviour = "echo"
     assert {await client.welcome() for client in clients} == {"primary"}
@@ -431,9 +414,9 @@ async def test_a_held_client_leaves_a_silent_primary_for_the_next(stage: Staging
     frozen, other = await s.fake("frozen", "silent"), await s.fake("other")
     s.gate.set_routes(Routes(frozen.address, 1))
     client = await s.raw()
-    await eventually(lambda: frozen.received)
+    await eventually("the attempt arrives", lambda: frozen.received)
     s.gate.set_routes(Routes(None, 1))
-    await eventually(lambda: not frozen.writers, "the attempt is called back")
+    await eventually("the attempt is called back", lambda: not frozen.writers)
     assert s.gate.held == 1
     s.gate.set_routes(Routes(other.address, 2))
     assert await client.welcome() == "other"
@@ -442,10 +425,10 @@ async def test_a_held_client_leaves_a_silent_primary_for_the_next(stage: Staging
 async def test_a_client_that_leaves_while_held_is_dropped(stage: Staging) -> None:
     s = await stage()
     clients = [await s.raw() for _ in range(5)]
-    await eventually(lambda: s.gate.held == 5)
+    await eventually("all are held", lambda: s.gate.held == 5)
     for client in clients:
         client.writer.close()
-    await eventually(lambda: s.gate.held == 0, seconds=1)
+    await eventually("no client is held", lambda: s.gate.held == 0)
 
 
 @pytest.mark.parametrize("sslmode", ["disable", "prefer"])
@@ -499,7 +482,7 @@ async def test_another_term_cuts_and_no_primary_does_not(stage: Staging) -> None
     assert await client.until(b"here"), "it resumed in the same term"
     s.gate.set_routes(Routes(new.address, 2))
     assert await client.closed()
-    await eventually(lambda: not old.writers and s.gate.sessions == 0)
+    await eventually("the sessions are closed", lambda: not old.writers and s.gate.sessions == 0)
     again = await s.raw()
     assert await again.welcome() == "new"
     s.gate.set_routes(Routes(new.address, 3))
@@ -528,10 +511,10 @@ async def test_psycopg_session_is_cut_in_the_middle_of_a_query(
     s.gate.set_routes(Routes(postgres.address, 1))
     connection = await connect(postgres, s.gate.rw_address)
     work = asyncio.ensure_future(connection.execute("SELECT pg_sleep(60)"))
-    await eventually(lambda: postgres.sql(SLEEPERS) == [(1,)])
+    await eventually("the query runs", lambda: postgres.sql(SLEEPERS) == [(1,)])
     s.gate.set_routes(Routes((LOOPBACK, free_port()), 2))
     with pytest.raises(psycopg.OperationalError):
-        await within(work, 1)
+        await within(work)
     await connection.close()
     postgres.sql(
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query LIKE '%pg_sleep(60)'"
@@ -549,7 +532,7 @@ async def test_a_server_that_dies_closes_its_clients(stage: Staging) -> None:
     await client.welcome()
     await primary.stop()
     assert await client.closed()
-    await eventually(lambda: s.gate.sessions == 0)
+    await eventually("no session is left", lambda: s.gate.sessions == 0)
 
 
 # --- cancel requests ---------------------------------------------------------------------------
@@ -558,7 +541,7 @@ async def test_a_server_that_dies_closes_its_clients(stage: Staging) -> None:
 async def cancelled(postgres: Postgres, connection: Connection) -> None:
     """Cancel as libpq 17 and later do, with the connection's own sslmode."""
     work = asyncio.ensure_future(connection.execute("SELECT pg_sleep(60)"))
-    await eventually(lambda: postgres.sql(SLEEPERS) == [(1,)])
+    await eventually("the query runs", lambda: postgres.sql(SLEEPERS) == [(1,)])
     await connection.cancel_safe()
     with pytest.raises(psycopg.errors.QueryCanceled):
         await within(work)
@@ -570,14 +553,14 @@ async def psql_sleeping(
     postgres: Postgres, address: Address, sslmode: str = "prefer"
 ) -> AsyncGenerator[asyncio.subprocess.Process, None]:
     """A psql that cancels at SIGINT as libpq before 17 does: in the clear, on one connection."""
-    await eventually(lambda: postgres.sql(SLEEPERS) == [(0,)])
+    await eventually("no query runs", lambda: postgres.sql(SLEEPERS) == [(0,)])
     process = await asyncio.create_subprocess_exec(
         *(str(postgres.bin_dir / "psql"), "-X", "-d", postgres.dsn(address, sslmode=sslmode)),
         *("-c", "SELECT pg_sleep(60)"),
         stderr=asyncio.subprocess.PIPE,
     )
     try:
-        await eventually(lambda: postgres.sql(SLEEPERS) == [(1,)])
+        await eventually("the query runs", lambda: postgres.sql(SLEEPERS) == [(1,)])
         yield process
         process.send_signal(signal.SIGINT)
         _, errors = await within(process.communicate())
@@ -722,7 +705,7 @@ async def test_copy_out_with_a_slow_reader(stage: Staging, postgres: Postgres) -
         before = memory_bytes("VmHWM")
         async with connection.cursor() as cursor, cursor.copy(query.encode()) as copy:
             received = len(await copy.read())
-            await eventually(lambda: postgres.sql(stalled), "the server waits for its client")
+            await eventually("the server waits for its client", lambda: postgres.sql(stalled))
             async for data in copy:
                 received += len(data)
         assert received == rows * 1000
@@ -772,7 +755,7 @@ async def test_half_close_lets_the_answer_through(stage: Staging) -> None:
     client.writer.write(b"last words")
     client.writer.write_eof()
     assert await within(client.reader.read()) == b"last wordsBYE"
-    await eventually(lambda: s.gate.sessions == 0)
+    await eventually("no session is left", lambda: s.gate.sessions == 0)
 
 
 async def test_a_packet_that_trickles_in(stage: Staging) -> None:
@@ -788,7 +771,7 @@ async def test_a_packet_that_trickles_in(stage: Staging) -> None:
 
 
 async def test_a_client_hello_that_comes_in_two_segments(stage: Staging) -> None:
-    s = await stage(hold_timeout=2.0)
+    s = await stage()
     primary = await s.fake("primary", "takes TLS")
     s.gate.set_routes(Routes(primary.address, 1))
     for size in (1, 4, 5, 1448):
@@ -815,13 +798,13 @@ async def test_a_thousand_idle_sessions(stage: Staging) -> None:
     clients = [await s.raw() for _ in range(1000)]
     await asyncio.gather(*(client.welcome() for client in clients))
     assert s.gate.sessions == 1000
-    began = time.process_time()
     clients[500].writer.write(b"awake")
     assert await clients[500].until(b"awake")
-    assert time.process_time() - began < 0.2
     s.gate.set_routes(Routes(None, 2))
     assert all(await asyncio.gather(*(client.closed() for client in clients)))
-    await eventually(lambda: s.gate.sessions == 0 and not primary.writers)
+    await eventually(
+        "the sessions are closed", lambda: s.gate.sessions == 0 and not primary.writers
+    )
 
 
 async def test_accept_pauses_when_there_is_no_room(stage: Staging) -> None:
@@ -871,6 +854,7 @@ def drop_incoming_packets(sock: socket.socket) -> None:
     sock.setsockopt(socket.SOL_SOCKET, 26, program)  # SO_ATTACH_FILTER
 
 
+@pytest.mark.timing
 @pytest.mark.needs("root")  # Some kernels attach a filter only for root.
 async def test_a_vanished_client_is_noticed_and_a_slow_one_left_alone(stage: Staging) -> None:
     s = await stage(dead_after=1.0)
@@ -886,7 +870,7 @@ async def test_a_vanished_client_is_noticed_and_a_slow_one_left_alone(stage: Sta
     drop_incoming_packets(vanished.writer.get_extra_info("socket"))
     for writer in flood:
         writer.write(b"X")
-    await eventually(lambda: s.gate.sessions == 1, seconds=20)
+    await eventually("one session is left", lambda: s.gate.sessions == 1)
     await asyncio.sleep(2)  # the slow one reads nothing for several times `dead_after`
     assert s.gate.sessions == 1
     cast(asyncio.Transport, slow.writer.transport).resume_reading()

@@ -33,6 +33,7 @@ from pgregent.core.types.register import Incarnation, Register, SyncSet
 from tests.conformance.pg import Pg, Servers, servers_of
 from tests.places import make_directory
 from tests.ports import free_ports
+from tests.waiting import LIMIT_S, eventually
 
 LOOPBACK = "127.0.0.1"
 DOWN, UP, STOPPING = "0", "2", "3"
@@ -40,13 +41,6 @@ SECRET, SCOPE = "a secret of the tests", "demo"
 _libc = ctypes.CDLL(None)
 
 pytestmark = pytest.mark.needs("haproxy")
-
-
-async def eventually(condition: Callable[[], Any], what: str, seconds: float = 10) -> None:
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
-        await asyncio.sleep(0.005)
 
 
 def _die_with_tests() -> None:
@@ -65,7 +59,7 @@ def spawn(command: list[str], log: Path) -> "subprocess.Popen[bytes]":
 
 def end(process: "subprocess.Popen[bytes]", number: signal.Signals = signal.SIGKILL) -> None:
     process.send_signal(number)
-    process.wait(10)
+    process.wait(LIMIT_S)
 
 
 class Member:
@@ -201,23 +195,41 @@ class Cluster:
         """Member two serves."""
         self.two.publish(state=PgState.PRIMARY, serving=True)
 
-    async def settled(self, name: str, *, listener: str = "primary", watched: bool = False) -> None:
-        """New sessions reach `name`, and the watcher, if running, has filled its table."""
-        runtime = Runtime(self.entry.socket)
+    async def _until_states(
+        self, what: str, listener: str, holds: Callable[[dict[str, str]], bool]
+    ) -> None:
+        """Wait until the operational states of the listener's servers, by name, are as wanted."""
 
         async def check() -> bool:
-            with contextlib.suppress(Unavailable):
-                states = await runtime.run([f"show servers state {listener}"])
-                words = await runtime.run(["show table watch"])
-                up = [s.split()[3] for s in states[2:] if s.split()[5] == "2"]
-                members = [server for server in up if ":" not in server]
-                return members == [name] and (len(words) > 1) is watched
-            return False
+            lines = await Runtime(self.entry.socket).run([f"show servers state {listener}"])
+            return holds({line.split()[3]: line.split()[5] for line in lines[2:]})
 
-        deadline = time.monotonic() + 15
-        while not await check():
-            assert time.monotonic() < deadline, self.log()
-            await asyncio.sleep(0.01)
+        try:
+            await eventually(what, check, ignoring=Unavailable)
+        except AssertionError as error:
+            raise AssertionError(f"{error}\n{self.log()}") from None
+
+    async def has_state(self, name: str, wanted: str) -> None:
+        """Wait until the primary listener's server is in this operational state."""
+        what = f"{name} is in state {wanted}"
+        await self._until_states(what, "primary", lambda states: states.get(name) == wanted)
+
+    async def servers_up(self, listener: str, wanted: set[str]) -> None:
+        """Wait until these members, and no others, are up in the listener."""
+        await self._until_states(
+            f"{wanted} are up in {listener}",
+            listener,
+            lambda states: {n for n in states if states[n] == UP and ":" not in n} == wanted,
+        )
+
+    async def settled(self, name: str, *, listener: str = "primary", watched: bool = False) -> None:
+        """New sessions reach `name`, and the watcher, if running, has filled its table."""
+
+        async def has_table() -> bool:
+            return (len(await Runtime(self.entry.socket).run(["show table watch"])) > 1) is watched
+
+        await eventually(f"HAProxy is watched: {watched}", has_table, ignoring=Unavailable)
+        await self.servers_up(listener, {name})
 
     async def ready(self, *, watched: bool = True) -> None:
         """Everything runs, and member one is the primary."""
@@ -245,7 +257,7 @@ async def cluster(folder: Path) -> AsyncIterator[Cluster]:
     ports = free_ports(9)
     one, two = (Member(f"n{i + 1}", ports[i], ports[2 + i], time.time()) for i in range(2))
     entry = Entry(ports[4], ports[5], (ports[6], ports[7]), ports[8], str(folder / "admin.sock"))
-    made = Cluster(one, two, entry, folder)
+    made = Cluster(one, two, replace(entry, hold=LIMIT_S), folder)
     try:
         await one.start()
         await two.start()
@@ -258,35 +270,31 @@ async def cluster(folder: Path) -> AsyncIterator[Cluster]:
 
 @dataclass
 class Client:
-    """A session: who greeted it, and when."""
+    """A session: who greeted it."""
 
     name: str
-    at: float
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
 
-    async def ended(self, seconds: float = 5) -> float:
-        """When the server side hung up."""
+    async def ended(self, seconds: float = LIMIT_S) -> None:
+        """Wait until the server side has hung up."""
         async with asyncio.timeout(seconds):
             with contextlib.suppress(OSError):
                 await self.reader.read()
-        return time.monotonic()
 
     def open(self) -> bool:
         return not self.reader.at_eof()
 
 
-async def connect(
-    port: int, seconds: float = 20, *, host: str = LOOPBACK, to: str = LOOPBACK
-) -> Client:
+async def connect(port: int, *, host: str = LOOPBACK, to: str = LOOPBACK) -> Client:
     """A session of the client `host`, which speaks first as clients of PostgreSQL do."""
-    async with asyncio.timeout(seconds):
+    async with asyncio.timeout(LIMIT_S):
         reader, writer = await asyncio.open_connection(to, port, local_addr=(host, 0))
         writer.write(b"hello")
         with contextlib.suppress(OSError):
             name = (await reader.readline()).decode().strip()
-            return Client(name, time.monotonic(), reader, writer)
-    return Client("", time.monotonic(), reader, writer)
+            return Client(name, reader, writer)
+    return Client("", reader, writer)
 
 
 async def ask(port: int, *, host: str = LOOPBACK, to: str = LOOPBACK) -> str:
@@ -310,15 +318,13 @@ async def test_sessions_end_at_the_election_and_new_ones_wait_for_the_barrier(cl
     held = [asyncio.create_task(connect(cluster.entry.port)) for _ in range(200)]
     await asyncio.sleep(1.5)
     assert not any(task.done() for task in held)
-    opened_at = time.monotonic()
     cluster.open()
     clients = await asyncio.gather(*held)
     assert [client.name for client in clients] == ["n2"] * 200
     assert cluster.one.greeted == greeted
-    delays = sorted(client.at - opened_at for client in clients)
-    print(f"opened after {delays[0] * 1000:.0f} to {delays[-1] * 1000:.0f} ms")
 
 
+@pytest.mark.timing
 async def test_no_session_ever_reaches_the_old_primary(cluster):
     await cluster.ready()
     names: list[str] = []
@@ -329,7 +335,7 @@ async def test_no_session_ever_reaches_the_old_primary(cluster):
             names.append(await ask(cluster.entry.port))
 
     clients = [asyncio.create_task(probe()) for _ in range(4)]
-    await eventually(lambda: len(names) > 50, "clients are served")
+    await eventually("clients are served", lambda: len(names) > 50)
     session = await connect(cluster.entry.port)
     cluster.elect()
     await session.ended()
@@ -340,7 +346,7 @@ async def test_no_session_ever_reaches_the_old_primary(cluster):
     await asyncio.sleep(3)
     cluster.open()
     count = len(names)
-    await eventually(lambda: len(names) > count + 50, "clients are served again")
+    await eventually("clients are served again", lambda: len(names) > count + 50)
     stop.set()
     await asyncio.gather(*clients)
     assert cluster.one.greeted == greeted
@@ -351,7 +357,7 @@ async def test_a_pause_in_the_same_term_holds_new_sessions_and_keeps_the_old(clu
     await cluster.ready()
     session = await connect(cluster.entry.port)
     cluster.one.publish(serving=False)
-    await cluster_state(cluster, "n1", STOPPING)
+    await cluster.has_state("n1", STOPPING)
     held = asyncio.create_task(connect(cluster.entry.port))
     await asyncio.sleep(0.5)
     assert session.open() and not held.done()
@@ -363,18 +369,6 @@ async def test_a_pause_in_the_same_term_holds_new_sessions_and_keeps_the_old(clu
     await session.ended()
     await cluster.settled("n1", watched=True)
     assert await ask(cluster.entry.port) == "n1"
-
-
-async def cluster_state(cluster: Cluster, name: str, wanted: str) -> None:
-    """Wait until the primary listener's server is in HAProxy's operational state `wanted`."""
-    runtime, deadline = Runtime(cluster.entry.socket), time.monotonic() + 10
-    found: dict[str, str] = {}
-    while found.get(name) != wanted:
-        assert time.monotonic() < deadline, (found, cluster.log())
-        await asyncio.sleep(0.005)
-        with contextlib.suppress(Unavailable):
-            states = await runtime.run(["show servers state primary"])
-            found = {line.split()[3]: line.split()[5] for line in states[2:]}
 
 
 async def test_a_restarted_haproxy_gets_the_states_again(cluster):
@@ -395,14 +389,12 @@ async def test_when_the_watcher_ends_the_checks_take_over(cluster, number):
     """Regardless of the watcher's last state: here, that no member serves."""
     await cluster.ready()
     cluster.elect()
-    await cluster_state(cluster, "n1", DOWN)
+    await cluster.has_state("n1", DOWN)
     assert cluster.watch is not None
-    ended_at = time.monotonic()
     end(cluster.watch, number)
     cluster.one.answers["primary"] = 503
     cluster.two.answers["primary"] = 200
     assert await ask(cluster.entry.port) == "n2"
-    print(f"the checks took over after {time.monotonic() - ended_at:.2f} s")
     # And back: a session is cut by the checks too.
     await cluster.settled("n2")
     session = await connect(cluster.entry.port)
@@ -427,7 +419,7 @@ async def test_a_starting_watcher_closes_no_session(cluster):
     writer, reader = await connect(cluster.entry.port), await connect(cluster.entry.ro_port)
     await cluster.two.channel.close()
     cluster.start_watch()
-    await eventually(lambda: "n2 at 127.0.0.1" in cluster.log(), "it misses member two")
+    await eventually("it misses member two", lambda: "n2 at 127.0.0.1" in cluster.log())
     await cluster.two.channel.start()
     await cluster.settled("n1", watched=True)
     await cluster.settled("n2", listener="replica", watched=True)
@@ -440,8 +432,10 @@ async def test_readers_go_to_standbys_and_else_to_the_primary(cluster):
     assert await ask(cluster.entry.ro_port) == "n2"
     reader = await connect(cluster.entry.ro_port)
     cluster.one.publish(lagging=("n2",))
-    await servers_up(cluster, "replica", set())
-    async with asyncio.timeout(10):  # The watcher's next command makes HAProxy forget this host.
+    await cluster.servers_up("replica", set())
+    async with asyncio.timeout(
+        LIMIT_S
+    ):  # The watcher's next command makes HAProxy forget this host.
         while await ask(cluster.entry.ro_port) != "n1":
             pass
     assert reader.open()
@@ -461,13 +455,13 @@ async def test_readers_go_to_the_watchers_site(cluster):
         member.publish(register=both, streaming=True, site=site)
     cluster.start_haproxy()
     cluster.start_watch("b")
-    await servers_up(cluster, "replica", {"n2"})
+    await cluster.servers_up("replica", {"n2"})
     cluster.two.publish(streaming=False)
-    await servers_up(cluster, "replica", {"n1"})
+    await cluster.servers_up("replica", {"n1"})
     reader = await connect(cluster.entry.ro_port)
     cluster.two.publish(streaming=True)
-    await servers_up(cluster, "replica", {"n2"})
-    async with asyncio.timeout(10):
+    await cluster.servers_up("replica", {"n2"})
+    async with asyncio.timeout(LIMIT_S):
         while await ask(cluster.entry.ro_port) != "n2":
             pass
     assert reader.name == "n1" and reader.open()
@@ -478,10 +472,10 @@ async def test_the_watcher_logs_its_errors(cluster):
     cluster.start_haproxy("global\n stats socket " + cluster.entry.socket + " level admin\n")
     cluster.start_watch()
     await eventually(
-        lambda: "check that haproxy.cfg was generated" in cluster.log(), "the wrong file is told"
+        "the wrong file is told", lambda: "check that haproxy.cfg was generated" in cluster.log()
     )
     await cluster.one.stop_agent()
-    await eventually(lambda: "n1 at 127.0.0.1" in cluster.log(), "the absent agent is told")
+    await eventually("the absent agent is told", lambda: "n1 at 127.0.0.1" in cluster.log())
 
 
 # The checks alone
@@ -498,16 +492,17 @@ async def test_checks_alone_fail_over(cluster):
     assert await asyncio.gather(*held) == ["n2"] * 200
 
 
+@pytest.mark.timing
 async def test_an_agent_that_is_restarted_cuts_no_session_and_one_that_is_gone_does(cluster):
     await cluster.ready(watched=False)
     session = await connect(cluster.entry.port)
     await cluster.one.stop_agent()
-    await cluster_state(cluster, "n1", STOPPING)
+    await cluster.has_state("n1", STOPPING)
     await cluster.one.start_agent()
     await cluster.settled("n1")
     assert session.open()
     await cluster.one.stop_agent()
-    await session.ended(10)
+    await session.ended()
 
 
 class Names(asyncio.DatagramProtocol):
@@ -570,8 +565,8 @@ async def test_statistics_on_each_port(cluster):
 async def test_a_client_is_held_as_long_as_asked(cluster):
     cluster.entry = replace(cluster.entry, hold=1.0)
     cluster.start_haproxy()
-    await eventually(lambda: Path(cluster.entry.socket).exists(), "HAProxy starts")
-    await cluster_state(cluster, "n1", DOWN)
+    await eventually("HAProxy starts", lambda: Path(cluster.entry.socket).exists())
+    await cluster.has_state("n1", DOWN)
     began = time.monotonic()
     assert await ask(cluster.entry.port) == ""
     assert time.monotonic() - began > 0.8 * cluster.entry.hold
@@ -584,7 +579,7 @@ async def test_a_hosts_sessions_and_cancel_requests_go_to_one_standby(cluster):
     """A cancel request is a connection like any other, and has to reach the session's server."""
     cluster.one.answers["replica"] = cluster.two.answers["replica"] = 200
     cluster.start_haproxy()
-    await servers_up(cluster, "replica", {"n1", "n2"})
+    await cluster.servers_up("replica", {"n1", "n2"})
     port, hosts = cluster.entry.ro_port, [f"127.0.0.{number}" for number in range(2, 26)]
     first = await asyncio.gather(*(connect(port, host=host) for host in hosts * 2))
     homes = {host: {first[i].name, first[i + len(hosts)].name} for i, host in enumerate(hosts)}
@@ -592,10 +587,10 @@ async def test_a_hosts_sessions_and_cancel_requests_go_to_one_standby(cluster):
     assert set.union(*homes.values()) == {"n1", "n2"}
     # While one is away, its clients begin sessions on the other, and are to stay there.
     cluster.one.answers["replica"] = 503
-    await servers_up(cluster, "replica", {"n2"})
+    await cluster.servers_up("replica", {"n2"})
     assert {await ask(port, host=host) for host in hosts} == {"n2"}
     cluster.one.answers["replica"] = 200
-    await servers_up(cluster, "replica", {"n1", "n2"})
+    await cluster.servers_up("replica", {"n1", "n2"})
     assert {await ask(port, host=host) for host in hosts} == {"n2"}
 
 
@@ -603,7 +598,7 @@ async def test_a_standby_that_rejects_connections_is_skipped(cluster):
     """Though it counts as up, and is the one that its clients' host stays with."""
     cluster.one.answers["replica"] = cluster.two.answers["replica"] = 200
     cluster.start_haproxy()
-    await servers_up(cluster, "replica", {"n1", "n2"})
+    await cluster.servers_up("replica", {"n1", "n2"})
     port, hosts = cluster.entry.ro_port, [f"127.0.0.{number}" for number in range(2, 26)]
     assert {await ask(port, host=host) for host in hosts} == {"n1", "n2"}
     cluster.one._server.close()
@@ -614,23 +609,11 @@ async def test_readers_leave_the_primary_when_a_standby_is_there(cluster):
     cluster.one.answers["primary"] = 200
     cluster.start_haproxy()
     await cluster.settled("n1")
-    await servers_up(cluster, "replica", set())
+    await cluster.servers_up("replica", set())
     assert await ask(cluster.entry.ro_port) == "n1"
     cluster.two.answers["replica"] = 200
-    await servers_up(cluster, "replica", {"n2"})
+    await cluster.servers_up("replica", {"n2"})
     assert await ask(cluster.entry.ro_port) == "n2"
-
-
-async def servers_up(cluster: Cluster, listener: str, wanted: set[str]) -> None:
-    """Wait until these members, and no others, are up in the listener."""
-    runtime, deadline = Runtime(cluster.entry.socket), time.monotonic() + 10
-    found: set[str] | None = None
-    while found != wanted:
-        assert time.monotonic() < deadline, (found, cluster.log())
-        await asyncio.sleep(0.01)
-        with contextlib.suppress(Unavailable):
-            states = [s.split() for s in await runtime.run([f"show servers state {listener}"])]
-            found = {s[3] for s in states[2:] if s[5] == UP and ":" not in s[3]}
 
 
 async def test_a_silent_session_is_not_cut(cluster):
@@ -703,7 +686,7 @@ def test_haproxy_accepts_every_form(folder: Path):
         ["haproxy", "-c", "-f", str(config)],
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=LIMIT_S,
         check=False,
     )
     assert checked.returncode == 0, checked.stderr
@@ -746,7 +729,7 @@ async def test_postgresql_through_haproxy(servers, cluster):
     tables = "SELECT relname FROM pg_class WHERE relname IN ('p1', 'p2')"
     assert await client.execute(tables) == [("p1",)]
     cluster.elect()
-    await cluster_state(cluster, "n1", DOWN)
+    await cluster.has_state("n1", DOWN)
     held = asyncio.create_task(client.execute(tables))
     await asyncio.sleep(0.3)
     assert not held.done()

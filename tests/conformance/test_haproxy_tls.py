@@ -26,11 +26,11 @@ from tests.conformance.test_haproxy import (
     Cluster,
     Member,
     ask,
-    eventually,
     folder,  # noqa: F401 (a fixture)
     spawn,
 )
 from tests.ports import free_ports
+from tests.waiting import LIMIT_S, eventually
 
 pytestmark = [pytest.mark.needs("haproxy"), pytest.mark.needs("openssl")]
 
@@ -148,7 +148,7 @@ async def test_checks_and_watcher(
 async def assert_untrusted(cluster: TlsCluster) -> None:
     """HAProxy aborts the handshake with member one's agent, and marks the member down."""
     down = "Server agent_n1/n1 is DOWN, reason: Layer6"
-    await eventually(lambda: down in cluster.log(), "HAProxy does not believe the agent")
+    await eventually("HAProxy does not believe the agent", lambda: down in cluster.log())
 
 
 async def test_an_agent_of_another_ca_is_not_trusted(
@@ -164,7 +164,7 @@ async def test_an_agent_of_another_ca_is_not_trusted(
         await assert_untrusted(cluster)
         assert cluster.haproxy is not None
         cluster.haproxy.kill()
-        cluster.haproxy.wait(10)
+        cluster.haproxy.wait(LIMIT_S)
         cluster.ctl = {"insecure": True}
         await cluster.ready(watched=False)
 

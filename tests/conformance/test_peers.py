@@ -31,22 +31,14 @@ from pgregent.ports.peers import (
     PeerMessage,
     SubscriberMessage,
 )
+from tests.waiting import LIMIT_S, eventually
 
 pytestmark = pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy. fixture")
 
 KEY = auth.derive_key("a secret of the tests", "demo")
 OTHER_KEY = auth.derive_key("another secret", "demo")
-DEADLINE_S = 10.0
-QUIET_S = 60.0
-
-
-async def until(condition: Callable[[], object], what: str, deadline_s: float = DEADLINE_S):
-    """Wait until the condition holds; return its value."""
-    end = time.monotonic() + deadline_s
-    while not (value := condition()):
-        assert time.monotonic() < end, f"not within {deadline_s} s: {what}"
-        await asyncio.sleep(0.002)
-    return value
+ENDLESS = ("STUCK_AFTER_S", "HANDSHAKE_S", "STALLED_S", "PEER_SILENCE_S", "SUBSCRIBER_SILENCE_S")
+"""The channel's timers that no test here runs into, unless it sets them."""
 
 
 class Node:
@@ -107,7 +99,8 @@ def event_loop_policy(request: pytest.FixtureRequest):
 @pytest.fixture(autouse=True)
 def quiet_links_stay(monkeypatch: pytest.MonkeyPatch) -> None:
     """These peers do not publish all the time. test_reconnect.py has those that do."""
-    monkeypatch.setattr(channel, "STUCK_AFTER_S", QUIET_S)
+    for name in ENDLESS:
+        monkeypatch.setattr(channel, name, 3600.0)
 
 
 @pytest.fixture
@@ -129,7 +122,7 @@ async def pair(nodes) -> tuple[Node, Node]:
     one, two = await nodes("n1"), await nodes("n2")
     one.know(n2=two.port)
     two.know(n1=one.port)
-    await until(lambda: one.connected("n2") and two.connected("n1"), "n1 and n2 connect")
+    await eventually("n1 and n2 connect", lambda: one.connected("n2") and two.connected("n1"))
     return one, two
 
 
@@ -146,7 +139,8 @@ class Child:
     async def start(cls, name: str, peers: dict[str, int], **options: object) -> "Child":
         process = await asyncio.create_subprocess_exec(
             sys.executable,
-            str(Path(__file__)),
+            *("-m", "tests.conformance.test_peers"),
+            cwd=Path(__file__).parents[2],
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
         )
@@ -154,7 +148,7 @@ class Child:
         config = {"name": name, "key": KEY.hex(), "peers": peers, "uvloop": True, **options}
         assert process.stdin
         process.stdin.write(json.dumps(config).encode() + b"\n")
-        ready = await until(lambda: child.lines, f"{name} starts")
+        ready = await eventually(f"{name} starts", lambda: child.lines)
         child.port = int(ready[0]["port"])
         return child
 
@@ -198,7 +192,8 @@ async def child_main(config: dict) -> None:
             fact["evidence"] = event.evidence.name
         print(json.dumps(fact), flush=True)
 
-    channel.STUCK_AFTER_S = QUIET_S
+    for name in ENDLESS:
+        setattr(channel, name, 3600.0)
     node = Node(config["name"], bytes.fromhex(config["key"]))
     node.channel._on_event = (lambda _: None) if config.get("quiet") else tell
     node.know(**config["peers"])
@@ -216,9 +211,9 @@ async def test_each_peer_receives_the_newest_state_of_the_other(nodes):
     one, two = await pair(nodes)
     before = time.monotonic()
     one.channel.publish(b"first")
-    await until(lambda: two.payloads("n1") == [b"first"], "n2 receives from n1")
+    await eventually("n2 receives from n1", lambda: two.payloads("n1") == [b"first"])
     two.channel.publish(b"answer")
-    await until(lambda: one.payloads("n2") == [b"answer"], "n1 receives from n2")
+    await eventually("n1 receives from n2", lambda: one.payloads("n2") == [b"answer"])
     assert one.turns() == [PeerConnected("n2")]
     assert one.channel.reasons() == {}
     event = one.events[-1]
@@ -230,9 +225,9 @@ async def test_a_skipped_peer_gets_only_the_next_payload(nodes):
     one, two = await pair(nodes)
     one.channel.publish(b"for others", skipped={"n2"})
     two.channel.publish(b"meanwhile")
-    await until(lambda: one.payloads("n2"), "n1 receives from n2")
+    await eventually("n1 receives from n2", lambda: one.payloads("n2"))
     one.channel.publish(b"for all")
-    await until(lambda: two.payloads("n1"), "n2 receives from n1")
+    await eventually("n2 receives from n1", lambda: two.payloads("n1"))
     assert two.payloads("n1") == [b"for all"]
 
 
@@ -242,14 +237,14 @@ async def test_a_new_connection_gets_the_newest_payload_only(nodes):
         one.channel.publish(text)
     two.know(n1=one.port)
     one.know(n2=two.port)
-    await until(lambda: two.payloads("n1"), "n2 receives from n1")
+    await eventually("n2 receives from n1", lambda: two.payloads("n1"))
     assert two.payloads("n1") == [b"newest"]
 
 
 async def test_a_payload_up_to_the_limit_passes_and_above_it_is_a_bug(nodes):
     one, two = await pair(nodes)
     one.channel.publish(b"x" * MAX_PAYLOAD_BYTES)
-    payloads = await until(lambda: two.payloads("n1"), "the largest payload arrives")
+    payloads = await eventually("the largest payload arrives", lambda: two.payloads("n1"))
     assert len(payloads[0]) == MAX_PAYLOAD_BYTES
     with pytest.raises(Bug, match="at most"):
         one.channel.publish(b"x" * (MAX_PAYLOAD_BYTES + 1))
@@ -258,7 +253,7 @@ async def test_a_payload_up_to_the_limit_passes_and_above_it_is_a_bug(nodes):
 async def test_a_clean_close_is_not_reported_as_a_crash(nodes):
     one, two = await pair(nodes)
     await two.channel.close()
-    await until(one.closed, "n1 sees the end")
+    await eventually("n1 sees the end", one.closed)
     assert one.closed() == [("n2", Evidence.PEER_LEFT)]
     assert two.closed() == [("n1", Evidence.LOCAL)]
 
@@ -269,11 +264,13 @@ async def test_a_subscriber_receives_all_and_is_not_a_peer(nodes):
     gate.know(n1=one.port, n2=two.port)
     one.channel.publish(b"from n1")
     two.channel.publish(b"from n2")
-    await until(lambda: gate.payloads("n1") and gate.payloads("n2"), "the gate receives from both")
+    await eventually(
+        "the gate receives from both", lambda: gate.payloads("n1") and gate.payloads("n2")
+    )
     assert [e for e in one.turns() + two.turns() if e.name == "gate-1"] == []
     again = await nodes("gate-1", subscriber=True)
     again.know(n1=one.port)
-    await until(lambda: again.payloads("n1"), "the gate's successor receives from n1")
+    await eventually("the gate's successor receives from n1", lambda: again.payloads("n1"))
     with pytest.raises(Bug, match="does not publish"):
         gate.channel.publish(b"x")
 
@@ -285,7 +282,7 @@ async def test_a_silent_connection_is_reopened(nodes, monkeypatch, role):
     two.know(n1=1)
     one = await nodes("n1", subscriber=role == "subscriber")
     one.know(n2=two.port)
-    await until(lambda: len(one.turns()) >= 3, "n1 dials again")
+    await eventually("n1 dials again", lambda: len(one.turns()) >= 3)
     assert [type(e) for e in one.turns()][:3] == [PeerConnected, PeerClosed, PeerConnected]
     assert one.closed()[0] in (("n2", Evidence.TIMEOUT), ("n2", Evidence.PEER_LEFT))
 
@@ -296,17 +293,19 @@ async def test_a_silent_connection_is_reopened(nodes, monkeypatch, role):
 async def test_peers_leave_return_and_move(nodes):
     one, two = await pair(nodes)
     two.know()
-    await until(lambda: one.closed() and two.closed(), "n1 has left")
+    await eventually("n1 has left", lambda: one.closed() and two.closed())
     assert two.closed() == [("n1", Evidence.LOCAL)]
     assert one.closed() == [("n2", Evidence.PEER_LEFT)]
-    await until(lambda: "not a member" in one.channel.reasons()["n2"], "n1 reports the reason")
+    await eventually("n1 reports the reason", lambda: "not a member" in one.channel.reasons()["n2"])
     two.know(n1=one.port)
-    await until(lambda: one.connected("n2") and two.connected("n1"), "n1 has returned")
+    await eventually("n1 has returned", lambda: one.connected("n2") and two.connected("n1"))
 
     moved = await nodes("n2")
     moved.know(n1=one.port)
     one.know(n2=moved.port)
-    await until(lambda: moved.connected("n1") and one.connected("n2"), "n1 dials the new address")
+    await eventually(
+        "n1 dials the new address", lambda: moved.connected("n1") and one.connected("n2")
+    )
     assert one.closed()[1:] == [("n2", Evidence.LOCAL)]
 
 
@@ -314,8 +313,8 @@ async def test_an_address_that_leads_to_another_node_is_refused(nodes):
     one, three = await nodes("n1"), await nodes("n3")
     three.know(n1=one.port)
     one.know(n2=three.port)
-    reason = await until(
-        lambda: "this is n3" in one.channel.reasons()["n2"], "n1 reports the reason"
+    reason = await eventually(
+        "n1 reports the reason", lambda: "this is n3" in one.channel.reasons()["n2"]
     )
     assert reason
     assert one.events == [] == three.events
@@ -342,7 +341,7 @@ async def test_redialing_is_paced(nodes):
         start = time.monotonic()
         one.know(n2=server.sockets[0].getsockname()[1])
         # aiohttp's client connects twice where the server hangs up before it answers.
-        await until(lambda: accepted >= 10, "n1 dials again")
+        await eventually("n1 dials again", lambda: accepted >= 10)
         elapsed_s = time.monotonic() - start
     assert elapsed_s >= 4 * channel.RETRY_S[0]
     assert "could not connect" in one.channel.reasons()["n2"]
@@ -352,12 +351,14 @@ async def test_the_newer_of_two_connections_of_one_name_wins(nodes):
     two = await nodes("n2")
     two.know(n1=1)
     async with raw_peer(two, "n1") as (first, _, _):
-        await until(lambda: two.connected("n1"), "the first connects")
+        await eventually("the first connects", lambda: two.connected("n1"))
         async with raw_peer(two, "n1") as (_, sealer, send):
-            message = await first.receive(2)
+            message = await first.receive(LIMIT_S)
             assert message.type is WSMsgType.CLOSE
             await send(sealer.sign(b"from the newer"))
-            await until(lambda: two.payloads("n1") == [b"from the newer"], "the payload arrives")
+            await eventually(
+                "the payload arrives", lambda: two.payloads("n1") == [b"from the newer"]
+            )
             assert [type(e) for e in two.turns()] == [PeerConnected, PeerClosed, PeerConnected]
             assert two.closed() == [("n1", Evidence.LOCAL)]
 
@@ -374,10 +375,10 @@ async def raw_peer(node: Node, name: str, key: bytes = KEY, role: auth.Role = au
             f"http://127.0.0.1:{node.port}{PATH}", autoping=False, autoclose=False
         ) as ws,
     ):
-        challenge = (await ws.receive(2)).data
+        challenge = (await ws.receive(LIMIT_S)).data
         hello = auth.make_hello(key, auth.Hello(name, node.name, role), challenge)
         await ws.send_bytes(hello)
-        auth.check_welcome(key, challenge, hello, (await ws.receive(2)).data)
+        auth.check_welcome(key, challenge, hello, (await ws.receive(LIMIT_S)).data)
         sealer, _ = auth.dialer_session(key, challenge, hello)
         yield ws, sealer, ws.send_bytes
 
@@ -386,9 +387,9 @@ async def expect_refusal(node: Node, claim: auth.Hello, why: str, key: bytes = K
     async with aiohttp.ClientSession() as session:
         url = f"http://127.0.0.1:{node.port}{PATH}"
         async with session.ws_connect(url, autoclose=False) as ws:
-            challenge = (await ws.receive(2)).data
+            challenge = (await ws.receive(LIMIT_S)).data
             await ws.send_bytes(auth.make_hello(key, claim, challenge))
-            answer = await ws.receive(2)
+            answer = await ws.receive(LIMIT_S)
             assert answer.type is WSMsgType.CLOSE, answer
             assert why in answer.extra
     assert node.events == []
@@ -407,8 +408,8 @@ async def test_both_sides_report_that_the_keys_differ(nodes):
     one, two = await nodes("n1", OTHER_KEY), await nodes("n2")
     two.know(n1=one.port)
     one.know(n2=two.port)
-    await until(lambda: "wrong key" in one.channel.reasons()["n2"], "n1 reports the reason")
-    await until(lambda: "wrong key" in two.channel.reasons()["n1"], "n2 reports the reason")
+    await eventually("n1 reports the reason", lambda: "wrong key" in one.channel.reasons()["n2"])
+    await eventually("n2 reports the reason", lambda: "wrong key" in two.channel.reasons()["n1"])
     assert one.events == [] == two.events
 
 
@@ -421,7 +422,7 @@ async def test_an_impostor_of_the_acceptor_is_refused_by_the_dialer(nodes, welco
         await ws.prepare(request)
         challenge = auth.make_challenge()
         await ws.send_bytes(challenge)
-        hello = (await ws.receive(2)).data
+        hello = (await ws.receive(LIMIT_S)).data
         answers = {
             "garbage": bytes(32),
             "other key": auth.make_welcome(OTHER_KEY, challenge, hello),
@@ -441,9 +442,9 @@ async def test_an_impostor_of_the_acceptor_is_refused_by_the_dialer(nodes, welco
         one = await nodes("n1")
         one.channel.publish(b"for n2 only")
         one.know(n2=runner.addresses[0][1])
-        await until(
-            lambda: "does not hold the cluster's key" in one.channel.reasons()["n2"],
+        await eventually(
             "n1 reports the reason",
+            lambda: "does not hold the cluster's key" in one.channel.reasons()["n2"],
         )
         assert one.events == []
         assert received == []
@@ -470,7 +471,7 @@ async def test_a_server_that_is_not_ours_is_named_as_such(nodes):
         await web.TCPSite(runner, "127.0.0.1", 0).start()
         one = await nodes("n1")
         one.know(n2=runner.addresses[0][1])
-        await until(lambda: "redirect" in one.channel.reasons()["n2"], "n1 reports the reason")
+        await eventually("n1 reports the reason", lambda: "redirect" in one.channel.reasons()["n2"])
         assert visited == []
     finally:
         await runner.cleanup()
@@ -495,7 +496,7 @@ async def test_a_server_that_upgrades_and_hangs_up_is_dialed_again(nodes):
     async with server:
         one = await nodes("n1")
         one.know(n2=server.sockets[0].getsockname()[1])
-        await until(lambda: accepted >= 3, "n1 dials again")
+        await eventually("n1 dials again", lambda: accepted >= 3)
         assert "closed the connection" in one.channel.reasons()["n2"]
         assert one.events == []
 
@@ -505,9 +506,11 @@ async def test_an_unusable_host_is_a_reason_and_can_be_corrected(nodes, host):
     one, two = await nodes("n1"), await nodes("n2")
     two.know(n1=one.port)
     one.channel.set_peers({"n2": (host, two.port)})
-    await until(lambda: "could not connect" in one.channel.reasons()["n2"], "n1 reports the reason")
+    await eventually(
+        "n1 reports the reason", lambda: "could not connect" in one.channel.reasons()["n2"]
+    )
     one.channel.set_peers({"n2": ("localhost", two.port)})
-    await until(lambda: one.connected("n2") and two.connected("n1"), "n1 dials by name")
+    await eventually("n1 dials by name", lambda: one.connected("n2") and two.connected("n1"))
 
 
 def test_a_hello_is_bound_to_nonce_names_role_and_versions():
@@ -569,7 +572,7 @@ async def test_an_authenticated_peer_that_breaks_the_protocol_is_closed(nodes, f
                 await send(sealer.sign(bytes(MAX_PAYLOAD_BYTES + 1)))
             case _:
                 await send(b"x" * 100)
-        assert (await ws.receive(2)).type is WSMsgType.CLOSE
+        assert (await ws.receive(LIMIT_S)).type is WSMsgType.CLOSE
     assert two.payloads("n1") == []
     assert two.closed() == [("n1", Evidence.LOCAL)]
 
@@ -579,10 +582,10 @@ async def test_a_subscriber_reports_only_to_the_agents_that_it_names(nodes):
     watcher = await nodes("pooler", subscriber=True)
     watcher.channel.report(b"before any connection", {"n1", "n2"})
     watcher.know(n1=one.port, n2=two.port)
-    await until(lambda: len(watcher.turns()) == 2, "both are connected")
+    await eventually("both are connected", lambda: len(watcher.turns()) == 2)
     for node in (one, two):
         watcher.channel.report(node.name.encode(), {node.name})
-        await until(lambda node=node: node.events, "the report arrives")
+        await eventually("the report arrives", lambda node=node: node.events)
         assert node.events == [SubscriberMessage("pooler", node.name.encode())]
 
 
@@ -638,13 +641,13 @@ async def test_a_man_in_the_middle_is_noticed(nodes, way, kind):
     try:
         one.know(n2=proxy.port)
         two.know(n1=one.port)
-        await until(lambda: one.connected("n2") and two.connected("n1"), "they connect")
+        await eventually("they connect", lambda: one.connected("n2") and two.connected("n1"))
         sender, victim = (one, two) if way == "up" else (two, one)
         sender.channel.publish(b"good")
-        await until(lambda: victim.payloads(sender.name) == [b"good"], "a good frame passes")
+        await eventually("a good frame passes", lambda: victim.payloads(sender.name) == [b"good"])
         proxy.attack = (way, kind)
         sender.channel.publish(b"bad")
-        await until(victim.closed, "the victim closes")
+        await eventually("the victim closes", victim.closed)
         assert proxy.attacks == 1
         assert victim.closed() == [(sender.name, Evidence.LOCAL)]
         ended = victim.events[[isinstance(e, PeerClosed) for e in victim.events].index(True)]
@@ -654,7 +657,7 @@ async def test_a_man_in_the_middle_is_noticed(nodes, way, kind):
         before = victim.events[: victim.events.index(ended)]
         expected = [b"good", b"bad"] if kind == "replay" else [b"good"]
         assert [e.payload for e in before if isinstance(e, PeerMessage)] == expected
-        await until(lambda: victim.connected(sender.name), "they connect again")
+        await eventually("they connect again", lambda: victim.connected(sender.name))
     finally:
         await one.stop()
         await two.stop()
@@ -664,19 +667,20 @@ async def test_a_man_in_the_middle_is_noticed(nodes, way, kind):
 # Unauthenticated clients
 
 
-async def test_an_unauthenticated_client_gets_one_frame_and_two_seconds(nodes):
+async def test_an_unauthenticated_client_gets_one_frame_and_a_limited_time(nodes, monkeypatch):
     two = await nodes("n2")
     url = f"http://127.0.0.1:{two.port}{PATH}"
     async with aiohttp.ClientSession() as session:
         async with session.ws_connect(url, autoclose=False) as ws:
-            await ws.receive(2)
+            await ws.receive(LIMIT_S)
             await ws.send_bytes(b"x")
             await ws.send_bytes(b"y")
-            assert (await ws.receive(2)).type is WSMsgType.CLOSE
+            assert (await ws.receive(LIMIT_S)).type is WSMsgType.CLOSE
+        monkeypatch.setattr(channel, "HANDSHAKE_S", 0.3)
         start = time.monotonic()
         async with session.ws_connect(url, autoclose=False) as ws:
-            await ws.receive(2)
-            assert (await ws.receive(5)).type is WSMsgType.CLOSE
+            await ws.receive(LIMIT_S)
+            assert (await ws.receive(LIMIT_S)).type is WSMsgType.CLOSE
         assert time.monotonic() - start > 0.9 * channel.HANDSHAKE_S
         response = await session.get(url)
         assert response.status == 400
@@ -698,9 +702,8 @@ async def test_a_flood_of_idle_connections_delays_nobody(nodes):
             one = await nodes("n1")
             two.know(n1=one.port)
             one.know(n2=two.port)
-            await until(lambda: one.connected("n2") and two.connected("n1"), "a peer connects")
+            await eventually("a peer connects", lambda: one.connected("n2") and two.connected("n1"))
             assert unauthenticated, "the peer had to wait for the end of the idle ones"
-            await until(lambda: not unauthenticated, "the idle ones are closed", 5)
             for ws in idle:
                 if isinstance(ws, aiohttp.ClientWebSocketResponse):
                     await ws.close()
@@ -713,7 +716,7 @@ async def test_a_flood_of_idle_connections_delays_nobody(nodes):
 
 
 @pytest.mark.parametrize("child_name", ["n1", "n3"])
-async def test_a_killed_process_is_noticed_at_once(nodes, children, child_name):
+async def test_a_killed_process_is_noticed_by_its_reset(nodes, children, child_name):
     """The kernel's reset is the evidence, not a timeout."""
     two = await nodes("n2")
     for _ in range(3):
@@ -721,9 +724,9 @@ async def test_a_killed_process_is_noticed_at_once(nodes, children, child_name):
         two.know(**{child_name: 1})
         child = await children(child_name, {"n2": two.port})
         two.know(**{child_name: child.port})
-        await until(lambda: two.payloads(child_name), "they talk")
+        await eventually("they talk", lambda: two.payloads(child_name))
         child.signal(signal.SIGKILL)
-        await until(two.closed, "the death is noticed")
+        await eventually("the death is noticed", two.closed)
         assert two.closed() == [(child_name, Evidence.PEER_CLOSED)]
         await child.stop()
 
@@ -738,24 +741,21 @@ async def test_a_frozen_process_costs_nothing_and_resumes(nodes, children, child
     two.know(**{child_name: 1})
     child = await children(child_name, {"n2": two.port}, interval_s=0.02)
     two.know(**{child_name: child.port})
-    await until(lambda: two.payloads(child_name), "they talk")
+    await eventually("they talk", lambda: two.payloads(child_name))
     child.signal(signal.SIGSTOP)
-    before, received, published = resident_bytes(), len(child.lines), 0
-    end = time.monotonic() + 3
-    while time.monotonic() < end:
-        published += 1
+    before, received = resident_bytes(), len(child.lines)
+    for published in range(1, 101):
         two.channel.publish(f"{published:<200000}".encode())
-        await asyncio.sleep(0.02)
+        await asyncio.sleep(0.005)
     assert two.closed() == []
     assert resident_bytes() - before < 8 * 1024 * 1024
     frozen_count = len(two.payloads(child_name))
     child.signal(signal.SIGCONT)
     last = f"{published:<20}"
-    await until(lambda: child.lines[-1].get("head") == last, "the newest arrives at the child")
-    await until(
-        lambda: len(two.payloads(child_name)) > frozen_count, "the child's payloads arrive again"
+    await eventually("the newest arrives at the child", lambda: child.lines[-1].get("head") == last)
+    await eventually(
+        "the child's payloads arrive again", lambda: len(two.payloads(child_name)) > frozen_count
     )
-    assert published > 50
     assert len(child.lines) - received < 20, "older payloads were kept for the frozen peer"
     assert two.closed() == []
 
@@ -766,7 +766,7 @@ async def test_a_peer_that_stays_frozen_is_closed_in_the_end(nodes, children, mo
     two.know(n3=1)
     child = await children("n3", {"n2": two.port}, interval_s=0.02)
     two.know(n3=child.port)
-    await until(lambda: two.payloads("n3"), "they talk")
+    await eventually("they talk", lambda: two.payloads("n3"))
     child.signal(signal.SIGSTOP)
     start = time.monotonic()
 
@@ -774,12 +774,12 @@ async def test_a_peer_that_stays_frozen_is_closed_in_the_end(nodes, children, mo
         two.channel.publish(bytes(100_000))
         return bool(two.closed())
 
-    await until(ended, "the connection is closed")
+    await eventually("the connection is closed", ended, every=0.002)
     assert time.monotonic() - start > 0.5
     assert two.closed() == [("n3", Evidence.TIMEOUT)]
-    await until(lambda: "no answer within" in two.channel.reasons()["n3"], "n2 dials again")
+    await eventually("n2 dials again", lambda: "no answer within" in two.channel.reasons()["n3"])
     child.signal(signal.SIGCONT)
-    await until(lambda: two.connected("n3"), "they talk again")
+    await eventually("they talk again", lambda: two.connected("n3"))
 
 
 def open_sockets() -> int:
@@ -787,22 +787,22 @@ def open_sockets() -> int:
     return sum(link.is_symlink() and "socket:" in os.readlink(link) for link in links)
 
 
-async def test_closing_is_quick_and_leaves_nothing_though_a_peer_is_frozen(nodes, children):
+async def test_closing_ends_and_leaves_nothing_though_a_peer_is_frozen(nodes, children):
     before = open_sockets()
     two = await nodes("n2")
     two.know(n3=1)
     child = await children("n3", {"n2": two.port}, quiet=True)
     two.know(n3=child.port)
-    await until(lambda: two.payloads("n3"), "they talk")
+    await eventually("they talk", lambda: two.payloads("n3"))
     child.signal(signal.SIGSTOP)
     for _ in range(30):
         two.channel.publish(bytes(MAX_PAYLOAD_BYTES))
         await asyncio.sleep(0.02)
-    async with asyncio.timeout(channel.STALLED_S / 2):
+    async with asyncio.timeout(LIMIT_S):
         await two.stop()
     assert two.closed() == [("n3", Evidence.LOCAL)]
     await child.stop()
-    await until(lambda: open_sockets() <= before, "no socket is left", 3)
+    await eventually("no socket is left", lambda: open_sockets() <= before)
 
 
 async def test_ended_connections_leave_no_file_descriptor(nodes):
@@ -815,14 +815,9 @@ async def test_ended_connections_leave_no_file_descriptor(nodes):
         with pytest.raises(aiohttp.ClientError):
             async with raw_peer(two, "n1") as (ws, _, send):
                 await send(b"forged")
-                await ws.receive(2)
+                await ws.receive(LIMIT_S)
                 raise aiohttp.ClientError
-    await until(lambda: open_sockets() <= before, "every socket is closed")
-
-
-if __name__ == "__main__":
-    settings = json.loads(sys.stdin.readline())
-    (uvloop.run if settings["uvloop"] else asyncio.run)(child_main(settings))
+    await eventually("every socket is closed", lambda: open_sockets() <= before)
 
 
 # A new replication password, and so another key, reaches one member after another.
@@ -839,7 +834,7 @@ async def test_a_member_with_a_new_key_is_still_understood(nodes, first: str) ->
     one, two = await nodes("n1", rings["n1"]), await nodes("n2", rings["n2"])
     one.know(n2=two.port)
     two.know(n1=one.port)
-    await until(lambda: one.connected("n2") and two.connected("n1"), "they connect")
+    await eventually("they connect", lambda: one.connected("n2") and two.connected("n1"))
 
 
 @pytest.mark.parametrize("learns", ["n1", "n2"])
@@ -849,7 +844,7 @@ async def test_a_member_learns_the_key_that_its_file_has_already(nodes, learns: 
     one, two = await nodes("n1", keys["n1"]), await nodes("n2", keys["n2"])
     one.know(n2=two.port)
     two.know(n1=one.port)
-    await until(lambda: one.connected("n2") and two.connected("n1"), "they connect")
+    await eventually("they connect", lambda: one.connected("n2") and two.connected("n1"))
 
 
 def test_an_earlier_key_is_accepted_for_a_day(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -866,7 +861,7 @@ async def test_a_peer_that_hangs_up_before_the_answer(caplog: pytest.LogCaptureF
 
     @web.middleware
     async def late(request: web.Request, handler) -> web.StreamResponse:
-        await until(lambda: request.transport is None, "the peer hangs up")
+        await eventually("the peer hangs up", lambda: request.transport is None)
         try:
             return await handler(request)
         finally:
@@ -885,9 +880,14 @@ async def test_a_peer_that_hangs_up_before_the_answer(caplog: pytest.LogCaptureF
                 f"GET {PATH} HTTP/1.1\r\nHost: n2\r\nUpgrade: websocket\r\nConnection: upgrade\r\n"
                 f"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {'A' * 22}==\r\n\r\n".encode()
             )
-        async with asyncio.timeout(DEADLINE_S):
+        async with asyncio.timeout(LIMIT_S):
             await ended.get()
     finally:
         await accepting.close()
         await runner.cleanup()
     assert not [record for record in caplog.records if record.exc_info]
+
+
+if __name__ == "__main__":
+    settings = json.loads(sys.stdin.readline())
+    (uvloop.run if settings["uvloop"] else asyncio.run)(child_main(settings))

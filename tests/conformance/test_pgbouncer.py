@@ -25,7 +25,7 @@ from pgregent.ports.peers import PeerEvent, SubscriberMessage
 from tests.cluster.plain import PlainCluster, PlainServer
 from tests.cluster.pooler import HOST, Pooler
 from tests.cluster.processes import descendants, send
-from tests.conformance.test_haproxy import eventually
+from tests.waiting import LIMIT_S, eventually
 
 pytestmark = [pytest.mark.needs("pgbouncer"), pytest.mark.postgresql(18)]
 
@@ -72,10 +72,10 @@ class Primary:
     async def drained(self) -> None:
         assert self.record.pause is not None
         number = self.record.pause.number
-        await eventually(lambda: self.report and self.report.drained == number, "drained", 30)
+        await eventually("drained", lambda: self.report and self.report.drained == number)
 
     async def reports(self, obstacle: str) -> None:
-        await eventually(lambda: self.report and obstacle in self.report.obstacle, obstacle, 30)
+        await eventually(obstacle, lambda: self.report and obstacle in self.report.obstacle)
         assert self.report is not None and not self.report.drained
 
 
@@ -88,7 +88,7 @@ class Rig:
 
     async def connect(self) -> psycopg.AsyncConnection:
         conninfo = self.pooler.conninfo("postgres")
-        return await psycopg.AsyncConnection.connect(conninfo, autocommit=True, connect_timeout=15)
+        return await psycopg.AsyncConnection.connect(conninfo, autocommit=True, connect_timeout=90)
 
     async def query(self) -> None:
         async with await self.connect() as conn:
@@ -97,7 +97,7 @@ class Rig:
     async def held_query(self) -> "asyncio.Task[None]":
         """Start a query, and see it wait in PgBouncer."""
         task = asyncio.create_task(self.query())
-        await eventually(lambda: task.done() or self.count("cl_waiting"), "a client waits")
+        await eventually("a client waits", lambda: task.done() or self.count("cl_waiting"))
         assert not task.done()
         return task
 
@@ -114,7 +114,7 @@ class Rig:
         return await self.held_query()
 
     async def resumes(self, query: "asyncio.Task[None]") -> None:
-        await eventually(query.done, "the client is served", 15)
+        await eventually("the client is served", query.done)
         query.result()
 
 
@@ -126,7 +126,7 @@ def server(bin_dir: Path) -> Iterator[PlainServer]:
 
 @pytest.fixture
 async def rig(server: PlainServer, tmp_path: Path) -> AsyncIterator[Rig]:
-    primary, gate, app = Primary(), Gate(), web.Application()
+    primary, gate, app = Primary(), Gate(hold_timeout=LIMIT_S), web.Application()
     app.add_routes(primary.channel.routes())
     runner = web.AppRunner(app, access_log=None, shutdown_timeout=0.1)
     await runner.setup()
@@ -138,7 +138,7 @@ async def rig(server: PlainServer, tmp_path: Path) -> AsyncIterator[Rig]:
     file.write_text(FILE.format(port=runner.addresses[0][1]))
     try:
         with Pooler([file], gate.rw_address[1], {"postgres": server.password}) as pooler:
-            await eventually(lambda: primary.report, "the watcher reports", 30)
+            await eventually("the watcher reports", lambda: primary.report)
             yield Rig(primary, pooler, gate, routes)
     finally:
         beats.cancel()
@@ -161,13 +161,15 @@ async def test_a_pause_waits_for_transactions_and_ends_when_a_primary_serves(rig
     rig.primary.end(serving=False)
     for _ in range(2):
         rig.primary.report = None
-        await eventually(lambda: rig.primary.report, "another report")
+        await eventually("another report", lambda: rig.primary.report)
     assert not query.done()
     rig.primary.end()
     await rig.resumes(query)
     assert rig.pool_size() == "20"
 
-    # The watcher resumes at the limit, although the primary still asks.
+
+@pytest.mark.timing
+async def test_the_watcher_resumes_at_the_limit_although_the_primary_still_asks(rig: Rig) -> None:
     await rig.resumes(await rig.pause(limit=3.0))
 
 
@@ -176,7 +178,7 @@ async def test_a_pause_interrupts_no_login_and_refreshes_cached_parameters(
 ) -> None:
     await rig.query()
     rig.gate.set_routes(Routes(None, 2))
-    await eventually(lambda: not rig.pooler.console("SHOW SERVERS"), "no server connection")
+    await eventually("no server connection", lambda: not rig.pooler.console("SHOW SERVERS"))
     first = await rig.held_query()
     rig.primary.request()
     await rig.primary.reports("a server login has not finished")
@@ -192,13 +194,19 @@ async def test_a_pause_interrupts_no_login_and_refreshes_cached_parameters(
         assert conn.info.parameter_status("IntervalStyle") == "iso_8601"
 
 
-async def test_no_failure_of_the_watcher_leaves_clients_paused(rig: Rig) -> None:
-    pooler = rig.pooler
+@pytest.mark.timing
+async def test_a_frozen_watcher_leaves_no_clients_paused(rig: Rig) -> None:
     query = await rig.pause()
-    pooler.watcher.send_signal(signal.SIGSTOP)
+    rig.pooler.watcher.send_signal(signal.SIGSTOP)
     await rig.resumes(query)
-    pooler.watcher.send_signal(signal.SIGCONT)
+    rig.pooler.watcher.send_signal(signal.SIGCONT)
+    query = await rig.pause()
+    rig.primary.end()
+    await rig.resumes(query)
 
+
+async def test_a_killed_watcher_leaves_no_clients_paused(rig: Rig) -> None:
+    pooler = rig.pooler
     query = await rig.pause()
     pooler.watcher.kill()
     await rig.resumes(query)
@@ -220,20 +228,20 @@ async def test_an_operators_pause_stays_and_a_restarted_pgbouncer_is_paused(rig:
     pooler.console("PAUSE")
     query = await rig.pause()
     rig.primary.end()
-    await eventually(lambda: not rig.primary.report.drained, "the end")
+    await eventually("the end", lambda: not rig.primary.report.drained)
     assert not rig.primary.report.obstacle
     pooler.console("RESUME")  # This fails unless PgBouncer is still paused.
     await rig.resumes(query)
 
     pooler.pgbouncer.kill()
-    pooler.pgbouncer.wait(10)
+    pooler.pgbouncer.wait(LIMIT_S)
     rig.primary.request()
     await rig.primary.drained()
     pooler.start_pgbouncer()
-    await eventually(lambda: pooler.log("pgbouncer").count("PAUSE command") == 2, "a pause")
+    await eventually("a pause", lambda: pooler.log("pgbouncer").count("PAUSE command") == 2)
 
     rig.primary.record = replace(rig.primary.record, poolers=None)
-    await eventually(lambda: "older release" in pooler.log("watcher"), "a warning")
+    await eventually("a warning", lambda: "older release" in pooler.log("watcher"))
 
 
 async def test_pgbouncer_takes_the_password_that_an_agent_writes(rig: Rig) -> None:
@@ -243,7 +251,7 @@ async def test_pgbouncer_takes_the_password_that_an_agent_writes(rig: Rig) -> No
             return True
         return False
 
-    login = {"password": "new", "dbname": "pgbouncer", "connect_timeout": 5}
+    login = {"password": "new", "dbname": "pgbouncer", "connect_timeout": 90}
     assert not logs_in()
     _update_auth_file(rig.pooler.base / "userlist.txt", Credentials("postgres", "new"))
-    await eventually(logs_in, "PgBouncer knows the new password", 15)
+    await eventually("PgBouncer knows the new password", logs_in)
