@@ -7,6 +7,7 @@ from pathlib import Path
 from pgregent.adapters.postgres.atomic_files import Owner, file_error
 from pgregent.adapters.postgres.root_safety import run_as
 from pgregent.core.errors import Unavailable
+from pgregent.ports.time_limits import time_limit
 
 
 def tool_environment() -> dict[str, str]:
@@ -19,7 +20,8 @@ def capture(
     program: Path, *arguments: str, timeout: float, owner: Owner | None = None
 ) -> subprocess.CompletedProcess[str]:
     """Run one of PostgreSQL's programs that ends at once. Blocks. Raises Refused if it cannot be
-    run, and Unavailable if it is killed after `timeout` seconds."""
+    run, and Unavailable if it is killed after `time_limit(timeout)`."""
+    timeout = time_limit(timeout)
     try:
         return subprocess.run(
             [program, *arguments],

@@ -13,6 +13,7 @@ from pgregent.client.output import Steps, say
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import ANALYZING, CANCELLED, FINISHED, PREPARING, UPGRADED
+from pgregent.ports.time_limits import time_limit
 
 _POLL_S = 0.2
 _STORED_WITHIN_S = 10.0
@@ -70,7 +71,7 @@ def finish(target: Target, confirm: Callable[[str], None]) -> None:
     for statuses in _polls(target):
         own = {n: s["upgrade"] for n, s in statuses.by_node.items() if s and s.get("upgrade")}
         stored = any(one["phase"] == FINISHED for one in own.values())
-        if not stored and steps.seconds > _STORED_WITHIN_S:
+        if not stored and steps.seconds > time_limit(_STORED_WITHIN_S):
             raise Unavailable("upgrade", "the primary could not write to the DCS; try again")
         if failed := [f"{n}: {one['failure']}" for n, one in own.items() if one["failure"]]:
             raise Unavailable("upgrade", "; ".join(failed))
@@ -117,7 +118,9 @@ def _follow(target: Target, upgrade_id: int, *, until_decided: bool = False) -> 
         status, idle = statuses.best or {}, clock.advance(statuses)
         upgrade = status.get("upgrade")
         if not upgrade or upgrade["id"] != upgrade_id:
-            if status["register"]["seq"] >= upgrade_id or steps.seconds > _STORED_WITHIN_S:
+            if status["register"]["seq"] >= upgrade_id or steps.seconds > time_limit(
+                _STORED_WITHIN_S
+            ):
                 raise Unavailable("upgrade", "the primary could not begin it; see `pgregent why`")
             continue
         phase = upgrade["phase"]
