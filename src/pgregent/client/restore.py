@@ -18,7 +18,7 @@ from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
 
 _ANSWER_S = 30.0
-"""Seconds to wait for an agent's answer: a restore keeps its host busy."""
+"""Seconds to wait for an agent's answer. A restore takes hours, and no request is repeated."""
 _NO_ANSWER_S = 60.0
 """Seconds for which the new primary's agent may be away, as in a restart."""
 _POLL_S = 0.2

@@ -13,11 +13,12 @@ from pgregent.client.output import Steps, listed, say
 from pgregent.client.rest import NoAnswer
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused
+from pgregent.ports.time_limits import time_limit
 
 _OVERHEAD_S = 3.0
 """Seconds of downtime besides pg_upgrade: the shutdown, the standbys' links, and the start."""
-_ANSWER_S = 30.0
-"""Seconds to wait for an agent's answer: the check itself keeps its host busy."""
+_NETWORK_FAULT_S = 30.0
+"""Seconds for which a request without an answer is repeated."""
 _AGAIN_S = 0.5
 
 Report = Mapping[str, Any]
@@ -60,10 +61,10 @@ def _poll_check(
 ) -> dict[str, Any]:
     """A check can take minutes, and outlasts a short network fault: the agent recognises a repeated
     request by its `run`."""
-    deadline = time.monotonic() + _ANSWER_S
+    deadline = time.monotonic() + time_limit(_NETWORK_FAULT_S)
     while True:
         try:
-            return call_agent(target, name, UPGRADE_CHECK, asked, _ANSWER_S)
+            return call_agent(target, name, UPGRADE_CHECK, asked)
         except NoAnswer as error:
             if time.monotonic() > deadline:
                 raise
