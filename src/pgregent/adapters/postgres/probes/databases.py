@@ -17,11 +17,11 @@ from pgregent.core.doctor.findings import format_list
 from pgregent.core.doctor.probes import Databases
 from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.time_limits import time_limit
 
 BUDGET_S = 10.0
 """Seconds after which no further database is visited."""
 _DATABASE_VERSION_SINCE = 150000
-_PATIENCE = {"lock_timeout": "1s", "statement_timeout": f"{TIMEOUT_S:g}s"}
 
 # A session in a template would hold up CREATE DATABASE. A limit of -2 marks a half-dropped one.
 _NAMES: LiteralString = """
@@ -50,7 +50,8 @@ _PRELOADED = ("session_preload_libraries", "local_preload_libraries")
 async def visit_databases(config: ServerConfig, unchecked: list[Unchecked]) -> Databases:
     """Visit one database at a time, for at most BUDGET_S. The order is random, so that repeated
     runs reach all of them. Raises Refused, Unavailable."""
-    until = time.monotonic() + BUDGET_S
+    budget = time_limit(BUDGET_S)
+    until = time.monotonic() + budget
     async with config.local_session() as conn:
         visits = _Visits(config, await Libraries.of(conn))
         await visits.check_shared(conn)
@@ -60,7 +61,7 @@ async def visit_databases(config: ServerConfig, unchecked: list[Unchecked]) -> D
             elif time.monotonic() < until:
                 await visits.visit(row["name"])
             else:
-                visits.skipped[f"not reached within {BUDGET_S:g} s"].append(row["name"])
+                visits.skipped[f"not reached within {budget:g} s"].append(row["name"])
         remaining = {row["name"] for row in await sql.fetch(conn, _NAMES, timeout=TIMEOUT_S)}
     for why, names in visits.skipped.items():
         if quoted := [f'"{name}"' for name in sorted(names) if name in remaining]:
@@ -109,20 +110,20 @@ class _Visits:
             self.missing.setdefault(library, user)
 
     async def visit(self, name: str) -> None:
-        config, conn = self._config, None
+        config, conn, limit = self._config, None, time_limit(TIMEOUT_S)
         try:
-            async with asyncio.timeout(TIMEOUT_S):
+            async with asyncio.timeout(limit):
                 conn = await sql.connect(
                     config.local,
                     config.superuser,
                     timeout=2 * TIMEOUT_S,
                     dbname=name,
-                    settings=_PATIENCE,
+                    settings={"lock_timeout": "1s", "statement_timeout": f"{limit:g}s"},
                     superuser=True,
                 )
                 await self._examine(conn, name)
         except TimeoutError:
-            self.skipped[f"no answer within {TIMEOUT_S:g} s"].append(name)
+            self.skipped[f"no answer within {limit:g} s"].append(name)
         except (Refused, Unavailable) as error:
             if conn is not None:
                 self.skipped[str(error)].append(name)

@@ -12,6 +12,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.doctor.probes import FailedLogin
 from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.time_limits import time_limit
 
 LOGIN_S = 5.0
 _CROWDED = re.compile("max_wal_senders|too many")
@@ -60,7 +61,7 @@ async def try_logins(logins: list[Login], unchecked: list[Unchecked]) -> tuple[F
                 error = await _login_error(login)
             except TimeoutError:
                 what = f"logins to {member or 'the upstream cluster'}"
-                unchecked.append(Unchecked(what, f"no answer within {LOGIN_S:g} s"))
+                unchecked.append(Unchecked(what, f"no answer within {time_limit(LOGIN_S):g} s"))
                 return
             if error:
                 user = login.credentials.user
@@ -77,7 +78,7 @@ async def _login_error(login: Login) -> str:
         if error:
             await asyncio.sleep(random.uniform(0.1, 0.5))
         try:
-            async with asyncio.timeout(LOGIN_S):
+            async with asyncio.timeout(time_limit(LOGIN_S)):
                 return await _log_in(login)
         except (Refused, Unavailable) as failure:
             error = sql.server_message(failure)
