@@ -12,7 +12,7 @@ from tests.api.members import PRIMARY, STANDBY, node, primary, standby
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "monitoring.md").read_text()
 METRIC = re.compile(r"\b(?:patroni|pgregent)_[a-z_]+\b")
-ANNOUNCING = {"announce", "Announce", "_append", "own_event", "_event"}
+ANNOUNCING = {"announce", "Announce", "_append", "own_event", "_event", "_connection_event"}
 
 
 def served() -> set[str]:
