@@ -184,6 +184,7 @@ async def test_pg_hba_is_the_first_that_is_given(members: Members) -> None:
         assert rules == [("all",), (marker,)]
 
 
+@pytest.mark.timing
 async def test_start_fails_after_primary_start_timeout(
     members: Members, monkeypatch: pytest.MonkeyPatch
 ) -> None:

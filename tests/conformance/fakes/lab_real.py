@@ -74,7 +74,7 @@ class RealSession(Session):
         self._lab.clients[commit.number] = (self._pg, self._conn.info.backend_pid, task)
 
         if self._lab.without_new_sessions:
-            await asyncio.wait({task}, timeout=5)
+            await asyncio.wait({task}, timeout=LIMIT_S)
             return commit
 
         async def settled() -> bool:
@@ -130,7 +130,8 @@ class RealLab(Lab):
 
     async def connect(self, name: str) -> Session:
         server = self._pgs[name]
-        conn = await sql.connect(server.server, pg.ADMIN, timeout=4.0)
+        timeout = 0.5 if self.without_new_sessions else LIMIT_S
+        conn = await sql.connect(server.server, pg.ADMIN, timeout=timeout)
         self._conns.append(conn)
         return RealSession(self, server, conn)
 
