@@ -33,7 +33,6 @@ def _call(*args: str) -> tuple[int, str]:
     return found.exit_code, found.output
 
 
-@pytest.mark.slow
 def test_a_failure_is_reported_and_shrunk(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(Chaos, "strike", lambda chaos, *_: chaos.cluster.checker.broken("S1: lost"))
     code, told = _call("run", "--seeds", "3", "--theme", "crashes", "--keep", str(tmp_path))

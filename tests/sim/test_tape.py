@@ -15,8 +15,6 @@ from tests.sim.schedule import play, replay
 from tests.sim.tape import Strike, Tape
 from tests.sim.tapefile import load, save
 
-pytestmark = pytest.mark.slow
-
 ROOT = Path(__file__).parents[2]
 PRINT_STORIES = """
 import hashlib

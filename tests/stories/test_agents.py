@@ -7,8 +7,6 @@ from pgregent.core.failover.election import with_election
 from pgregent.core.types.observation import PgState
 from tests.stories.story import Story
 
-pytestmark = pytest.mark.slow
-
 
 def test_primarys_agent_dies_and_comes_back() -> None:
     story = Story()

@@ -12,8 +12,6 @@ from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story
 
-pytestmark = pytest.mark.slow
-
 
 def state_of(story: Story, name: str) -> State:
     agent = story[name].agent

@@ -9,8 +9,6 @@ from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_a_voter_that_has_caught_up_is_past_the_fork(

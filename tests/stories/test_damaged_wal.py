@@ -13,8 +13,6 @@ from pgregent.core.types.problem_kinds import MEMBER_UNFIT
 from tests.stories.story import Story
 from tests.stories.test_accepted_loss import ask
 
-pytestmark = pytest.mark.slow
-
 
 def commit(story: Story, count: int = 5) -> None:
     for _ in range(count):

@@ -15,8 +15,6 @@ from pgregent.core.types.register import NOBODY, Incarnation, Register, SyncSet,
 from pgregent.core.types.settings import Settings
 from tests.stories.story import Story
 
-pytestmark = pytest.mark.slow
-
 N1 = Incarnation("n1", "a")
 
 

@@ -11,8 +11,6 @@ from pgregent.core.operations.accepted_loss import missing_members
 from pgregent.core.types.register import Position
 from tests.stories.story import Story
 
-pytestmark = pytest.mark.slow
-
 
 def beats_in(story: Story, seconds: int) -> int:
     """Return how often n2 sees a new heartbeat of n1 in the DCS."""

@@ -18,8 +18,6 @@ from tests.sim.world import Work
 from tests.stories.story import Story
 from tests.stories.test_asynchronous import lag, state_of
 
-pytestmark = pytest.mark.slow
-
 
 class Address(str):
     """A member's name, and the port at which its record says that its PostgreSQL is."""

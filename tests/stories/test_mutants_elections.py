@@ -13,8 +13,6 @@ from pgregent.core.types.record import Vote
 from pgregent.core.types.register import Incarnation, Position, SyncSet, Term
 from tests.stories.story import Story
 
-pytestmark = pytest.mark.slow
-
 ALIVE = "is healthy and remains the primary"
 
 

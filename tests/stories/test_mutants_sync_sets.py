@@ -16,8 +16,6 @@ from pgregent.core.types.register import Incarnation, Position, Register, SyncSe
 from pgregent.core.types.settings import Settings
 from tests.stories.story import Story
 
-pytestmark = pytest.mark.slow
-
 
 def test_the_elected_member_dies_and_only_a_lagging_standby_is_left() -> None:
     """n3 lacks commits that n2 confirmed, so n1's sync set holds until n2's barrier."""

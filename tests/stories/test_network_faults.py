@@ -14,8 +14,6 @@ from tests.stories.story import Story
 from tests.stories.test_accepted_loss import ask
 from tests.stories.test_asynchronous import settle_on, state_of
 
-pytestmark = pytest.mark.slow
-
 sizes = pytest.mark.parametrize("members", [2, 3])
 modes = pytest.mark.parametrize("mode", ["off", "on"])
 TIMERS = ("synchronous", "silence_timeout", "isolation_timeout", "kill_after", "damping_period")

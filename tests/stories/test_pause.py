@@ -11,8 +11,6 @@ from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story
 
-pytestmark = pytest.mark.slow
-
 
 def pause(story: Story, paused: bool = True) -> None:
     for node in story.cluster.nodes.values():

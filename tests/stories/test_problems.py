@@ -16,8 +16,6 @@ from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story
 
-pytestmark = pytest.mark.slow
-
 
 def test_a_problem_that_flaps_is_announced_once() -> None:
     story = Story(clients=False)

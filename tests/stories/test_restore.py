@@ -13,8 +13,6 @@ from tests.sim.fake_wal import Disk, Wal
 from tests.stories.story import Story
 from tests.stories.test_upgrade import state
 
-pytestmark = pytest.mark.slow
-
 MODES = [{}, {"synchronous": False}]
 
 

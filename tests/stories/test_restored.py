@@ -11,8 +11,6 @@ from tests.sim.world import Work
 from tests.stories.story import Story
 from tests.stories.test_accepted_loss import ask
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_a_restored_standby_does_not_vote_for_wal_that_it_lost(seed: int) -> None:

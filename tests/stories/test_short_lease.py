@@ -14,8 +14,6 @@ from tests.sim.world import Work
 from tests.stories.story import Story
 from tests.stories.test_asynchronous import settle_on, state_of
 
-pytestmark = pytest.mark.slow
-
 FAST, SLOW = 2.0, 6.0
 sizes = pytest.mark.parametrize("members", [2, 3, 5])
 

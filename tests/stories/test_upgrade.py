@@ -21,8 +21,6 @@ from pgregent.core.types.record import PoolerReport
 from pgregent.core.types.register import CANCELLED, FINISHED, UPGRADED, Upgrade
 from tests.stories.story import Story
 
-pytestmark = pytest.mark.slow
-
 OLD, NEW = 15, 18
 
 
