@@ -986,7 +986,7 @@ state.dcs.read_at = state.now
         needs="postgresql-15",
     ),
     Mutant(
-        name="deadline stops only the postmaster",
+        name="guard kills only the postmaster",
         file="adapters/postgres/process/guard.py",
         old="""\
         signal_descendants(signal.SIGKILL)
@@ -996,8 +996,8 @@ state.dcs.read_at = state.now
             os.kill(self.postmaster, signal.SIGKILL)
         self.sweep_at""",
         why="An orphaned backend keeps committing.",
-        caught_by=GUARD + "test_nothing_is_written_after_the_deadline",
-        says="assert",
+        caught_by=GUARD + "test_killed_postmaster_takes_its_backends_along",
+        says="no process is left",
     ),
     Mutant(
         name="guard ignores its deadline",
@@ -1223,7 +1223,7 @@ state.dcs.read_at = state.now
         new="PR_SET_PDEATHSIG, signal.SIGKILL",
         why="A long statement is acknowledged after an asynchronous failover, and lost.",
         caught_by=GUARD + "test_a_killed_guard_takes_busy_sessions_along",
-        says="session_has_ended",
+        says="the session ends",
     ),
     Mutant(
         name="unfit member votes as eligible",
@@ -1354,7 +1354,7 @@ state.dcs.read_at = state.now
         new="",
         why="The old primary acknowledges commits after an asynchronous failover.",
         caught_by=GUARD + "test_suspension_keeps_sessions_and_only_suspend_ends_it",
-        says="not within 20 s: the server is suspended",
+        says="the server is suspended",
     ),
     # Major upgrades
     Mutant(
