@@ -25,6 +25,12 @@ def cluster_timing() -> dict[str, float]:
     return {"suspect_after": 1.0 * FACTOR, "lease": 5.0 * FACTOR} if is_patient() else {}
 
 
+def member_environment() -> dict[str, str]:
+    """Return both as variables, for a member whose files have to stay as the manual has them."""
+    timing = cluster_timing().items()
+    return environment() | {f"PGREGENT_{key.upper()}": f"{s:g}" for key, s in timing}
+
+
 def set_patient(patient: bool) -> None:
     if patient:
         os.environ[VARIABLE] = str(FACTOR)

@@ -89,6 +89,7 @@ def press_ctrl_c(shell: "subprocess.Popen[bytes]") -> None:
     shell.wait(LIMIT_S)
 
 
+@pytest.mark.slow
 def test_the_tutorial_does_what_it_says(terminals: Terminals) -> None:
     page = PAGE.read_text()
     blocks = unmarked_blocks(PAGE, *re.findall(r"(?m)^## (.*)", page))

@@ -80,7 +80,6 @@ def built(tmp_path_factory: pytest.TempPathFactory) -> packages.Packages:
 
 
 @pytest.mark.needs(*NEEDS)
-@pytest.mark.timeout(600)
 def test_installed_hosts_fail_over_without_losing_a_commit(
     built: packages.Packages, tmp_path: Path
 ) -> None:

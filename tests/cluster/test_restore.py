@@ -45,7 +45,6 @@ def _archive_all(cluster: Cluster, archive: Path, primary: str = "") -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 def test_restores_an_undo_a_failover_and_new_hosts(bin_dir: Path) -> None:
     with servers_of(bin_dir) as place:
         archive, backups = place.root / "archive", place.root / "backups"

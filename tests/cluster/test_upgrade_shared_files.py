@@ -110,7 +110,6 @@ def cluster(bin_dir: Path) -> Iterator[TablespaceCluster]:
         yield cluster
 
 
-@pytest.mark.timeout(600)
 def test_rows_survive_abort_rewinds_clones_rollback_and_finish(cluster: TablespaceCluster) -> None:
     with frozen([cluster.process(name, "checkpointer") for name in ("a", "c")]):
         cluster.begin_upgrade(reachable(NEW))

@@ -57,7 +57,6 @@ _PGBACKREST = "runuser -u postgres -- pgbackrest --stanza=main"
 
 
 @pytest.mark.needs(*NEEDS, "keepalived", "logrotate", "pgbackrest", "pgbouncer")
-@pytest.mark.timeout(600)
 def test_the_address_outlives_its_host(tmp_path: Path) -> None:
     admin = Admin(tmp_path)
     admin.sh(_WHEEL + _INIT)

@@ -12,7 +12,7 @@ from types import TracebackType
 
 import yaml
 
-from tests.cluster.member_environment import member_environment
+from tests.patience import member_environment
 
 ROOT = Path(__file__).resolve().parents[2]
 DEPLOY = ROOT / "deploy" / "compose"

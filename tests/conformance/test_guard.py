@@ -226,7 +226,7 @@ async def test_killed_postmaster_takes_its_backends_along(site: Site) -> None:
     writer = site.server.writer()
     backend = writer.info.backend_pid
     os.kill(started.pid, signal.SIGKILL)
-    await eventually("no process is left", site.empty)
+    await eventually("no process is left", site.empty, timeout=SIGNAL_S)
     assert site.ended() == ExitStatus(started.start, None, signal.SIGKILL, None)
     assert site.server.processes() == set()
     assert state_of(backend) is None

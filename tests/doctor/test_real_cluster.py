@@ -246,6 +246,7 @@ def test_a_frozen_server_and_a_frozen_agent(cluster: Cluster) -> None:
     cluster.wait_healthy()
 
 
+@pytest.mark.timing
 def test_an_asynchronous_cluster_without_the_short_lease(cluster: Cluster) -> None:
     primary, standby = cluster.primary(), cluster.standbys()[0]
     configure(cluster, "--set", "synchronous_mode=off")

@@ -16,7 +16,7 @@ AREAS: Mapping[str, tuple[str, ...]] = {
     "hosts": ("cluster/test_production*", "cli/test_init*", "packaging/test_units*"),
     "patroni": ("patroni/*", "*/test_adopt*", "*/test_patroni*", "*/test_public_files*"),
     "releases": ("*/test_*release*",),
-    "upgrade": ("*/test_upgrade*",),
+    "upgrade": ("*/test_upgrade*", "*/test_long_work*"),
     "restore": ("*/test_restore*", "*/test_*archiv*", "*/test_*backup*", "*/test_pgbackrest*"),
     "slots": ("*/test_*slots*",),
     "standby-cluster": ("*/test_standby_cluster*", "*/test_upstream_cluster*"),

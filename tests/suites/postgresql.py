@@ -24,7 +24,7 @@ def on(version: int, value: object, name: str = "", *, exhaustive: bool = False)
     """Return a parameter for a test that uses this version."""
     marks = [pytest.mark.needs("postgresql-15")] if version == servers.DEBIAN else []
     marks += [pytest.mark.needs("micromamba")] if version in servers.FROM_CONDA else []
-    marks += [pytest.mark.exhaustive] if exhaustive else []
+    marks += [pytest.mark.exhaustive if exhaustive else pytest.mark.slow]
     return pytest.param(value, id=f"{name}pg{version}", marks=marks)
 
 

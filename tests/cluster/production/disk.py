@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from tests.cluster.chaos.net import run
-from tests.cluster.member_environment import member_environment
 from tests.cluster.plain import own
+from tests.patience import member_environment
 
 _UNITS = Path("/lib/systemd/system")
 UNITS = (
