@@ -93,6 +93,7 @@ def run(*arguments: str, under: Sequence[str] = ()) -> subprocess.CompletedProce
     )
 
 
+@pytest.mark.slow
 def test_ctrl_c_stops_everything_and_the_next_up_resumes(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
     wait_until_all_run(up)
@@ -106,6 +107,7 @@ def test_ctrl_c_stops_everything_and_the_next_up_resumes(ups: Callable[..., Up])
     assert again.end(signal.SIGTERM)[0] == 0
 
 
+@pytest.mark.slow
 def test_a_second_up_is_refused(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
     wait_until_all_run(up)
@@ -115,6 +117,7 @@ def test_a_second_up_is_refused(ups: Callable[..., Up]) -> None:
     assert up.end()[0] == 0
 
 
+@pytest.mark.slow
 def test_a_killed_up_leaves_the_cluster_to_the_next_one(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
     wait_until_all_run(up)
@@ -129,6 +132,7 @@ def test_a_killed_up_leaves_the_cluster_to_the_next_one(ups: Callable[..., Up]) 
     assert running_pids(up.path) == []
 
 
+@pytest.mark.slow
 def test_killed_processes_are_started_again(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
     wait_until_all_run(up)
@@ -144,6 +148,7 @@ def test_killed_processes_are_started_again(ups: Callable[..., Up]) -> None:
     assert [event["why"] for event in up.events("exited", 8)[4:]] == ["process stopped"] * 4
 
 
+@pytest.mark.slow
 def test_agent_restart_replaces_one_agent(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
     wait_until_all_run(up)
@@ -164,6 +169,7 @@ def test_agent_restart_replaces_one_agent(ups: Callable[..., Up]) -> None:
     assert up.end()[0] == 0
 
 
+@pytest.mark.slow
 def test_up_reports_agents_that_cannot_start_and_exits(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
     wait_until_all_run(up)
@@ -179,6 +185,7 @@ def test_up_reports_agents_that_cannot_start_and_exits(ups: Callable[..., Up]) -
     assert running_pids(up.path) == []
 
 
+@pytest.mark.slow
 def test_list_why_ps_and_dsn_show_the_agents_status(ups: Callable[..., Up]) -> None:
     up = ups(*FREE)
     wait_until_all_run(up)
@@ -216,6 +223,7 @@ def test_a_stale_postmaster_pid_is_ignored(cluster: ClusterDir) -> None:
         assert processes.member_processes(cluster, "n1").postmaster is None
 
 
+@pytest.mark.slow
 def test_a_refusal_changes_nothing(place: Path) -> None:
     target = place / "new"
     for arguments in (("--nodes", "8"), ("--bin-dir", str(place)), ("--entry-port", "70000")):

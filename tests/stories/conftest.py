@@ -1,15 +1,33 @@
-"""Stories with the same arguments begin with copies of one cluster."""
+"""What makes the stories quick enough for `make test`."""
 
 from collections.abc import Iterator
+from itertools import groupby
+from pathlib import Path
 
 import pytest
 
 from tests.stories.story import Story
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """`make test` plays the first and the last variant of each story, and `.ci/run` the others."""
+    stories = (item for item in items if item.path.parent == Path(__file__).parent)
+    for _, variants in groupby(stories, _story_of):
+        for item in list(variants)[1:-1]:
+            item.add_marker(pytest.mark.slow)
+
+
+def _story_of(item: pytest.Item) -> object:
+    """A story is a function, or a file that test_transcripts.py plays."""
+    parameters = item.callspec.params if hasattr(item, "callspec") else {}
+    return parameters.get("story_file") or item.nodeid.partition("[")[0]
+
+
 @pytest.fixture(autouse=True)
 def _copy_starts(request: pytest.FixtureRequest) -> Iterator[None]:
-    """A story that patches the core or the simulator may change how its cluster starts."""
+    """Stories with the same arguments begin with copies of one cluster. A story that patches the
+    core or the simulator may change how its cluster starts, so it starts its own."""
     Story.copies_start = "monkeypatch" not in request.fixturenames
     yield
     Story.copies_start = False

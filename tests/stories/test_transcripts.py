@@ -7,15 +7,13 @@ import pytest
 from tests.stories.transcript import Player, read
 
 STORIES = sorted(Path(__file__).parent.glob("*.story"))
-SEEDS = range(1, 6)
 
 
-@pytest.mark.parametrize("path", STORIES, ids=lambda path: path.stem)
-def test_story(path: Path) -> None:
-    story = read(path)
-    for seed in SEEDS:
-        played = Player(story, seed).play()
-        assert not played.problem, f"seed {seed}: {played.problem}\n{played.transcript[-6000:]}"
+@pytest.mark.parametrize("seed", range(1, 6))
+@pytest.mark.parametrize("story_file", STORIES, ids=lambda path: path.stem)
+def test_story(story_file: Path, seed: int) -> None:
+    played = Player(read(story_file), seed).play()
+    assert not played.problem, f"{played.problem}\n{played.transcript[-6000:]}"
 
 
 def test_a_story_that_is_not_true_fails() -> None:
