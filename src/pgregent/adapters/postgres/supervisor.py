@@ -31,6 +31,7 @@ from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import OnExit
+from pgregent.ports.time_limits import timeout_factor
 
 EXIT_STARTUP_FAILED = 1
 """The postmaster's exit code if it, or the startup process, aborted the start."""
@@ -180,7 +181,8 @@ class Supervisor:
         self, started: Started, config: ServerConfig, keep_waiting: Callable[[], bool]
     ) -> None:
         began = now()
-        while not await self._observer.check_login(config.start_timeout):
+        # A login's timeout is multiplied by the factor, but this one is the user's own limit.
+        while not await self._observer.check_login(config.start_timeout / timeout_factor()):
             with contextlib.suppress(OSError):
                 save_pid_file(config.data_dir, config.state_dir, started.pid)
             if self._observer.postmaster != started.pid:
