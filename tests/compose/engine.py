@@ -1,6 +1,8 @@
 """The container engine: whether one runs, the images, and projects of docker-compose."""
 
+import fcntl
 import json
+import os
 import subprocess
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -67,7 +69,9 @@ def make_images() -> None:
 
 class Project:
     """One docker-compose project; taken down with its volumes at the end. An override file makes
-    its services as patient as the test."""
+    its services as patient as the test.
+
+    The Compose files have fixed names of containers and ports, so projects take turns."""
 
     def __init__(self, name: str, directory: Path, *files: Path) -> None:
         self.directory = directory
@@ -78,6 +82,16 @@ class Project:
         self._compose = ["docker-compose", "-p", name, *named]
 
     def __enter__(self) -> "Project":
+        self._turn = os.open(DEPLOY, os.O_RDONLY)
+        fcntl.flock(self._turn, fcntl.LOCK_EX)
+        try:
+            self._prepare()
+        except BaseException:
+            os.close(self._turn)
+            raise
+        return self
+
+    def _prepare(self) -> None:
         names = {n for file in self._files for n in yaml.safe_load(file.read_text())["services"]}
         services = {name: {"environment": member_environment()} for name in names}
         self._override.write_text(yaml.safe_dump({"services": services}))
@@ -85,7 +99,6 @@ class Project:
         taken = run("docker", "ps", "-a", "--format", "{{.Names}}").split()
         ours = {*NODES, "pg-third", "zoo", "postgres_entrypoint", "haproxy-watch", "pgbouncer"}
         assert not ours & set(taken), f"containers of somebody else: {sorted(ours & set(taken))}"
-        return self
 
     def __exit__(
         self,
@@ -93,10 +106,13 @@ class Project:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        if error is not None:
-            print(self.logs())
-        self.close()
-        self._folder.cleanup()
+        try:
+            if error is not None:
+                print(self.logs())
+            self.close()
+            self._folder.cleanup()
+        finally:
+            os.close(self._turn)
 
     def __call__(self, *words: str, timeout: float = _CALL_S) -> str:
         """docker-compose WORDS."""
