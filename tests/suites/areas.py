@@ -43,7 +43,42 @@ the areas in this order, so those with long files come first."""
 SHARED_CLUSTER = "cluster/test_first_failovers.py"
 """The only file whose servers `make test` starts."""
 
-IN_CI: tuple[str, ...] = ("suites/test_plugins.py",)
+IN_CI = (
+    # Fixed seeds, the stories' further variants, and the mutants of the safety rules.
+    "sim/test_schedules.py::test_the_first_200",
+    "stories/",
+    "mutants/test_mutants.py::test_a_broken_safety_rule_is_caught",
+    # Failovers on real servers.
+    "cluster/test_asynchronous.py",
+    "cluster/test_primary.py",
+    "cluster/test_services.py::test_everything_is_killed_at_once",
+    "cluster/test_standby.py::test_the_primary_is_killed_while_a_standby_is_away",
+    "cluster/test_two_nodes.py::test_the_standby_takes_over_from_a_killed_primary",
+    # One test from end to end of each other area.
+    "cli/test_tutorial.py",
+    "cluster/test_chaos_dcs.py::test_agents_take_the_files[etcd",
+    "cluster/test_etcd.py::test_the_primary_killed",
+    "cluster/test_logical_slots.py::test_a_subscriber_misses_nothing[pg15-publisher-pg18",
+    "cluster/test_pooler.py::test_planned_changes_fail_no_transaction",
+    "cluster/test_production.py::test_installed_hosts_fail_over_without_losing_a_commit",
+    "cluster/test_releases.py::test_failovers_on_the_way_there_and_back[f8e04bb4",
+    "cluster/test_restore.py::test_restores_an_undo_a_failover_and_new_hosts",
+    "cluster/test_standby_cluster.py::test_the_sites_change_places[",
+    "cluster/test_upgrade.py::test_a_major_upgrade_keeps_data_files_and_redundancy",
+    "cluster/test_zookeeper.py::test_the_primary_fails[pg15-killed",
+    "compose/test_report.py::test_failover_when_the_master_is_stopped",
+    "conformance/test_agent_settings.py::test_a_patroni_file_creates_the_same_cluster_as_patroni",
+    "conformance/test_dcs.py::test_successful_cas_calls_form_one_chain",
+    "conformance/test_dcs_consul.py::test_consul_is_restored_and_emptied",
+    "conformance/test_postgres_port.py::test_a_diverged_primary_is_rewound_and_follows",
+    "kubernetes/test_node.py::test_a_killed_primary_is_replaced_without_losing_a_commit",
+    "model/test_model_quorum.py",
+    "monitoring/test_dashboard.py::test_a_healthy_cluster_raises_no_alert",
+    "packaging/test_wheel.py::test_every_module_finds_what_it_imports",
+    "patroni/test_adopt_asynchronous.py",
+    "scenario/test_scenario.py::test_backup_and_consumers_survive_a_switchover",
+    "suites/test_plugins.py::test_a_failed_test_leaves_nothing_for_the_next",
+)
 """The beginnings of node ids below tests/. Every area has one. `.ci/run` leaves out their tests
 that are `exhaustive`, and those that `make test` has run."""
 
