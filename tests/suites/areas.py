@@ -65,7 +65,7 @@ IN_CI = (
     "cluster/test_restore.py::test_restores_an_undo_a_failover_and_new_hosts",
     "cluster/test_standby_cluster.py::test_the_sites_change_places[",
     "cluster/test_upgrade.py::test_a_major_upgrade_keeps_data_files_and_redundancy",
-    "cluster/test_zookeeper.py::test_the_primary_fails[pg15-killed",
+    "cluster/test_zookeeper.py::test_zookeeper_comes_back_empty_under_a_running_cluster",
     "compose/test_report.py::test_failover_when_the_master_is_stopped",
     "conformance/test_agent_settings.py::test_a_patroni_file_creates_the_same_cluster_as_patroni",
     "conformance/test_dcs.py::test_successful_cas_calls_form_one_chain",
