@@ -11,6 +11,8 @@ from tests.sim.pool import play_all, play_on_all_cores
 from tests.sim.schedule import FAULTS
 from tests.sim.tally import Tally
 
+pytestmark = pytest.mark.slow
+
 
 def test_two_processes_count_what_one_does_until_ctrl_c(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pool, "CHUNK", 1)

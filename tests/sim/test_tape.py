@@ -19,6 +19,8 @@ ROOT = Path(__file__).parents[2]
 PRINT_STORIES = """
 import hashlib
 from tests.sim.schedule import play
+
+pytestmark = pytest.mark.slow
 for seed in range(1, 5):
     print(hashlib.sha256(play(seed).transcript.encode()).hexdigest())
 """

@@ -11,10 +11,10 @@ from tests.stories.story import Story
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """`make test` plays the first and the last variant of each story, and `.ci/run` the others."""
+    """`make test` plays the first variant of each story, and `.ci/run` the others."""
     stories = (item for item in items if item.path.parent == Path(__file__).parent)
     for _, variants in groupby(stories, _story_of):
-        for item in list(variants)[1:-1]:
+        for item in list(variants)[1:]:
             item.add_marker(pytest.mark.slow)
 
 
