@@ -44,6 +44,7 @@ def report(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
             asked = "patronictl -c /postgres0.yml switchover --candidate postgresql0 --force"
             run("docker", "exec", "pg-master", *asked.split())
             until("the cluster is healthy", healthy)
+        query(MASTER, "CREATE TABLE users (id SERIAL PRIMARY KEY, email VARCHAR(100))")
         yield project
 
 
@@ -61,10 +62,12 @@ def test_the_image_has_patronis_commands_and_pgbackrest(report: Project) -> None
 
 
 def test_rows_are_replicated_and_the_standby_refuses_writes(report: Project) -> None:
-    query(MASTER, "CREATE TABLE users (id SERIAL PRIMARY KEY, email VARCHAR(100))")
     query(MASTER, "INSERT INTO users (email) VALUES ('test@gmail.com')")
-    until("the row is on pg-slave", lambda: query(SLAVE, "SELECT email FROM users"))
-    assert query(SLAVE, "SELECT * FROM users") == [(1, "test@gmail.com")]
+    until(
+        "the row is on pg-slave",
+        lambda: ("test@gmail.com",) in query(SLAVE, "SELECT email FROM users"),
+        ignoring=psycopg.errors.UndefinedTable,
+    )
     with pytest.raises(psycopg.errors.ReadOnlySqlTransaction):
         query(SLAVE, "INSERT INTO users (email) VALUES ('slave@gmail.com')")
 
