@@ -15,12 +15,12 @@ from tests.sim.schedule import play, replay
 from tests.sim.tape import Strike, Tape
 from tests.sim.tapefile import load, save
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 PRINT_STORIES = """
 import hashlib
 from tests.sim.schedule import play
-
-pytestmark = pytest.mark.slow
 for seed in range(1, 5):
     print(hashlib.sha256(play(seed).transcript.encode()).hexdigest())
 """
