@@ -10,11 +10,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pgregent.api.client import Statuses, fetch_statuses
+from pgregent.api.client import TIMEOUT_S, Statuses, fetch_statuses
 from pgregent.core.codec import api_address, decode
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.record import Record
 from pgregent.ports.dcs import Dcs
+from pgregent.ports.time_limits import time_limit
 from pgregent.up.cluster_dir import ClusterDir, open_cluster, resolve_dir
 
 if TYPE_CHECKING:
@@ -195,7 +196,7 @@ def known_agents(statuses: Statuses) -> Agents:
 
 
 def poll_agents(target: Target) -> Statuses:
-    """Fetch the status of all agents in parallel. Takes at most a second."""
+    """Fetch the status of all agents in parallel. By default, it takes at most a second."""
     return asyncio.run(fetch_statuses(target.agents, target.tls))
 
 
@@ -207,5 +208,6 @@ def poll_agents_or_fail(target: Target) -> Statuses:
     statuses = poll_agents(target)
     if statuses.best is None:
         names = ", ".join(f"{n} at {host}:{port}" for n, (host, port) in target.agents.items())
-        raise Unavailable("agents", f"no answer within 1 s from {names}; {target.hint}")
+        limit = time_limit(TIMEOUT_S)
+        raise Unavailable("agents", f"no answer within {limit:g} s from {names}; {target.hint}")
     return statuses
