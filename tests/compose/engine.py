@@ -27,6 +27,8 @@ STAND_INS = {
     "confluentinc/cp-zookeeper:7.7.1": "Dockerfile.zookeeper",
 }
 NODES = ("pg-master", "pg-slave")
+CREATION_S = 300
+"""For a new cluster: on a busy machine, a container has needed 40 s for initdb alone."""
 _BUILD_S = 600
 _CALL_S = 120
 

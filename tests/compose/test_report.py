@@ -13,7 +13,7 @@ import psycopg
 import pytest
 
 from tests.compose import figures
-from tests.compose.engine import REPORT, Project, healthy, members, primary_of, run
+from tests.compose.engine import CREATION_S, REPORT, Project, healthy, members, primary_of, run
 from tests.compose.load import ENTRY_PORT, load, query
 from tests.waiting import until
 
@@ -38,7 +38,7 @@ def report(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
     write_report(directory)
     with Project("pgregentreport", directory) as project:
         project.up()
-        until("the cluster is healthy", healthy)
+        until("the cluster is healthy", healthy, timeout=CREATION_S)
         if primary_of() == "pg-slave":
             # On a busy machine the report's master can start too late to create the cluster.
             asked = "patronictl -c /postgres0.yml switchover --candidate postgresql0 --force"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.compose.engine import DEPLOY, NODES, Project, healthy, run
+from tests.compose.engine import CREATION_S, DEPLOY, NODES, Project, healthy, run
 from tests.compose.faults import fail_over, kill
 from tests.compose.load import query
 from tests.waiting import until
@@ -20,7 +20,7 @@ FILES = (
 def test_three_nodes() -> None:
     with Project("pgregentthree", DEPLOY, *FILES) as project:
         project.up()
-        until("the cluster is healthy", lambda: healthy(THREE))
+        until("the cluster is healthy", lambda: healthy(THREE), timeout=CREATION_S)
         fail_over(THREE, 1000, kill)
         until("the archive has a segment", _archived)
 

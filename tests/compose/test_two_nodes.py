@@ -6,7 +6,17 @@ from pathlib import Path
 import pytest
 
 from tests.compose import figures
-from tests.compose.engine import DEPLOY, NODES, REPORT, Project, healthy, members, primary_of, run
+from tests.compose.engine import (
+    CREATION_S,
+    DEPLOY,
+    NODES,
+    REPORT,
+    Project,
+    healthy,
+    members,
+    primary_of,
+    run,
+)
 from tests.compose.faults import Undo, disconnect, fail_over, kill, pause, stop
 from tests.compose.load import load, query
 from tests.waiting import until
@@ -37,7 +47,7 @@ def two(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
     override = mounts_of_the_report(tmp_path_factory.mktemp("override"))
     with Project("pgregenttwo", DEPLOY, *COMPOSE, override) as project:
         project.up()
-        until("the cluster is healthy", healthy)
+        until("the cluster is healthy", healthy, timeout=CREATION_S)
         yield project
 
 
