@@ -288,8 +288,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="ineligible member with the most WAL skipped",
         file="core/failover/election.py",
-        old="if v.position <= vote.position)",
-        new="if v.position <= vote.position or not v.eligible)",
+        old="if v.position <= vote.position}",
+        new="if v.position <= vote.position or not v.eligible}",
         why="Only that member has the last acknowledged commits.",
         caught_by=FAILOVER + "test_candidate_catches_up_from_a_member_with_paused_replay",
         says="S1: ",
@@ -475,7 +475,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="one of two members elects on silence alone",
-        file="core/failover/election.py",
+        file="core/failover/pre_vote.py",
         old="holders if decided or has_stopped else None",
         new="holders",
         why="The standby itself may be cut off: the primary's heartbeat in the DCS continues.",
@@ -846,7 +846,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="one site's majority replaces a silent primary",
-        file="core/failover/election.py",
+        file="core/failover/pre_vote.py",
         old="elif not positive and _may_be_cut_link(state, register, holders):",
         new="elif False:",
         why="A cut link moves a healthy primary.",
@@ -1487,7 +1487,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="own isolation taken for the primary's silence",
-        file="core/failover/election.py",
+        file="core/failover/pre_vote.py",
         old="    if not positive and explains_silence(state, register.primary.name):",
         new="    if False:",
         why="A healthy primary is replaced after a fault of the whole network.",

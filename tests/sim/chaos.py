@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping
 from random import Random
 
 from pgregent.core.events import RestoreDcs
-from pgregent.core.synchronous_standbys import can_elect, satisfies_all
+from pgregent.core.failover.quorum import can_elect, satisfies_all
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.register import Register
 from pgregent.core.wal_high_water import has_lost_wal
@@ -111,7 +111,9 @@ class Chaos:
         if register is None or not register.term or self.cluster.checker.forgotten is not None:
             return False
         holders = frozenset(n.store.incarnation for n in nodes if self.whole(n))
-        return not dcs.in_flight and bool(holders) and satisfies_all(register, holders)
+        return (
+            not dcs.in_flight and bool(holders) and satisfies_all(register, dict.fromkeys(holders))
+        )
 
     def can_go_on(self, nodes: Iterable[Node]) -> bool:
         """Whether these have a primary before long, without any others. In asynchronous mode it may
@@ -123,7 +125,7 @@ class Chaos:
         if register is None or not register.rules or not known:
             return False
         holders = frozenset(n.store.incarnation for n in nodes if self.whole(n))
-        return register.sync_set.asynchronous and can_elect(register, holders)
+        return register.sync_set.asynchronous and can_elect(register, dict.fromkeys(holders))
 
     # --- healing -------------------------------------------------------------------------------
 

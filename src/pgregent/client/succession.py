@@ -8,9 +8,9 @@ from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.api.client import Status, Statuses
 from pgregent.client.members import find_member, state_message
 from pgregent.core.codec import VERSION, decode
-from pgregent.core.synchronous_standbys import can_elect
+from pgregent.core.failover.quorum import WalEnds, can_elect
 from pgregent.core.types.observation import PgState
-from pgregent.core.types.register import Incarnation, Register
+from pgregent.core.types.register import Incarnation, Position, Register
 
 
 def longest_lease(status: Status) -> float:
@@ -42,10 +42,14 @@ class Succession:
         return found | {n: own for n, s in self.answers.items() if (own := find_member(s, n))}
 
     @property
-    def voters(self) -> frozenset[Incarnation]:
+    def voters(self) -> WalEnds:
         """The members that have data, even if their PostgreSQL has yet to start."""
         with_data = (m for m in self.members.values() if m["state"] != PgState.ABSENT.value)
-        return frozenset(Incarnation(m["name"], m["incarnation"]) for m in with_data)
+        return {Incarnation(m["name"], m["incarnation"]): self._end(m["name"]) for m in with_data}
+
+    def _end(self, name: str) -> Position | None:
+        loss: Status = self.answers.get(name, {}).get("loss") or {}
+        return Position(loss["timeline"], parse_lsn(loss["lsn"])) if loss.get("lsn") else None
 
     @property
     def has_old_primary(self) -> bool:

@@ -1,8 +1,8 @@
 """The texts of `pgregent why`: the cluster's state, and what a failure would do now."""
 
+from pgregent.core.failover.quorum import can_elect, wal_ends
 from pgregent.core.failover.replay_lag import BACKLOG, backlog
 from pgregent.core.state import State
-from pgregent.core.synchronous_standbys import can_elect
 from pgregent.core.timing import NEWS_WITHIN
 from pgregent.core.tolerance import silence_timeout
 from pgregent.core.types.observation import PgState
@@ -32,7 +32,7 @@ def failover_candidates(state: State, own: Record, without: frozenset[str]) -> l
         return []
     standbys = {m: r for m, r in running_members(state, own).items() if m != register.primary}
     alive = {m: r for m, r in standbys.items() if m.name not in without}
-    if not can_elect(register, frozenset(alive)) or _all_lag(state, own, register):
+    if not can_elect(register, wal_ends(alive.values())) or _all_lag(state, own, register):
         return []
     return sorted(m.name for m, r in alive.items() if r.eligible and r.dcs_ok)
 

@@ -5,6 +5,7 @@ a primary steps down if a healthy standby can take over. If all members have the
 storage, the primary stays.
 """
 
+from pgregent.core.failover.quorum import can_elect, wal_ends
 from pgregent.core.locale_preference import unfit_for_locale
 from pgregent.core.scripts import pre_promote_failure
 from pgregent.core.state import State
@@ -76,9 +77,8 @@ def has_healthy_candidate(state: State, register: Register, fault: Fault) -> boo
         and not (fault.of_disk and record.stalled is None)
         and state.now - peer.stalled_at >= RESPONSE_GAP
     ]
-    voters = frozenset(record.incarnation for record in healthy)
-    can_elect = all(sync_set.can_elect(voters) for sync_set in register.rules)
-    return can_elect and any(record.eligible and record.dcs_ok for record in healthy)
+    has_candidate = any(record.eligible and record.dcs_ok for record in healthy)
+    return has_candidate and can_elect(register, wal_ends(healthy))
 
 
 def needs_restart(state: State) -> bool:

@@ -4,9 +4,10 @@ outlast it."""
 from dataclasses import dataclass
 
 from pgregent.core.explain import failover_candidates, running_members
+from pgregent.core.failover.quorum import satisfies_all
 from pgregent.core.sites import members_by_site, spans_two_sites
 from pgregent.core.state import State
-from pgregent.core.synchronous_standbys import make_sync_set, may_count, satisfies_all
+from pgregent.core.synchronous_standbys import make_sync_set, may_count
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Register, SyncSet
 
@@ -37,7 +38,7 @@ def explain_site_losses(state: State, own: Record) -> dict[str, SiteLoss]:
 
 def _with_primary(state: State, own: Record, register: Register, lost: tuple[str, ...]) -> SiteLoss:
     able = failover_candidates(state, own, frozenset(lost))
-    loses = not satisfies_all(register, frozenset(m for m in register.named if m.name not in lost))
+    loses = not satisfies_all(register, {m: None for m in register.named if m.name not in lost})
     if not able:
         commits = "commits could be lost" if loses else "no acknowledged commit would be lost"
         return SiteLoss(lost, loses, True, f"no standby could take over, and {commits}")

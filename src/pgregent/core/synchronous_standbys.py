@@ -42,16 +42,6 @@ def placeholder_names() -> str:
     return f'ANY 1 ("{PLACEHOLDER}")'
 
 
-def satisfies_all(register: Register, holders: frozenset[Incarnation]) -> bool:
-    """Whether `holders` hold everything that was acknowledged under any listed sync set."""
-    return all(sync_set.satisfied_by(holders) for sync_set in register.rules)
-
-
-def can_elect(register: Register, voters: frozenset[Incarnation]) -> bool:
-    """Whether `voters` can elect a primary; in asynchronous mode it may lack commits."""
-    return all(sync_set.can_elect(voters) for sync_set in register.rules)
-
-
 def with_sync_set(register: Register, sync_set: SyncSet) -> tuple[SyncSet, ...]:
     """The listed sync sets with `sync_set` as the one to apply; a sync set is listed once."""
     return (*(r for r in register.rules if r != sync_set), sync_set)

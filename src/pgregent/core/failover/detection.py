@@ -9,7 +9,9 @@ from pgregent.core.failover.early_votes import (
     vote_early,
     withdraw_early_votes,
 )
-from pgregent.core.failover.election import pre_vote, rank, suspicion, wants_probe, with_election
+from pgregent.core.failover.election import rank, with_election
+from pgregent.core.failover.pre_vote import pre_vote
+from pgregent.core.failover.suspicion import suspicion, wants_probe
 from pgregent.core.requests import probe, write_register
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby

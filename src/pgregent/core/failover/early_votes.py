@@ -14,10 +14,10 @@ Changes: dcs, durable.
 
 from dataclasses import replace
 
+from pgregent.core.failover.quorum import satisfies_all, wal_ends
 from pgregent.core.failover.voting import elect_winner, seal_and_vote
 from pgregent.core.requests import why_dcs_unavailable, write_register
 from pgregent.core.state import State
-from pgregent.core.synchronous_standbys import satisfies_all
 from pgregent.core.timing import EARLY_VOTES_LAST
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record, early_round
@@ -35,7 +35,7 @@ def expects_early_votes(state: State, register: Register) -> bool:
         return False
     able = [r for r in (own, *state.recent_records()) if r and _can_vote_early(register, r)]
     has_candidate = any(r.eligible and r.state is PgState.STANDBY for r in able)
-    return has_candidate and satisfies_all(register, frozenset(r.incarnation for r in able))
+    return has_candidate and satisfies_all(register, wal_ends(able))
 
 
 def _crashed_at(state: State, primary: Record) -> float:

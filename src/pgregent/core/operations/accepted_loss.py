@@ -39,6 +39,7 @@ from pgregent.core.failover.election import (
     with_election,
     with_winner,
 )
+from pgregent.core.failover.quorum import unsatisfied, wal_ends
 from pgregent.core.reasons import NO_CLUSTER, Reason
 from pgregent.core.requests import why_dcs_unavailable, write_register
 from pgregent.core.state import State
@@ -151,9 +152,10 @@ def unsatisfied_sync_sets(state: State, register: Register) -> tuple[SyncSet, ..
     """The sync sets under which commits may have been acknowledged that no answering member has."""
     records = (_answering(state, name) for name in state.peers)
     standbys = (r for r in records if r is not None and r.state is PgState.STANDBY)
-    own = () if state.postgres.damaged_wal else (state.me,)
-    holders = frozenset({*own, *(r.incarnation for r in standbys if not r.damaged_wal)})
-    return tuple(r for r in register.rules if not r.satisfied_by(holders))
+    ends = wal_ends(r for r in standbys if not r.damaged_wal)
+    if not state.postgres.damaged_wal:
+        ends[state.me] = state.postgres.position
+    return unsatisfied(register, ends)
 
 
 def _why_other_is_better(record: Record, mine: Position) -> str:

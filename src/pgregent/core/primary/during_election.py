@@ -10,7 +10,8 @@ from pgregent.core.failover.early_votes import (
     vote_early,
     withdraw_early_votes,
 )
-from pgregent.core.failover.election import reports_crash, with_election, with_election_cancelled
+from pgregent.core.failover.election import with_election, with_election_cancelled
+from pgregent.core.failover.suspicion import reports_crash
 from pgregent.core.failover.voting import vote_in_election
 from pgregent.core.primary.giving_way import others_could_take_over
 from pgregent.core.primary.restart import wal_end_while_starting

@@ -4,10 +4,10 @@ Changes: role.
 """
 
 from pgregent.core.failover.election import with_election
+from pgregent.core.failover.quorum import can_elect, satisfies_all, wal_ends
 from pgregent.core.requests import write_register
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
-from pgregent.core.synchronous_standbys import can_elect, satisfies_all
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register
 
@@ -15,12 +15,13 @@ from pgregent.core.types.register import Incarnation, Register
 def others_could_take_over(state: State, register: Register, *voters: Incarnation) -> bool:
     """Whether the votes of the standbys and of `voters` suffice to elect a standby."""
     able = [r for r in state.recent_records() if r.state is PgState.STANDBY and not r.leaving]
-    holders = frozenset(r.incarnation for r in able) | frozenset(voters)
+    holders = wal_ends(able) | dict.fromkeys(voters)
     return any(r.eligible for r in able) and satisfies_all(register, holders)
 
 
 def request_failover(state: State, role: Primary, register: Register) -> None:
     """Ask another member to take over. If this member alone can elect, begin the election."""
     role.down = True
-    if can_elect(register, frozenset({state.me})) and state.postgres.state is PgState.STANDBY:
+    alone = can_elect(register, {state.me: state.postgres.position})
+    if alone and state.postgres.state is PgState.STANDBY:
         write_register(state, with_election(register, state.why))

@@ -7,12 +7,12 @@ from dataclasses import replace
 
 from pgregent.core.effects import ReadWalEnd, Start, Stop
 from pgregent.core.failover.election import vote_is_eligible, with_election
+from pgregent.core.failover.quorum import satisfies_all
 from pgregent.core.lease import lease_end
 from pgregent.core.primary.giving_way import others_could_take_over, request_failover
 from pgregent.core.requests import request, write_register
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
-from pgregent.core.synchronous_standbys import satisfies_all
 from pgregent.core.timing import CLIENT_WAIT, FAILOVER_TIME, NEWS_WITHIN
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
@@ -28,7 +28,8 @@ def resume_as_primary(state: State, role: Primary, register: Register) -> None:
     """Continue as the primary of this term, whose WAL is complete. That takes another start and
     recovery; if the first recovery was slow, start an election instead."""
     long = not role.wal_verified and state.now - role.wal_check_started_at > CLIENT_WAIT
-    able = vote_is_eligible(state)[0] and satisfies_all(register, frozenset({state.me}))
+    own = {state.me: state.postgres.position}
+    able = vote_is_eligible(state)[0] and satisfies_all(register, own)
     if long and able and not state.settings.paused:
         state.explain(
             "election",

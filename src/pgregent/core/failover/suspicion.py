@@ -1,0 +1,90 @@
+"""One member's evidence that the primary has failed."""
+
+from pgregent.core.agent_restart import suspicion_timeouts
+from pgregent.core.failover.damping import is_damped
+from pgregent.core.health import last_wal_from_primary, slow_limit
+from pgregent.core.state import State
+from pgregent.core.timing import (
+    HEARTBEAT,
+    NEWS_WITHIN,
+    RESPONSE_GAP,
+    suspect_server_after,
+)
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record, Suspicion
+from pgregent.core.types.register import Register
+
+_NOT_RUNNING = (PgState.STOPPED, PgState.ABSENT, PgState.STARTING)
+
+
+def suspicion(state: State, register: Register) -> Suspicion | None:
+    """This member's evidence that the primary is down; None if it has none."""
+    name, term = register.primary.name, register.term
+    peer = state.peer(name)
+    record = peer.record
+    if record is not None and not peer.closed and peer.heard_at >= state.started_at:
+        if record.incarnation != register.primary:
+            why = f"primary {name} came back without its data or state directory"
+            return Suspicion(term, True, why)
+        asks = asks_for_failover(register, record)
+        if asks and record.state is PgState.PRIMARY:
+            why = f"primary {name} reports that it cannot accept writes: {record.why}"
+            return Suspicion(term, True, why)
+        if asks:
+            return Suspicion(term, True, reports_crash(name))
+    if peer.is_down:
+        why = f"the agent of primary {name} has disconnected, and PostgreSQL does not respond"
+        return Suspicion(term, True, why)
+    grace = state.started_at + state.settings.startup_grace
+    first = peer.heard_at if peer.heard_at >= state.started_at else grace
+    # After a stall of this agent, a long limit does not start again: the promise would expire.
+    awake = state.now - state.agent.awake_since >= max(NEWS_WITHIN, state.settings.suspect_after)
+    heard = first if awake else max(first, state.agent.awake_since)
+    # WAL that arrives while heartbeats are overdue shows a busy host. A frozen one stops both.
+    wal_at = last_wal_from_primary(state, register)
+    is_busy = wal_at > heard + 2 * HEARTBEAT
+    silent = state.now - max(wal_at if is_busy else heard, peer.probed_ok_at)
+    answer_limit, heartbeat_limit = suspicion_timeouts(state, register)
+    if is_damped(state) and not register.sync_set.asynchronous:
+        answer_limit = max(answer_limit, state.settings.damped_timeout)
+        heartbeat_limit = max(heartbeat_limit, state.settings.damped_timeout)
+    if silent >= answer_limit:
+        return Suspicion(term, False, f"no response from primary {name} for {silent:.1f} s")
+    if state.now - heard >= heartbeat_limit:
+        why = f"no heartbeat from the agent of primary {name} for {state.now - heard:.1f} s"
+        return Suspicion(term, False, why)
+    since = max(peer.not_primary_since, state.dcs.register_seen_at, state.started_at)
+    restarts = record is not None and record.restarts and not peer.closed
+    limit = state.settings.primary_start_timeout if restarts else state.settings.startup_grace
+    upgrades = restarts and register.pending_upgrade is not None
+    if state.now - since >= limit and not upgrades:
+        reported = record is not None and record.state in _NOT_RUNNING
+        why = f"{name} has not come up as the primary after {state.now - since:.0f} s"
+        return Suspicion(term, reported, why)
+    stuck = record.answered_ago if record is not None and record.serving else 0.0
+    limit = suspect_server_after(state.settings.suspect_after)
+    if record is not None and record.slow and state.now - wal_at < RESPONSE_GAP:
+        limit = max(limit, slow_limit(record.problems))
+    if stuck >= limit and silent < state.settings.suspect_after:
+        why = f"PostgreSQL on primary {name} has not responded for {stuck:.1f} s"
+        return Suspicion(term, False, why)
+    return None
+
+
+def reports_crash(name: str) -> str:
+    """The cause of an election that the primary itself has asked for."""
+    return f"primary {name} reports that PostgreSQL is down"
+
+
+def asks_for_failover(register: Register, record: Record) -> bool:
+    """Whether the primary asks another member to take over. If it is elected again, its request
+    from an earlier term does not count."""
+    known = record.register
+    return record.down and known is not None and known.term == register.term
+
+
+def wants_probe(state: State, register: Register) -> bool:
+    """Whether to connect to the primary's PostgreSQL: its agent's channel closed, or is silent."""
+    peer = state.peer(register.primary.name)
+    late = state.now - max(peer.heard_at, state.started_at) > 3 * HEARTBEAT
+    return peer.closed or late
