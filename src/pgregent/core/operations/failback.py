@@ -5,6 +5,7 @@ Changes: role.
 
 from pgregent.core.events import Switchover
 from pgregent.core.heartbeat import is_copying, serving
+from pgregent.core.operations.handover import could_commit
 from pgregent.core.operations.switchover import begin_switchover, switchover_refusal
 from pgregent.core.operations.switchover_readiness import replay_lsns
 from pgregent.core.sites import site_of
@@ -30,7 +31,8 @@ def plan_failback(state: State, role: Primary, register: Register) -> None:
         name for name in role.streams if _is_wanted(state, name) and _is_fit(state, role, name)
     ]
     failback.healthy_since = {n: failback.healthy_since.get(n, state.now) for n in healthy}
-    name = min(healthy, key=lambda one: (failback.healthy_since[one], one), default="")
+    able = [name for name in healthy if could_commit(state, role.streams[name].member)]
+    name = min(able or healthy, key=lambda one: (failback.healthy_since[one], one), default="")
     asked = Switchover(register.term, name, is_failback=True)
     if why := _why_never(state, register) or _why_not_yet(state, role, asked):
         failback.why = f"no failback to {to} now: {why}"

@@ -9,7 +9,7 @@ from pgregent.core.effects import Checkpoint, Stop
 from pgregent.core.events import Switchover
 from pgregent.core.failover.replay_lag import is_behind
 from pgregent.core.failover.slot_preference import missing_slots
-from pgregent.core.heartbeat import serving
+from pgregent.core.heartbeat import record_of, serving
 from pgregent.core.poolers import ensure_paused
 from pgregent.core.reasons import Reason
 from pgregent.core.requests import request, write_new_term
@@ -18,7 +18,7 @@ from pgregent.core.sites import is_local, site_of
 from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
 from pgregent.core.state.roles import Primary
-from pgregent.core.synchronous_standbys import make_sync_set, reserves, with_sync_set
+from pgregent.core.synchronous_standbys import make_sync_set, may_count, reserves, with_sync_set
 from pgregent.core.timelines import MAX_TERMS
 from pgregent.core.timing import SETTLE_TIME, STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
@@ -31,9 +31,9 @@ SHUTDOWN_RECORD_SIZE = 1024
 
 
 def candidate(state: State, asked: Switchover | None = None) -> Record | None:
-    """The standby to switch over to: of those that reach the DCS and keep up, one in this site with
-    the highest priority, then the most WAL. In a switchover it has to be a requested one, and have
-    the logical slots; at a shutdown the slots are only preferred."""
+    """The standby to switch over to: of those that reach the DCS, could commit and keep up, one in
+    this site with the highest priority, then the most WAL. In a switchover it has to be a requested
+    one, and have the logical slots; at a shutdown the slots are only preferred."""
     asked = asked or (state.operations.switchover.request if state.operations.switchover else None)
     able = possible_candidates(state)
     if asked is not None:
@@ -84,12 +84,35 @@ def _is_async_cascading(state: State, register: Register, record: Record) -> boo
     return streams and not state.settings.synchronous
 
 
+def could_commit(state: State, primary: Incarnation) -> bool:
+    """Whether that member would have the standby that strict mode needs, if it were the primary.
+    This member would be one of its standbys, unless it is shutting down."""
+    if not state.settings.minimum_k:
+        return True
+    others = [r for r in (record_of(state), *state.recent_records()) if r.incarnation != primary]
+    streaming = {r.incarnation.name: r for r in others if _would_stream(state, r)}
+    # A standby ignores its tag replicatefrom only if there is no such member; see cascading.py.
+    cascades = any(may_count(state, r) and not (r.relay or r.nostream) for r in others)
+    direct = (r for r in streaming.values() if not (cascades and r.relay in streaming))
+    standbys = tuple(r.incarnation for r in direct if may_count(state, r))
+    return not make_sync_set(state, primary, standbys).strict
+
+
+def _would_stream(state: State, record: Record) -> bool:
+    """The streams end when this primary stops, so those that it had until then count too."""
+    streamed = isinstance(state.role, Primary) and state.role.is_upstream_of(record.incarnation)
+    works = record.state is PgState.STANDBY and (record.streaming or streamed)
+    is_sound = record.incarnation == state.me or (works and not record.stalled)
+    return is_sound and not (record.nostream or record.leaving)
+
+
 def _candidate_rank(state: State, record: Record, able: list[Record]) -> tuple[int, ...]:
     """Rank a candidate. Under load the reported LSNs differ by chance, so priority comes first."""
     waits = state.running or state.now - state.process.exited_at < SETTLE_TIME
     keeps_up = waits or record.replay_lsn > state.postgres.checkpoint_lsn
     missing = len(missing_slots(state, record))
-    fit = record.dcs_ok, -missing, record.priority > 0, not is_behind(record, able), keeps_up
+    needed = record.dcs_ok, -missing, could_commit(state, record.incarnation)
+    fit = *needed, record.priority > 0, not is_behind(record, able), keeps_up
     is_synchronous = state.register and state.register.sync_set.waits_for(record.incarnation)
     near = is_local(state, record.incarnation.name, state.me.name), bool(is_synchronous)
     return *fit, *near, record.priority if keeps_up else 0, _wal_end(record)

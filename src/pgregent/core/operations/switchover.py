@@ -9,6 +9,7 @@ from pgregent.core.failover.slot_preference import slots_refusal
 from pgregent.core.failover.standby_leader import leader_candidates
 from pgregent.core.operations.handover import (
     candidate,
+    could_commit,
     hand_over,
     is_requested,
     may_stop,
@@ -31,7 +32,7 @@ from pgregent.core.state import State
 from pgregent.core.state.operations import SwitchingOver
 from pgregent.core.state.roles import Primary
 from pgregent.core.types.observation import PgState
-from pgregent.core.types.register import Register
+from pgregent.core.types.register import Incarnation, Register
 
 _SWITCHOVER = Reason("switchover", "switchover")
 
@@ -75,7 +76,7 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
             f"{asked.candidate} is not a synchronous standby, so it may lack commits; {could} "
             "could take over",
         )
-    if candidate(state, asked) is None:
+    if (target := candidate(state, asked)) is None:
         others = [r for r in possible if is_requested(state, asked, r.incarnation.name)]
         if why := slots_refusal(state, [r for r in others if r.dcs_ok]):
             return why
@@ -86,7 +87,18 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
             f"{who} take over now: a candidate must be running, eligible, reachable and connected "
             "to the DCS",
         )
-    return ""
+    return _commits_refusal(state, target.incarnation)
+
+
+def _commits_refusal(state: State, target: Incarnation) -> str:
+    if could_commit(state, target) or not could_commit(state, state.me):
+        return ""
+    return Reason(
+        "would_block_commits",
+        f"synchronous_mode_strict would block all commits on {target.name}, because no member "
+        "could be its synchronous standby: start another standby, or check synchronous_cross_site "
+        "and the tags nosync, nostream and replicatefrom",
+    )
 
 
 def _lead_refusal(state: State, register: Register, asked: Switchover) -> str:
@@ -146,6 +158,8 @@ def plan_switchover(state: State, register: Register, switchover: SwitchingOver)
             stop_to_hand_over(state, switchover, _SWITCHOVER)
             return True
         case PgState.PRIMARY if (target := candidate(state)) is not None:
+            if why := _commits_refusal(state, target.incarnation):
+                return end_switchover(state, why)
             return _stop_when_ready(state, role, register, switchover, target.incarnation.name)
         case PgState.UNKNOWN if isinstance(state.pg, Checkpoint | Stop):
             return True

@@ -1,0 +1,99 @@
+"""No planned change of primary makes synchronous_mode_strict block commits."""
+
+from typing import Any
+
+import pytest
+
+from pgregent.core.events import Leave
+from pgregent.core.reasons import code_of
+from tests.stories.story import Story
+from tests.stories.test_failback import stays
+from tests.stories.test_sites import configure, in_sites, next_primary, state_of, switch_over
+
+
+def strict(layout: str, mode: str = "any", **tags: dict[str, Any]) -> Story:
+    story = in_sites(layout, mode, minimum_k=1, clients=False)
+    for name, own in tags.items():
+        configure(story, name, **own)
+    story.run(2.0)
+    return story
+
+
+def is_refused(story: Story) -> None:
+    stays(story, 3.0)
+    failure = state_of(story, "n1").operations.last.switchover_failure
+    assert code_of(failure) == "would_block_commits"
+    story.acknowledges("n1")
+
+
+def commits_on(story: Story, name: str) -> None:
+    next_primary(story, within=10.0)
+    story.run(3.0)
+    story.acknowledges(name)
+
+
+@pytest.mark.parametrize(
+    ("layout", "mode", "tags", "asked"),
+    [
+        ("ab", "any", {"n1": {"nosync": True}}, {}),
+        ("ab", "any", {"n1": {"nostream": True}}, {"candidate": "n2"}),
+        ("aab", "local_only", {}, {"site": "b"}),
+        ("abb", "remote_only", {"n1": {"nosync": True}}, {}),
+        ("abb", "remote_only", {"n1": {"replicate_from": "n3"}}, {"candidate": "n2"}),
+    ],
+)
+def test_a_switchover_is_refused(layout: str, mode: str, tags: Any, asked: Any) -> None:
+    story = strict(layout, mode, **tags)
+    switch_over(story, **asked)
+    is_refused(story)
+
+
+@pytest.mark.parametrize(
+    ("layout", "tags"),
+    [
+        ("ab", {}),
+        ("ab", {"n1": {"replicate_from": "n2"}}),
+        ("abb", {"n1": {"replicate_from": "n3"}, "n3": {"nosync": True}}),
+    ],
+)
+def test_the_old_primary_counts_as_a_standby(layout: str, tags: Any) -> None:
+    story = strict(layout, **tags)
+    switch_over(story)
+    commits_on(story, "n2")
+
+
+def test_it_is_cancelled_if_the_needed_standby_fails_meanwhile() -> None:
+    story = strict("aaa", n1={"nosync": True})
+    operations = state_of(story, "n1").operations
+    story["n3"].kill(silently=False)
+    switch_over(story, candidate="n2")
+    story.until("it begins", lambda: operations.switchover is not None, 1.0)
+    is_refused(story)
+
+
+def test_a_cluster_that_cannot_commit_may_switch_over() -> None:
+    story = strict("aab", "local_only")
+    story["n2"].kill(silently=False)
+    story.run(2.0)
+    switch_over(story, site="b")
+    story.until("n3 is named", lambda: story.register.primary.name == "n3", 10.0)
+
+
+@pytest.mark.parametrize("shuts_down", [True, False])
+def test_a_candidate_that_could_commit_is_preferred(shuts_down: bool) -> None:
+    story = strict("aabb", "local_only", n1={"nosync": not shuts_down}, n3={"priority": 2})
+    agent = story["n1"].agent
+    assert agent is not None
+    if shuts_down:
+        agent.post(Leave(cluster=False))
+    else:
+        switch_over(story)
+    commits_on(story, "n3")
+
+
+def test_a_failback_waits_until_its_target_could_commit() -> None:
+    story = strict("ba", n1={"nosync": True})
+    configure(story, failback_site="a", failback_after=1.0)
+    stays(story, 5.0)
+    configure(story, nosync=False)
+    commits_on(story, "n2")
