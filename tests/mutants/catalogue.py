@@ -476,8 +476,8 @@ names = {h.name for h in holders}
     Mutant(
         name="one of two members elects on silence alone",
         file="core/failover/pre_vote.py",
-        old="holders if decided or has_stopped else None",
-        new="holders",
+        old="if decided or has_stopped:",
+        new="if True:",
         why="The standby itself may be cut off: the primary's heartbeat in the DCS continues.",
         caught_by=ELECTIONS + "test_a_standby_of_two_nodes_does_not_elect_on_silence_alone",
         says="[election]",

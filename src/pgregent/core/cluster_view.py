@@ -198,6 +198,8 @@ def _handle_dcs_record(state: State, record: Record) -> None:
     if record.beat != peer.beat_seen:
         peer.beat_seen, peer.beat_changed_at = record.beat, state.now
     if is_news:
+        if peer.record is not None:
+            peer.wrote_at = state.now
         peer.update(record, state.now)
         # The DCS may show that the next agent is back before there is a channel to it. Until there
         # is, the restart counts as under way.

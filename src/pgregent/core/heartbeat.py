@@ -138,6 +138,7 @@ def record_of(state: State) -> Record:
         knows_early_votes=state.register is None or not is_restored(state, state.register),
         admits=admits_clients(state),
         site=settings.site,
+        blocked_for=int(max(0.0, state.now - state.server.blocked_since)),
         copies=is_copying(state),
     )
 

@@ -7,7 +7,8 @@ from pgregent.core.backoff import without_next_attempt
 from pgregent.core.health import lasting_fault
 from pgregent.core.site_problems import site_problems
 from pgregent.core.state import State
-from pgregent.core.timing import LONG_WAIT, REMEMBERED_FOR, SETTLE_TIME
+from pgregent.core.synchronous_standbys import synchronous_standby_names
+from pgregent.core.timing import LONG_WAIT, REMEMBERED_FOR, RESPONSE_GAP, SETTLE_TIME
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState, Problem
 from pgregent.core.types.problem_kinds import FAILOVER_LAG, MEMBER_UNFIT, STANDBY_STUCK
@@ -51,7 +52,7 @@ def _should_accept_logins(state: State, name: str) -> bool:
 
 
 def note_problems(state: State) -> None:
-    """Apply a new observation: time the lag, and announce new problems."""
+    """Apply a new observation: time the lag and blocked commits, and announce new problems."""
     server, postgres = state.server, state.postgres
     end = max(postgres.replay_lsn, postgres.position.lsn if postgres.position else 0)
     # PostgreSQL reconnects only after it has replayed its local WAL.
@@ -61,6 +62,8 @@ def note_problems(state: State) -> None:
     server.wal_end, server.replay_lsn = end, postgres.replay_lsn
     server.lags_since = min(server.lags_since, state.now) if _all_lag(state) else float("inf")
     server.lagged_for = max(0.0, state.now - server.lags_since)
+    is_blocked = server.opened and _lacks_confirmations(state)
+    server.blocked_since = min(server.blocked_since, state.now) if is_blocked else float("inf")
     known = {
         p: at for p, at in state.agent.problems_seen.items() if state.now - at < REMEMBERED_FOR
     }
@@ -75,6 +78,18 @@ def note_problems(state: State) -> None:
     for problem in state.agent.site_problems:
         if problem not in before:
             state.announce("problem", problem.text)
+
+
+def _lacks_confirmations(state: State) -> bool:
+    """Whether too few standbys confirm WAL for the sync set that PostgreSQL has loaded."""
+    postgres, rules = state.postgres, state.register.rules if state.register else ()
+    stuck = {n for n, (_, at) in state.server.unconfirmed.items() if state.now - at > RESPONSE_GAP}
+    confirming = {w.application_name.lower() for w in postgres.walsenders if w.streaming} - stuck
+    return any(
+        sync_set.strict or sum(m.label.lower() in confirming for m in sync_set.members) < sync_set.k
+        for sync_set in rules
+        if synchronous_standby_names(sync_set) == postgres.standby_names
+    )
 
 
 def _upstream_has_more(state: State, end: int) -> bool:

@@ -32,7 +32,7 @@ def watch_primary(state: State, role: Standby, register: Register) -> None:
             vote_early(state, register, found.why)
         if is_early:
             return
-        if (holders := pre_vote(state, register, found)) is not None:
+        if isinstance(holders := pre_vote(state, register, found), frozenset):
             turn = rank(state, holders - {register.primary})
             if state.now - role.suspected_at >= HEARTBEAT * turn:
                 write_register(state, with_election(register, found.why))

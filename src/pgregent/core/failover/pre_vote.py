@@ -1,19 +1,20 @@
 """Whether enough members agree that the primary has failed, so that an election may begin."""
 
-from pgregent.core.failover.quorum import can_elect
+from pgregent.core.failover.quorum import missing_voters
 from pgregent.core.failover.suspicion import asks_for_failover
 from pgregent.core.isolation import explains_silence
+from pgregent.core.reasons import Reason
 from pgregent.core.sites import is_local, is_remote
 from pgregent.core.state import State
-from pgregent.core.timing import (
-    DCS_RECONNECT,
-)
+from pgregent.core.timing import DCS_RECONNECT
 from pgregent.core.types.record import Suspicion
 from pgregent.core.types.register import Incarnation, Register
 
+NO_CANDIDATE = Reason("no_candidate", "no running standby may be promoted")
 
-def pre_vote(state: State, register: Register, mine: Suspicion) -> frozenset[Incarnation] | None:
-    """The members who agree that the primary is down, if they could elect; else None.
+
+def pre_vote(state: State, register: Register, mine: Suspicion) -> frozenset[Incarnation] | Reason:
+    """The members who agree that the primary is down, if they could elect; else why not.
 
     If the primary is only silent, a majority of the nodes in the sync set in force has to agree.
     Fewer are enough if the primary's heartbeat in the DCS has stopped as well. In asynchronous mode
@@ -38,10 +39,12 @@ def pre_vote(state: State, register: Register, mine: Suspicion) -> frozenset[Inc
             positive = positive or record.suspicion.positive
             eligible = eligible or record.eligible
     holders = frozenset(agree)
-    if not eligible or not can_elect(register, agree):
-        return None
+    if shortfall := missing_voters(register, agree):
+        return shortfall.reason
+    if not eligible:
+        return NO_CANDIDATE
     if not positive and explains_silence(state, register.primary.name):
-        return None
+        return Reason("waiting_for_primary", f"{state.me.name} was just cut off itself")
     nodes = {register.primary, *register.sync_set.members}
     decided, limit = positive or len(holders & nodes) * 2 > len(nodes), state.settings.suspect_after
     if register.sync_set.asynchronous:
@@ -50,7 +53,9 @@ def pre_vote(state: State, register: Register, mine: Suspicion) -> frozenset[Inc
         decided, limit = False, limit + DCS_RECONNECT
     # While the channel works, the primary writes its heartbeat to the DCS only rarely.
     has_stopped = state.dcs.ok and state.silent_for(register.primary.name) >= limit
-    return holders if decided or has_stopped else None
+    if decided or has_stopped:
+        return holders
+    return Reason("waiting_for_primary", "the DCS does not show that the primary has stopped")
 
 
 def _may_be_cut_link(state: State, register: Register, holders: frozenset[Incarnation]) -> bool:

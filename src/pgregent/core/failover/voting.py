@@ -24,6 +24,7 @@ from pgregent.core.failover.election import (
     votes,
     with_winner,
 )
+from pgregent.core.failover.quorum import missing_voters
 from pgregent.core.failover.replay_lag import prefer_replayed
 from pgregent.core.failover.site_preference import lacks_remote_vote, prefer_site
 from pgregent.core.failover.slot_preference import prefer_slots
@@ -169,7 +170,8 @@ def _why_no_winner(state: State, register: Register, cast: Mapping[Incarnation, 
     have = sorted(m.name for m in cast)
     text = f"election is waiting for more votes; so far: {', '.join(have)}"
     if any(m.name not in have for m in register.named):
-        return Reason("waiting_for_votes", text)
+        shortfall = missing_voters(register, {m: vote.position for m, vote in cast.items()})
+        return shortfall.reason if shortfall else Reason("waiting_for_votes", text)
     return Reason(
         "all_lost_wal",
         f"{text}; all members have voted, but some have lost WAL: restore their data, or run "

@@ -44,7 +44,8 @@ def switchover_refusal(state: State, asked: Switchover) -> str:
         return _lead_refusal(state, register, asked)
     if register is None or register.term == 0 or not state.is_primary:
         name = register.primary.name if register is not None and register.term else "nobody"
-        return Reason("not_primary", f"{state.me.name} is not the primary, {name} is")
+        instead = "because it has lost data" if name == state.me.name else f"{name} is"
+        return Reason("not_primary", f"{state.me.name} is not the primary, {instead}")
     if asked.term != register.term:
         return Reason(
             "state_changed",

@@ -52,6 +52,8 @@ class Peer:
     beat_seen: int = -1
     beat_changed_at: float = float("-inf")
     """When its heartbeat in the DCS was last seen to change."""
+    wrote_at: float = float("-inf")
+    """When the DCS last had a newer record than the known one. The first may be of any age."""
     stalled_at: float = float("-inf")
     """When it last reported a fault of its server."""
     sessions_fail: bool = False

@@ -84,6 +84,8 @@ class ServerRun:
     unconfirmed: dict[str, tuple[int, float]] = field(default_factory=dict[str, tuple[int, float]])
     """For each walsender with unconfirmed WAL, by lower-case application_name: the LSN that it
     confirmed last, and when."""
+    blocked_since: float = float("inf")
+    """Since when too few standbys confirm the commits of this open primary."""
     lags_since: float = float("inf")
     lagged_for: float = 0.0
     """Since when, and for how long by the last observation, all standbys of this asynchronous

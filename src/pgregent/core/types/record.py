@@ -177,3 +177,5 @@ class Record:
     copies: bool = False
     """Whether it takes or sends a base backup, is rewound, or has a replication client that is
     catching up."""
+    blocked_for: int = 0
+    """For how many whole seconds too few standbys have confirmed this primary's commits."""

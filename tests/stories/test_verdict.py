@@ -1,0 +1,88 @@
+"""What members say about the cluster's condition during an outage."""
+
+from typing import Any
+
+import pytest
+
+from pgregent.core.heartbeat import record_of
+from pgregent.core.reasons import code_of
+from pgregent.core.verdict import Verdict, verdict
+from tests.stories.story import Story
+from tests.stories.test_sites import configure, state_of
+
+
+def verdict_of(story: Story, name: str) -> Verdict:
+    state = state_of(story, name)
+    return verdict(state, record_of(state))
+
+
+def said(story: Story, name: str) -> tuple[str, ...]:
+    """The condition, the reason's code, and the members that are needed."""
+    found = verdict_of(story, name)
+    return found.condition, code_of(found.reason or ""), *found.needed
+
+
+def power_off(story: Story, *names: str) -> None:
+    for name in names:
+        story[name].kill(silently=True)
+    story.run(8.0)
+
+
+def test_the_primary_and_a_standby_are_lost() -> None:
+    story = Story()
+    lost_at = state_of(story, "n2").now
+    power_off(story, "n1", "n3")
+    assert said(story, "n2") == ("no_primary", "waiting_for_votes", "n1", "n3")
+    assert verdict_of(story, "n2").since == pytest.approx(lost_at, abs=0.3)
+    assert "`pgregent failover --candidate n2 --accept-loss`" in verdict_of(story, "n2").remedy
+    story["n3"].start_agent()
+    story.until("n2 knows a primary", lambda: said(story, "n2") == ("writable", ""), 15.0)
+
+
+def test_a_new_agent_does_not_believe_an_old_record_in_the_dcs() -> None:
+    story = Story()
+    story.run(5.0)
+    power_off(story, "n1", "n2", "n3")
+    story["n2"].start_agent()
+    story.run(2.0)
+    assert (said(story, "n2")[0], verdict_of(story, "n2").since) == ("unknown", None)
+
+
+@pytest.mark.parametrize(
+    ("cut", "condition"), [(("peers", "sql", "dcs"), "unknown"), (("peers", "sql"), "writable")]
+)
+def test_a_standby_that_is_cut_off_reports_no_outage(cut: tuple[str, ...], condition: str) -> None:
+    story = Story()
+    story.isolate("n3", *cut)
+    assert not story.cluster.run(20.0, lambda: said(story, "n3")[0] == "no_primary")
+    assert said(story, "n3")[0] == condition
+
+
+@pytest.mark.parametrize(
+    ("settings", "code"), [({"paused": True}, "paused"), ({"nofailover": True}, "no_candidate")]
+)
+def test_a_setting_prevents_the_failover(settings: dict[str, Any], code: str) -> None:
+    story = Story()
+    configure(story, **settings)
+    power_off(story, "n1")
+    assert said(story, "n2") == ("no_primary", code)
+    assert verdict_of(story, "n2").remedy
+
+
+def test_the_dcs_prevents_the_failover() -> None:
+    story = Story()
+    story.dcs.away = True
+    story["n1"].kill()
+    story.run(8.0)
+    assert said(story, "n2") == ("no_primary", "dcs_unavailable")
+
+
+def test_every_member_knows_that_commits_are_blocked() -> None:
+    story = Story(minimum_k=1)
+    story.isolate("n1", "sql")
+    story.never_acknowledges("n1", 5.0)
+    for name in ("n1", "n2"):
+        assert said(story, name)[:2] == ("commits_blocked", "waiting_for_standby")
+    story.heal()
+    story.well()
+    assert said(story, "n2") == ("writable", "")
