@@ -17,6 +17,7 @@ from pgregent.core.effects import (
     Detach,
     Effect,
     Exit,
+    FindLosses,
     Follow,
     Initdb,
     InstallUpgrade,
@@ -218,6 +219,8 @@ class SimAgent:
                 )
             case Slots(members, fed):
                 self._spawn(self.port.keep_slots(members, fed), lambda r, e: None)
+            case FindLosses():
+                self._spawn(self.port.find_losses(effect), lambda r, e: self.post(r))
             case Probe(name):
                 self._spawn(self._probe(name), lambda r, e: self.post(r))
             case Deadline(at, grace):

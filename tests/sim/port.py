@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING
 
 from pgregent.core.damaged_wal import damage_problem
 from pgregent.core.divergence import diverged_at
+from pgregent.core.effects import FindLosses
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.events import Promoted, Sealed
+from pgregent.core.events import LossesFound, Promoted, Sealed
 from pgregent.core.types.observation import (
     NEEDS_CLONE,
     Divergence,
@@ -118,6 +119,19 @@ class Port:
             self._found = found, self.world.now
         times = int((self.world.now - self._found[1]) / COMPARE_EVERY)
         return replace(seen, divergence=Divergence(found, times)) if found and times else seen
+
+    def find_losses(self, effect: FindLosses) -> Work:
+        """See adapters/postgres/failback_losses.py."""
+        found = self._losses(effect)
+        yield self.world.between(0.01, 5.0 if found.failure else 0.5)
+        return found
+
+    def _losses(self, effect: FindLosses) -> LossesFound:
+        own, other = self.node.server, self.node.cluster[effect.candidate]
+        if not (own and own.accepts_logins and other.server and self._reaches(other)):
+            return LossesFound(effect, failure="could not connect")
+        backup = next((one.node.name for one in (own, other.server) if one.in_backup), "")
+        return LossesFound(effect, backup, has_unlogged=effect.unlogged and own.has_unlogged)
 
     def _reaches(self, other: "Node") -> bool:
         answers = other.server is not None and other.server.accepts_logins

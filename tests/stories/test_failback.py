@@ -4,6 +4,8 @@ from typing import Any
 
 import pytest
 
+from pgregent.core.reasons import code_of
+from pgregent.core.state.roles import Failback, Primary
 from pgregent.core.types.observation import Problem, Walsender
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING, ARCHIVE_GAP
 from tests.stories.story import Story
@@ -126,3 +128,50 @@ def test_a_failed_attempt_is_not_repeated_at_once() -> None:
     configure(story, "n2", nofailover=False)
     stays(story, 40.0)
     next_primary(story, within=30.0)
+
+
+def failback_of(story: Story) -> Failback:
+    role = state_of(story, "n3").role
+    assert isinstance(role, Primary)
+    return role.failback
+
+
+LOSSES = pytest.mark.parametrize(
+    ("name", "field", "value", "code"),
+    [
+        ("n3", "in_backup", True, "backup_running"),
+        ("n2", "in_backup", True, "backup_running"),
+        ("n3", "has_unlogged", True, "unlogged_tables"),
+        ("n3", "has_unlogged", None, "failback_unchecked"),
+    ],
+)
+
+
+@LOSSES
+def test_it_waits_while_it_would_destroy_something(
+    name: str, field: str, value: object, code: str
+) -> None:
+    story = after_a_failover(failback_member="n2")
+    setattr(story[name].server, field, value)
+    stays(story)
+    assert (code_of(failback_of(story).why), failback_of(story).attempts) == (code, 0)
+    setattr(story[name].server, field, False)
+    next_primary(story, within=35.0)
+
+
+@LOSSES
+def test_it_checks_again_before_the_primary_stops(
+    name: str, field: str, value: object, code: str
+) -> None:
+    story = after_a_failover(failback_member="n2")
+    story.until("the first search", lambda: failback_of(story).search is not None, 2 * AFTER)
+    setattr(story[name].server, field, value)
+    stays(story, 5.0)
+    assert code_of(state_of(story, "n3").operations.last.switchover_failure) == code
+    story.acknowledges("n3")
+
+
+def test_no_server_is_asked_before_a_failback_is_due() -> None:
+    story = after_a_failover()
+    stays(story, AFTER / 2)
+    assert failback_of(story).search is None

@@ -17,6 +17,7 @@ from pgregent.core.effects import (
     CopyUpgrade,
     Deadline,
     DrainConsumers,
+    FindLosses,
     Follow,
     Initdb,
     InstallUpgrade,
@@ -50,6 +51,7 @@ from pgregent.core.events import (
     Event,
     Failed,
     Installed,
+    LossesFound,
     Probed,
     Promoted,
     ScriptEnded,
@@ -104,6 +106,7 @@ class Executor:
         | Suspend
         | RunScript
         | KillScript
+        | FindLosses
         | Probe,
     ) -> None:
         """Start an effect. If Slots, Deadline or Suspend fails, the core requests it again."""
@@ -116,6 +119,8 @@ class Executor:
                 spawn(self._others, self._suspend(effect))
             case Probe():
                 spawn(self._others, self._probe(effect))
+            case FindLosses():
+                self._replace(FindLosses, self._find_losses(effect))
             case RunScript() | KillScript():
                 self._replace(RunScript, self._run_script(effect))
             case UpgradeStep() | RevertUpgrade():
@@ -325,6 +330,14 @@ class Executor:
         """KillScript has nothing to do but to replace the script's task."""
         if isinstance(effect, RunScript):
             self._post(ScriptEnded(effect, await self._server.run_script(effect.command)))
+
+    async def _find_losses(self, effect: FindLosses) -> None:
+        try:
+            candidate = self._upstream(self._records()[effect.candidate].incarnation)
+            self._post(await self._server.find_losses(effect, candidate))
+        except Exception as error:
+            log.exception("could not check what a failback would destroy")
+            self._post(LossesFound(effect, failure=repr(error)))
 
     async def _probe(self, effect: Probe) -> None:
         asked_at = self._clock.now()

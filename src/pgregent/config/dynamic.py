@@ -66,6 +66,9 @@ class Failback(Section):
     after: Annotated[float, seconds(1, 86400)] = Field(
         default=300, description="seconds for which that member has to be healthy first"
     )
+    empty_unlogged_tables: Flag = Field(
+        default=False, description="fail back even if unlogged tables lose their rows"
+    )
 
     @model_validator(mode="after")
     def _check_target(self) -> Self:

@@ -288,6 +288,16 @@ class KillScript:
 
 
 @dataclass(frozen=True, slots=True)
+class FindLosses:
+    """Look for backups on this primary and on `candidate`, and if `unlogged`, for unlogged tables
+    with rows. `at` is the time of the request. Answer: LossesFound."""
+
+    candidate: str
+    unlogged: bool
+    at: float
+
+
+@dataclass(frozen=True, slots=True)
 class Probe:
     """Make a new connection to a peer's PostgreSQL. Answer: Probed."""
 
@@ -399,6 +409,7 @@ Effect = (
     | RunScript
     | KillScript
     | Probe
+    | FindLosses
     | Deadline
     | Suspend
     | Publish

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from pgregent.core.effects import (
     Barrier,
+    FindLosses,
     PostgresEffect,
     PrepareClone,
     RunScript,
@@ -106,6 +107,17 @@ class ScriptEnded:
 
     effect: RunScript
     failure: str
+
+
+@dataclass(frozen=True, slots=True)
+class LossesFound:
+    """`backup` names a backup's member and process; `failure` says why a server could not tell."""
+
+    effect: FindLosses
+    backup: str = ""
+    failure: str = ""
+    has_unlogged: bool | None = False
+    """None if the search is incomplete."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -382,6 +394,7 @@ Event = (
     | PeerClosed
     | PoolerHeard
     | Probed
+    | LossesFound
     | ScriptEnded
     | DeadlineConfirmed
     | SuspendConfirmed

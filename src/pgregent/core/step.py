@@ -51,6 +51,7 @@ from pgregent.core.events import (
     Failed,
     FinishUpgrade,
     Leave,
+    LossesFound,
     MemberPut,
     Observed,
     PeerClosed,
@@ -81,6 +82,7 @@ from pgregent.core.isolation import note_contact
 from pgregent.core.lease import set_deadline
 from pgregent.core.operations.accepted_loss import begin_accepted_loss, plan_accepted_loss
 from pgregent.core.operations.failback import plan_failback
+from pgregent.core.operations.failback_losses import handle_losses
 from pgregent.core.operations.reinitialize import begin_reinitialize, plan_reinitialize
 from pgregent.core.operations.removal import begin_removal, plan_removal
 from pgregent.core.operations.restart import begin_restart, plan_restart
@@ -240,13 +242,15 @@ def _apply_event(state: State, event: Event) -> None:
             _apply_observation(state, postgres, effects_done)
         case PostgresExited(why, data_at_fault):
             handle_server_exit(state, why, data_at_fault=data_at_fault)
-        case Done() | Failed() | ScriptEnded() | UpgradeEnded():
+        case Done() | Failed() | ScriptEnded() | UpgradeEnded() | LossesFound():
             _apply_result(state, event)
         case _:
             _apply_request(state, event)
 
 
-def _apply_result(state: State, event: Done | Failed | ScriptEnded | UpgradeEnded) -> None:
+def _apply_result(
+    state: State, event: Done | Failed | ScriptEnded | UpgradeEnded | LossesFound
+) -> None:
     match event:
         case Done():
             handle_done(state, event)
@@ -256,6 +260,8 @@ def _apply_result(state: State, event: Done | Failed | ScriptEnded | UpgradeEnde
             handle_script_result(state, event)
         case UpgradeEnded():
             handle_upgrade_result(state, event)
+        case LossesFound():
+            handle_losses(state, event)
 
 
 def _apply_dcs_event(state: State, event: RegisterRead | DcsFailed | MemberPut | CasAnswer) -> None:

@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Protocol
 
-from pgregent.core.events import Promoted, Sealed, Upgraded
+from pgregent.core.effects import FindLosses
+from pgregent.core.events import LossesFound, Promoted, Sealed, Upgraded
 from pgregent.core.types.observation import Postgres
 from pgregent.core.types.register import Position, Restore, Upgrade
 
@@ -307,6 +308,10 @@ class PostgresServer(Protocol):
     async def suspend_at(self, at: float | None) -> float | None:
         """Have the guard suspend the server that runs now from `at` on (None: never). Return the
         seconds of the suspension that this ends, or 0; None if the guard cannot suspend it."""
+        ...
+
+    async def find_losses(self, effect: FindLosses, candidate: Upstream) -> LossesFound:
+        """Find what a failback to `candidate` would destroy. Each query has a time limit."""
         ...
 
     async def probe(self, host: str, port: int) -> Answer:

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 from types import MappingProxyType
 
-from pgregent.adapters.postgres import incidents, promotion, slot_files, sql
+from pgregent.adapters.postgres import failback_losses, incidents, promotion, slot_files, sql
 from pgregent.adapters.postgres.adoption import unmanaged
 from pgregent.adapters.postgres.archive.completeness import Archiving
 from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Poll
@@ -49,8 +49,9 @@ from pgregent.adapters.postgres.upgrade.upgrader import Upgrader
 from pgregent.adapters.postgres.wal.records import is_record_end
 from pgregent.adapters.postgres.wal.timelines import correct_fork, newest_history
 from pgregent.core.divergence import diverged_at
+from pgregent.core.effects import FindLosses
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.events import Promoted, Sealed
+from pgregent.core.events import LossesFound, Promoted, Sealed
 from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import Position, Restore
@@ -185,6 +186,9 @@ class LocalServer:
         if upstream is None or self.config.upstream_cluster:
             return upstream
         return self._primary or upstream
+
+    async def find_losses(self, effect: FindLosses, candidate: Upstream) -> LossesFound:
+        return await failback_losses.find_losses(self.config, effect, candidate)
 
     async def probe(self, host: str, port: int) -> Answer:
         return await probe(sql.Server(host, port), self.config.superuser)

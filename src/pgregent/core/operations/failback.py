@@ -5,13 +5,15 @@ Changes: role.
 
 from pgregent.core.events import Switchover
 from pgregent.core.heartbeat import is_copying, serving
+from pgregent.core.operations.failback_losses import ensure_searched, losses_refusal
 from pgregent.core.operations.handover import could_commit
 from pgregent.core.operations.switchover import begin_switchover, switchover_refusal
 from pgregent.core.operations.switchover_readiness import replay_lsns
+from pgregent.core.reasons import Reason, code_of
 from pgregent.core.sites import site_of
 from pgregent.core.state import State
 from pgregent.core.state.roles import Failback, Primary
-from pgregent.core.timing import FAILBACK_EVERY, FAILING_BACK, SETTLE_TIME
+from pgregent.core.timing import FAILBACK_EVERY, FAILING_BACK, GONE_AFTER, SETTLE_TIME, STEP_TIMEOUT
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP, SLOT_LOST, SLOT_UNPROTECTED
 from pgregent.core.types.register import ANALYZING, NOBODY, Register
 from pgregent.core.types.settings import site_key
@@ -35,7 +37,7 @@ def plan_failback(state: State, role: Primary, register: Register) -> None:
     name = min(able or healthy, key=lambda one: (failback.healthy_since[one], one), default="")
     asked = Switchover(register.term, name, is_failback=True)
     if why := _why_never(state, register) or _why_not_yet(state, role, asked):
-        failback.why = f"no failback to {to} now: {why}"
+        failback.why = Reason(code_of(why), f"no failback to {to} now: {why}")
         return
     failback.attempts += 1
     failback.next_at = state.now + FAILING_BACK.pause(failback.attempts)
@@ -89,9 +91,22 @@ def _why_not_yet(state: State, role: Primary, asked: Switchover) -> str:
         return f"the last attempt failed: {state.operations.last.switchover_failure}"
     if is_copying(state) or any(record.copies for record in state.recent_records()):
         return "a base backup or a rewind is running, or a replication client is catching up"
-    if not _keeps_up(state, failback, asked.candidate):
-        return f"{asked.candidate} is more than a second behind in replay"
-    return switchover_refusal(state, asked) if serving(state) else "the primary accepts no writes"
+    why = switchover_refusal(state, asked) if serving(state) else "the primary accepts no writes"
+    if why := why or _why_losses(state, failback, asked.candidate):
+        return why
+    keeps_up = _keeps_up(state, failback, asked.candidate)
+    return "" if keeps_up else f"{asked.candidate} is more than a second behind in replay"
+
+
+def _why_losses(state: State, failback: Failback, name: str) -> str:
+    """A search that ends at a backup is cheap, and is repeated sooner."""
+    found = failback.found
+    is_cheap = found is not None and found.effect == failback.search and bool(found.backup)
+    since = state.now - (STEP_TIMEOUT if is_cheap else GONE_AFTER)
+    has_ended = ensure_searched(state, failback, name, since)
+    return losses_refusal(found) or (
+        "" if has_ended else "checking for backups and unlogged tables"
+    )
 
 
 def _keeps_up(state: State, failback: Failback, name: str) -> bool:

@@ -7,6 +7,7 @@ from pgregent.core.effects import Checkpoint, Stop
 from pgregent.core.events import Switchover
 from pgregent.core.failover.slot_preference import slots_refusal
 from pgregent.core.failover.standby_leader import leader_candidates
+from pgregent.core.operations.failback_losses import ensure_searched, losses_refusal
 from pgregent.core.operations.handover import (
     candidate,
     could_commit,
@@ -178,7 +179,7 @@ def _stop_when_ready(
     """Stop the primary once its candidate and its checkpoint are recent, and the poolers are
     paused; False if cancelled."""
     begun = switchover.holding or is_pausing(state, switchover) or has_before_stop_begun(state)
-    if state.pg != Checkpoint() and not begun:
+    if state.pg != Checkpoint() and not begun and state.now < switchover.ready_at:
         if lag := lag_to_wait_for(state, switchover, name):
             behind = f"{lag >> 20} MB of WAL"
             if is_overdue(state, switchover):
@@ -195,6 +196,14 @@ def _stop_when_ready(
         plan_primary(state, role, register)
         state.explain("switchover", "switchover: pausing the poolers")
         return True
+    if switchover.checkpointed and switchover.request.is_failback:
+        switchover.ready_at = min(switchover.ready_at, state.now)
+        if not ensure_searched(state, role.failback, name, switchover.ready_at):
+            plan_primary(state, role, register)
+            state.explain("switchover", "switchover: checking for backups and unlogged tables")
+            return True
+        if why := losses_refusal(role.failback.found):
+            return end_switchover(state, why)
     stop_to_hand_over(state, switchover, _SWITCHOVER)
     return True
 

@@ -59,6 +59,8 @@ class SwitchingOver(Shutdown):
     checkpoint_at: float = 0.0
     checkpoint_lsn: int = 0
     """When, and at which end of WAL, the last checkpoint began."""
+    ready_at: float = float("inf")
+    """Since when a failback has waited only for its last search for losses."""
 
 
 @dataclass(slots=True, kw_only=True)

@@ -2,7 +2,8 @@
 
 from dataclasses import dataclass, field
 
-from pgregent.core.events import Promoted
+from pgregent.core.effects import FindLosses
+from pgregent.core.events import LossesFound, Promoted
 from pgregent.core.types.record import Suspicion
 from pgregent.core.types.register import Incarnation, SyncSet
 
@@ -37,6 +38,8 @@ class Failback:
     sampled_at: float = float("-inf")
     wal_end: int = 0
     """The primary's end of WAL at that time."""
+    search: FindLosses | None = None
+    found: LossesFound | None = None
     attempts: int = 0
     next_at: float = float("-inf")
     why: str = ""

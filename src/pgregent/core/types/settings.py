@@ -54,6 +54,7 @@ class Settings:
     cross_site: CrossSite = CrossSite.ANY
     failback_member: str = ""
     failback_site: str = ""
+    failback_empties_unlogged: bool = False
     failback_after: float = 300.0
     """See core/operations/failback.py."""
     maximum_lag: int = 1 << 20

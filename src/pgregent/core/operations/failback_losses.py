@@ -1,0 +1,45 @@
+"""What a failback would destroy: a running backup, or the rows of unlogged tables. The servers are
+asked only once the failback is due, and again just before the primary stops.
+
+Changes: role.
+"""
+
+from pgregent.core.effects import FindLosses
+from pgregent.core.events import LossesFound
+from pgregent.core.reasons import Reason
+from pgregent.core.state import State
+from pgregent.core.state.roles import Failback, Primary
+
+_ALLOW = "or set failback.empty_unlogged_tables"
+
+
+def ensure_searched(state: State, failback: Failback, candidate: str, since: float) -> bool:
+    """Start a search unless one has begun at or after `since`. True once that has ended."""
+    last, unlogged = failback.search, not state.settings.failback_empties_unlogged
+    if last is None or last.at < since or (last.candidate, last.unlogged) != (candidate, unlogged):
+        failback.search = FindLosses(candidate, unlogged, state.now)
+        state.out.append(failback.search)
+    return failback.found is not None and failback.found.effect == failback.search
+
+
+def handle_losses(state: State, found: LossesFound) -> None:
+    """Store the result of the newest search."""
+    if isinstance(state.role, Primary) and state.role.failback.search == found.effect:
+        state.role.failback.found = found
+
+
+def losses_refusal(found: LossesFound | None) -> str:
+    """Why this result forbids a failback. The text is public, so it names no table or database."""
+    if found is None:
+        return ""
+    if found.backup:
+        return Reason("backup_running", f"a backup is running on {found.backup}")
+    if found.failure:
+        return Reason("failback_unchecked", f"could not check for backups: {found.failure}")
+    if found.has_unlogged is None:
+        why = (
+            "could not check all databases for unlogged tables: see the log of the primary's agent"
+        )
+        return Reason("failback_unchecked", f"{why}, {_ALLOW}")
+    why = "it would empty unlogged tables: run `pgregent switchover`, which names them first"
+    return Reason("unlogged_tables", f"{why}, {_ALLOW}") if found.has_unlogged else ""
