@@ -1,13 +1,12 @@
 """Chooses where faults strike and for how long, and undoes them."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from random import Random
 
 from pgregent.core.events import RestoreDcs
-from pgregent.core.failover.quorum import can_elect, satisfies_all
 from pgregent.core.types.durable import Stage
-from pgregent.core.types.register import Register
-from pgregent.core.wal_high_water import has_lost_wal
+from pgregent.core.types.register import Incarnation, Position, Register
+from pgregent.core.types.settings import CrossSite
 from tests.sim.cluster import Cluster
 from tests.sim.fake_link import FAST
 from tests.sim.node import Node
@@ -29,6 +28,8 @@ class Chaos:
         self.on_primary: float = tape.choose("on primary", 0.6, 0.3, 0.9)
         self.undo: list[Callable[[], None]] = []
         self.on = False
+        self.lost: list[Node] = []
+        """The members that only the operator can bring back."""
         self._cut_for_good: set[tuple[str, str, str]] = set()
 
     # --- choosing ------------------------------------------------------------------------------
@@ -94,38 +95,56 @@ class Chaos:
         if fault(self):
             self.world.hit(name)
 
+    # --- which losses the cluster must survive -------------------------------------------------
+
+    def has_shrunk(self, node: Node) -> bool:
+        """Whether the node's WAL was longer once, under the same identity."""
+        end = node.disk.position
+        return end < self.cluster.checker.reached.get(node.store.incarnation, end)
+
     def whole(self, node: Node) -> bool:
-        """Whether the node's WAL exists, is as long as any member knows it was, and counts."""
+        """Whether the node's WAL exists, is as long as it ever was, and counts."""
         disk, me = node.disk, node.store.incarnation
         there = disk.exists and disk.usable and not disk.foreign and disk.damaged < 0
         upgrade = self.register.committed_upgrade if self.register is not None else None
         if upgrade is not None and disk.system_id == upgrade.old_system_id:
             there = there and me in upgrade.members and node.files.bundle is not None
-        known = (n.agent.state for n in self.nodes() if n.agent is not None)
-        counts = there and node.store.stage is Stage.NONE
-        return counts and not any(has_lost_wal(state, me, disk.position) for state in known)
-
-    def holds_all(self, nodes: Iterable[Node]) -> bool:
-        """Whether these hold whatever the register says may be only there."""
-        register, dcs = self.register, self.cluster.dcs
-        if register is None or not register.term or self.cluster.checker.forgotten is not None:
+        restore = self.register.restore if self.register is not None else None
+        if restore is not None and disk.position.timeline < restore.term:
             return False
-        holders = frozenset(n.store.incarnation for n in nodes if self.whole(n))
-        return (
-            not dcs.in_flight and bool(holders) and satisfies_all(register, dict.fromkeys(holders))
-        )
+        return there and node.store.stage is Stage.NONE and not self.has_shrunk(node)
 
-    def can_go_on(self, nodes: Iterable[Node]) -> bool:
-        """Whether these have a primary before long, without any others. In asynchronous mode it may
-        lack commits."""
-        nodes, register = [*nodes], self.register
-        if self.holds_all(nodes):
-            return True
-        known = self.cluster.checker.forgotten is None and not self.cluster.dcs.in_flight
-        if register is None or not register.rules or not known:
+    def _ends(self, nodes: Iterable[Node]) -> dict[Incarnation, Position]:
+        """Where the intact WALs end. They prove nothing while the register is lost or changing."""
+        register, cluster = self.register, self.cluster
+        if register is None or not register.term:
+            return {}
+        if cluster.checker.forgotten is not None or cluster.dcs.in_flight:
+            return {}
+        return {n.store.incarnation: n.disk.position for n in nodes if self.whole(n)}
+
+    def holds_all(self, nodes: Collection[Node]) -> bool:
+        """Whether these have every acknowledged commit on their disks, and can prove it."""
+        checker, ends = self.cluster.checker, self._ends(nodes)
+        disks = (node.disk for node in nodes if node.store.incarnation in ends)
+        have = any(all(map(disk.has_intact, checker.newest_acked.values())) for disk in disks)
+        return have and not checker.ledger.doubts(ends)
+
+    def can_have_primary(self, nodes: Collection[Node]) -> bool:
+        """Whether these must get a primary without any others. In asynchronous mode it may lack
+        commits."""
+        ends = self._ends(nodes)
+        doubts = self.cluster.checker.ledger.doubts(ends)
+        return all(p.allows_loss(ends) for p in doubts) if doubts else self.holds_all(nodes)
+
+    def can_go_on(self, nodes: Collection[Node]) -> bool:
+        """Whether these must also acknowledge commits, which strict mode may rightly prevent."""
+        kept = self.register.kept_member if self.register is not None else ""
+        exclusive = (CrossSite.REMOTE_ONLY, CrossSite.LOCAL_ONLY)
+        if any(n.settings.minimum_k and n.settings.cross_site in exclusive for n in nodes):
             return False
-        holders = frozenset(n.store.incarnation for n in nodes if self.whole(n))
-        return register.sync_set.asynchronous and can_elect(register, dict.fromkeys(holders))
+        enough = sum(n.name != kept for n in nodes) > max(n.settings.minimum_k for n in nodes)
+        return enough and self.can_have_primary(nodes)
 
     # --- healing -------------------------------------------------------------------------------
 
@@ -166,15 +185,29 @@ class Chaos:
             node.kill_agent()
         self.come_back(node, 1.0)
 
-    def lose_for_good(self, node: Node) -> None:
-        """Kill, silence, freeze or cut off the node permanently."""
+    def bring_back(self, nodes: Collection[Node]) -> None:
+        """The operator repairs these lost members, and turns the other lost ones off."""
+        self.lost = [node for node in self.lost if node not in nodes]
+        for node in self.lost:
+            node.kill(silently=True)
+        for node in nodes:
+            node.expected = True
+            if node.agent is not None and node.agent.state.operations.leaving is not None:
+                node.kill()
+        self.heal({node.name: node for node in self.nodes()})
+
+    def lose_for_good(self, node: Node, how: str = "") -> None:
+        """Kill, silence, freeze, cut off or shut down the node permanently."""
         node.expected = False
-        how = self.random.choice(("dies", "dies silently", "freezes", "is cut off"))
+        self.lost.append(node)
+        how = how or self.random.choice(("dies", "dies silently", "freezes", "is cut off"))
         node.say(f"{how} permanently")
         self.world.hit(f"a node {how} for good")
         match how:
             case "freezes":
                 node.freeze()
+            case "shuts down" if node.agent is not None:
+                node.leave()
             case "is cut off":
                 others = [n for n in self.cluster.nodes if n != node.name]
                 ends = [("peers", o) for o in (*others, "gate")] + [("sql", o) for o in others]

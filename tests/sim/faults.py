@@ -9,7 +9,6 @@ from dataclasses import replace
 
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
-from pgregent.core.wal_high_water import has_lost_wal
 from tests.sim.chaos import Chaos
 from tests.sim.node import Node, Snapshot
 
@@ -288,11 +287,9 @@ def _restore(chaos: Chaos, node: Node, snapshot: Snapshot) -> None:
     agents = [n.agent.state for n in others if n.agent is not None]
     if any(s.operations.switchover is not None or s.operations.leaving is not None for s in agents):
         return
-    known = len(agents) == len(others) and all(
-        has_lost_wal(state, durable.incarnation, disk.position)
-        and not any(has_lost_wal(state, n.store.incarnation, n.disk.position) for n in others)
-        for state in agents
-    )
+    marks = [state.wal.high_water.get(durable.incarnation.id, disk.position) for state in agents]
+    known = len(agents) == len(others) and all(disk.position < mark for mark in marks)
+    known = known and not any(map(chaos.has_shrunk, others))
     told = (r.proved.get(durable.incarnation.id) for r in chaos.cluster.dcs.members.values())
     shown = any(proved is not None and disk.position < proved for proved in told)
     same = durable.incarnation == node.store.incarnation and durable.stage is Stage.NONE

@@ -12,9 +12,17 @@ from pgregent.core.timelines import is_accepted_loss
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import SITE_UNPROTECTED
 from pgregent.core.types.record import early_round
-from pgregent.core.types.register import ANALYZING, FINISHED, Incarnation, Register, Upgrade
+from pgregent.core.types.register import (
+    ANALYZING,
+    FINISHED,
+    Incarnation,
+    Position,
+    Register,
+    Upgrade,
+)
 from tests.sim.fake_postgres import Server
 from tests.sim.fake_wal import CATCH_UP, Wal, holds
+from tests.sim.ledger import Ledger
 from tests.sim.settled_set import is_settled_set
 
 if TYPE_CHECKING:
@@ -58,6 +66,9 @@ class Checker:
         """The newest acknowledged records whose loss the operator accepted."""
         self.late_acks = 0
         self.appointed: dict[int, Incarnation] = {}
+        self.ledger = Ledger()
+        self.reached: dict[Incarnation, Position] = {}
+        """The furthest that the WAL of each incarnation has ever been."""
         self.voted: dict[str, int] = {}
         """The last round in which each node voted."""
         self.writers: dict[tuple[str, int], tuple[str, Incarnation]] = {}
@@ -107,6 +118,8 @@ class Checker:
             if new.term in self.appointed:
                 self.broken(f"S7: term {new.term} was assigned twice")
             self.appointed[new.term] = new.primary
+            end = self.nodes[new.primary.name].disk.position
+            self.ledger = self.ledger.with_successor(max(end, self.reached.get(new.primary, end)))
         elif new.released:
             pass
         elif forgotten is None and old and old.term and new.primary != old.primary:
@@ -118,6 +131,7 @@ class Checker:
         elif old is not None and old.electing and old.term < new.term and _may_lack(old):
             self._waived.add(old.term)
             self._forget_lost(self.nodes[new.primary.name])
+        self.ledger = self.ledger.with_register(new)
         rules = "; ".join(f"{r.writer.name}: {r}" for r in new.rules)
         state = "electing" if new.electing else f"primary {new.primary.label}"
         self.world.say(
@@ -185,6 +199,7 @@ class Checker:
         if self._by_hand(node, record) or self._of_another_cluster(node):
             return
         self._sealed(node, "wrote")
+        self._note_end(node)
         who = (node.name, node.store.incarnation)
         # A member that creates a cluster may die before anybody hears of it.
         first = self.writers.setdefault((node.disk.system_id, record.timeline), who)
@@ -263,9 +278,14 @@ class Checker:
 
     def received(self, node: "Node") -> None:
         """WAL was flushed on a standby: not on one that has voted, until its seal is lifted."""
+        self._note_end(node)
         receiver = node.server.receiver if node.server is not None else None
         if receiver is None or receiver.label != CATCH_UP:
             self._sealed(node, "received")
+
+    def _note_end(self, node: "Node") -> None:
+        member, end = node.store.incarnation, node.disk.position
+        self.reached[member] = max(end, self.reached.get(member, end))
 
     def _sealed(self, node: "Node", did: str) -> None:
         state = node.agent.state if node.agent is not None else None

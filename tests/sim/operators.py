@@ -71,7 +71,11 @@ def _hear_settings(node: Node) -> None:
 
 @fault("leave")
 def leave(chaos: Chaos) -> bool:
-    node = chaos.node()
+    return leave_and_return(chaos, chaos.node())
+
+
+def leave_and_return(chaos: Chaos, node: Node) -> bool:
+    """Shut the member down, and start it again later."""
     struck = node.leave()
     chaos.world.call(chaos.random.uniform(0.5, 12.0), None, _return, chaos, node, 80)
     return struck

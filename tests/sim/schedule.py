@@ -9,12 +9,22 @@ from typing import Any
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import Pgregent
 from pgregent.config.timers import timing_settings
-from pgregent.core.types.settings import CrossSite
-from tests.sim import faults, operators, sickness, sites, standby_cluster, upgrades
+from tests.sim import (
+    faults,
+    operators,
+    restores,
+    sickness,
+    sites,
+    standby_cluster,
+    successors,
+    upgrades,
+    without_dcs,
+)
 from tests.sim.chaos import Chaos
 from tests.sim.cluster import Cluster
 from tests.sim.faults import AMBIENT, COUNTED
 from tests.sim.node import Node
+from tests.sim.outages import OutageWatch
 from tests.sim.phases import phases_of
 from tests.sim.snapshot import restore
 from tests.sim.tape import Strike, Tape
@@ -26,7 +36,16 @@ that is cut off, a clone, a retry, a stuck standby, the grace of one that does n
 CALM_PACE = 2.0
 """The factor for the clients' pauses while no fault is injected."""
 
-_OF_ONE_THEME = {**standby_cluster.FAULTS, **sites.FAULTS, **upgrades.FAULTS, **sickness.FAULTS}
+_OF_ONE_THEME = {
+    **standby_cluster.FAULTS,
+    **sites.FAULTS,
+    **upgrades.FAULTS,
+    **sickness.FAULTS,
+    **successors.FAULTS,
+    **restores.FAULTS,
+    **without_dcs.FAULTS,
+}
+_OUTCOMES = {**sickness.OUTCOMES, **sites.OUTCOMES, **without_dcs.OUTCOMES}
 FAULTS: tuple[str, ...] = (*faults.FAULTS, *_OF_ONE_THEME, *COUNTED)
 """The names of all that can strike."""
 
@@ -122,13 +141,32 @@ _IN_SITES = (
     "reinitialize",
     "restart agent",
 )
+SUCCESSORS = "lost successors"
+"""The theme in which a new primary is lost permanently before it opens."""
+RESTORES = "restores"
+"""The theme in which the operator restores backups."""
+WITHOUT_DCS = "restart without the DCS"
+"""The theme in which the DCS stays away, an agent restarts, and writes must go on."""
+_MEANWHILE = (
+    *_CRASHES,
+    *_ALARMS,
+    *_DCS[:4],
+    "cut replication",
+    "isolate node",
+    "slow disk",
+    "leave",
+    "switchover",
+    without_dcs.RESTART,
+)
+"""Two of these accompany lost successors and restores."""
 _TIMERS = ("suspect_after", "lease", "silence_timeout", "isolation_timeout")
 _KILLS = ("kill agent", "kill node", "kill primary's node", "leave")
 _SLOW = ("false alarms", "slow DCS", "hanging disks", SHORT_LEASES)
 """Here a primary that is given up goes on for as long as it can."""
 ONE_FAULT = "one fault"
 """The theme in which there is one, and at most one failover."""
-_SINGLE_THEMES = (ONE_FAULT, ONE_SICKNESS, ONE_SITE_FAULT)
+_LASTING_THEMES = (ONE_SICKNESS, ONE_SITE_FAULT, WITHOUT_DCS)
+_SINGLE_THEMES = (ONE_FAULT, *_LASTING_THEMES)
 ALL_THEMES = (
     *THEMES,
     STANDBY_CLUSTER,
@@ -136,9 +174,18 @@ ALL_THEMES = (
     SICK,
     ONE_SICKNESS,
     *_SITE_THEMES,
+    SUCCESSORS,
+    RESTORES,
+    WITHOUT_DCS,
     ONE_FAULT,
     "anything",
 )
+_RARE_THEMES = {
+    SICK: (*[""] * 58, *_SICK_THEMES),
+    SITES: (*[""] * 27, SITES, *_SITE_THEMES),
+    SUCCESSORS: (*[""] * 42, *[SUCCESSORS] * 3, *[RESTORES] * 2, WITHOUT_DCS),
+}
+"""Choices that may set the theme. A further one leaves the themes of most seeds as they are."""
 RESTART_AGENT = "restart agent"
 """The fault that no failover follows."""
 SINGLE = (
@@ -194,12 +241,9 @@ class Schedule:
             tape.choices["theme"] = STANDBY_CLUSTER
         if "theme" not in tape.choices and tape.choose(UPGRADE, *[False] * 39, True):
             tape.choices["theme"] = UPGRADE
-        if "theme" not in tape.choices and (sick := tape.choose(SICK, *[""] * 58, *_SICK_THEMES)):
-            tape.choices["theme"] = sick
-        if "theme" not in tape.choices and (
-            site := tape.choose(SITES, *[""] * 27, SITES, *_SITE_THEMES)
-        ):
-            tape.choices["theme"] = site
+        for name, options in _RARE_THEMES.items():
+            if "theme" not in tape.choices and (rare := tape.choose(name, *options)):
+                tape.choices["theme"] = rare
         self.theme: str = tape.choose("theme", *THEMES, ONE_FAULT, *["anything"] * 4)
         mixed = self.theme == "anything" and tape.choose("upgrades", *[False] * 14, True)
         self.upgrades: bool = mixed or self.theme == UPGRADE
@@ -207,7 +251,7 @@ class Schedule:
             tape.choices.update(synchronous=False, short_lease=True)
         if self.theme == SHORT_FAULTS:
             tape.choices.update({"synchronous": False, "Patroni's timers": True})
-        if self.theme == ONE_SICKNESS:
+        if self.theme in (ONE_SICKNESS, WITHOUT_DCS):
             tape.choices.update(lease=5.0)
         if self.theme == ONE_SITE_FAULT:
             tape.choices.update(synchronous=True, minimum_k=0, suspect_after=1.0, lease=5.0)
@@ -229,7 +273,7 @@ class Schedule:
             self.pounces, self.pace = self.draws.choice((0.2, 0.5)), 1.0
         if self.theme == SICK:
             self.chaos.longest = 15.0
-        if self.theme in (ONE_SICKNESS, ONE_SITE_FAULT):
+        if self.theme in _LASTING_THEMES:
             self.chaos.shortest = self.chaos.longest = HEAL_LIMIT
         self.seen = 0
 
@@ -249,6 +293,12 @@ class Schedule:
             names = [draws.choice([*sites.OUTCOMES])]
         elif self.theme == SITES:
             names = [sites.LOSE, *draws.sample([*sites.FAULTS], 3), *draws.sample(_IN_SITES, 2)]
+        elif self.theme == SUCCESSORS:
+            names = [*draws.sample([*successors.FAULTS], 2), *draws.sample(_MEANWHILE, 2)]
+        elif self.theme == RESTORES:
+            names = [*restores.FAULTS, *draws.sample(_MEANWHILE, 2)]
+        elif self.theme == WITHOUT_DCS:
+            names = [without_dcs.RESTART]
         elif self.theme == UPGRADE:
             names = [draws.choice(_KILLS), *draws.sample([*faults.FAULTS], 3)]
         else:
@@ -263,7 +313,7 @@ class Schedule:
         leases = (5.0, 2.0, 1.0) if is_long else (2.0, 1.0)
         nodes: int = tape.choose("nodes", 1, 2, 2, 3, 3, 3, 3, 3, 3, 4, 5)
         layout: str = tape.choose("layout", *sites.LAYOUTS) if theme in _SITE_THEMES else ""
-        nodes = len(layout) or nodes
+        nodes = len(layout) or (max(nodes, 3) if theme == SUCCESSORS else nodes)
         waits: bool = tape.choose("synchronous", *[True] * 5, False)
         settings: dict[str, Any] = {
             "synchronous": waits,
@@ -332,9 +382,8 @@ class Schedule:
         if not problem:
             special = {
                 ONE_FAULT: self._one_fault,
-                ONE_SICKNESS: self._one_lasting_fault,
                 SHORT_FAULTS: self._short_faults,
-                ONE_SITE_FAULT: self._one_lasting_fault,
+                **dict.fromkeys(_LASTING_THEMES, self._one_lasting_fault),
             }
             problem = special.get(self.theme, self._many_faults)()
         if not problem:
@@ -390,14 +439,9 @@ class Schedule:
         self._apart("heal", lambda: chaos.heal(core or whole))
         if self.theme == SICK:
             return sickness.settle(chaos, HEAL_LIMIT)
-        problem = cluster.settle(HEAL_LIMIT)
-        if problem and core is not None and not self._suffices(core):
-            # An appointment or a change that was under way needs somebody else too.
-            for node in whole.values():
-                node.expected = True
-            self._apart("heal", lambda: chaos.heal(whole))
-            problem = cluster.settle(HEAL_LIMIT)
-        return problem
+        if self.theme != STANDBY_CLUSTER:
+            OutageWatch(chaos)
+        return cluster.settle(HEAL_LIMIT)
 
     def _one_fault(self) -> str:
         """L2: at most one failover follows."""
@@ -415,13 +459,13 @@ class Schedule:
         return problem
 
     def _one_lasting_fault(self) -> str:
-        """L5 to L10: the cluster reacts as sickness.OUTCOMES or sites.OUTCOMES say."""
+        """L5 to L10, and L13: the cluster reacts as _OUTCOMES says."""
         cluster, chaos = self.cluster, self.chaos
         chaos.on_primary = 1.0 if self.theme == ONE_SICKNESS else chaos.on_primary
         self._trouble(0.0)
         for strike in self.tape.written:
             if cluster.world.struck[strike.fault]:
-                {**sickness.OUTCOMES, **sites.OUTCOMES}[strike.fault](cluster)
+                _OUTCOMES[strike.fault](cluster)
         self._apart("heal", lambda: chaos.heal({n.name: n for n in chaos.nodes()}))
         return cluster.settle(HEAL_LIMIT)
 
@@ -441,23 +485,13 @@ class Schedule:
     def _apart(self, what: str, do: Callable[[], T]) -> T:
         return self.world.apart(f"{self.tape.seed} {what}", do)
 
-    def _suffices(self, core: Mapping[str, Node]) -> bool:
-        """Whether these hold whatever the register says may be only there."""
-        kept = self.chaos.register.kept_member if self.chaos.register is not None else ""
-        enough = len(core.keys() - {kept}) > max(n.settings.minimum_k for n in core.values())
-        # Strict mode rightly blocks commits for ever if the lost members were all that it allows.
-        exclusive = (CrossSite.REMOTE_ONLY, CrossSite.LOCAL_ONLY)
-        if any(n.settings.minimum_k and n.settings.cross_site in exclusive for n in core.values()):
-            return False
-        return enough and self.chaos.can_go_on(core.values())
-
     def _core(self) -> Mapping[str, Node] | None:
         """A few nodes that can go on without the others; None if it takes them all."""
         nodes = self.chaos.nodes()
         self.chaos.random.shuffle(nodes)
         for count in range(1, len(nodes)):
             core = {n.name: n for n in sorted(nodes[:count], key=lambda n: n.name)}
-            if self._suffices(core):
+            if self.chaos.can_go_on(core.values()):
                 return core
         return None
 
@@ -480,6 +514,9 @@ class Schedule:
             if self.upgrades:
                 self._strike(self.draws.choice((upgrades.START, upgrades.START_KEEPING)), 0)
                 self.world.call(self.draws.uniform(0.0, 6.0), None, self._draw)
+            elif self.theme in (SUCCESSORS, RESTORES):
+                self._strike(self.faults[0][0], self.draws.getrandbits(32))
+                self.world.call(self.draws.uniform(0.0, 2.0), None, self._draw)
             else:
                 self._draw()
             self.cluster.dcs.watchers["chaos"] = self._pounce

@@ -9,7 +9,7 @@ from pgregent.core.events import CutOver
 from pgregent.core.operations.restore import cut_over_refusal
 from pgregent.core.reasons import code_of
 from pgregent.core.types.observation import PgState
-from tests.sim.fake_wal import Disk, Wal
+from tests.sim.restores import recovered
 from tests.stories.story import Story
 from tests.stories.test_upgrade import state
 
@@ -24,15 +24,7 @@ def prepare(
     timeline = register.newest_term + 10
     source = node.set_aside.pop() if undo else next(iter(story["n1"].set_aside), story["n1"].disk)
     log = source.log if undo else source.log[:3]
-    node.prepared = Disk(
-        exists=True,
-        system_id=other or source.system_id,
-        log=[*log, Wal(timeline, log[-1].lsn + 100)],
-        histories={timeline: True},
-        control_timeline=timeline,
-        clean=True,
-        standby=False,
-    )
+    node.prepared = recovered(log, timeline, other or source.system_id)
     after = register.restore.id if register.restore else 0
     return CutOver(after, node.prepared.system_id, timeline, is_undo=undo, **more)
 

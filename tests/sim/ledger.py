@@ -1,0 +1,56 @@
+"""The simulator's own record of who may have acknowledged commits, and with whom.
+
+It decides which losses a cluster must survive, so it calls none of the product's rules. Of the
+register it reads only the names and numbers in the sync sets.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from itertools import combinations
+
+from pgregent.core.types.register import Incarnation, Position, Register
+
+
+@dataclass(frozen=True)
+class Permit:
+    """The DCS has allowed `writer` to acknowledge commits that any `k` of `standbys` have."""
+
+    writer: Incarnation
+    k: int
+    standbys: tuple[Incarnation, ...]
+
+    def works_without(self, survivors: Mapping[Incarnation, Position]) -> bool:
+        """Whether a commit can have been acknowledged that none of the survivors has seen."""
+        quorums = combinations(self.standbys, self.k)
+        return any(survivors.keys().isdisjoint({self.writer, *quorum}) for quorum in quorums)
+
+    def allows_loss(self, survivors: Mapping[Incarnation, Position]) -> bool:
+        """Whether replication is asynchronous, and one of its standbys has survived."""
+        return self.k == 0 and not survivors.keys().isdisjoint(self.standbys)
+
+
+@dataclass(frozen=True)
+class Ledger:
+    """`current` has the permits of the newest term. `past` has those of earlier terms, each with a
+    position beyond which nothing was acknowledged, as an election or a handover has proved."""
+
+    current: frozenset[Permit] = frozenset()
+    past: tuple[tuple[Permit, Position], ...] = ()
+
+    def with_successor(self, end: Position) -> "Ledger":
+        """A member whose WAL ends at `end` was found to have every commit that counts."""
+        past = [(permit, min(proved, end)) for permit, proved in self.past]
+        return Ledger(past=(*past, *((permit, end) for permit in self.current)))
+
+    def with_register(self, register: Register) -> "Ledger":
+        """The DCS has stored this register of the newest term."""
+        listed = [Permit(rule.writer, rule.k, rule.members) for rule in register.rules]
+        past = tuple(entry for entry in self.past if entry[0] in listed)
+        ended = {permit for permit, _ in past} - self.current
+        return replace(self, current=frozenset({*listed} - ended | {*listed[-1:]}), past=past)
+
+    def doubts(self, survivors: Mapping[Incarnation, Position]) -> list[Permit]:
+        """The permits under which, for all that members with these ends of WAL can know, a commit
+        was acknowledged that they lack."""
+        unreached = (p for p, end in self.past if all(own < end for own in survivors.values()))
+        return [p for p in (*self.current, *unreached) if p.works_without(survivors)]
