@@ -12,7 +12,7 @@ import asyncio
 import math
 import os
 import socket
-from collections.abc import AsyncGenerator, Coroutine, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from itertools import product
@@ -23,7 +23,7 @@ from psycopg import errors, sql
 from psycopg.rows import DictRow, dict_row
 
 from pgregent.adapters import dns
-from pgregent.adapters.postgres.text_loaders import ADAPTERS
+from pgregent.adapters.postgres.text_loaders import register_loaders
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
 
@@ -94,6 +94,8 @@ _PERMANENT_ERRORS = (
 
 T = TypeVar("T")
 Connection = psycopg.AsyncConnection[DictRow]
+Attempt = Callable[..., Awaitable[Connection]]
+"""Opens a connection, given libpq's parameters by name. Raises psycopg.OperationalError."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,6 +175,7 @@ async def connect(
     application_name: str = APPLICATION_NAME,
     settings: Mapping[str, str] | None = None,
     superuser: bool = False,
+    attempt: Attempt = Connection.connect,
 ) -> Connection:
     """Open a connection within `timeout` seconds. With `superuser`, the role must be one, and its
     statements stay out of the server log. Raises Unavailable."""
@@ -193,7 +196,8 @@ async def connect(
     }
     databases = (dbname,) if dbname else (MAINTENANCE_DATABASE, FALLBACK_DATABASE)
     try:
-        return await with_timeout(_log_in(credentials, databases, parameters), timeout, None)
+        login = _log_in(attempt, credentials, databases, parameters)
+        return await with_timeout(login, timeout, None)
     except psycopg.Error as error:
         raise Unavailable(
             "postgres", f"could not connect to {server}: {error_text(error)}"
@@ -216,7 +220,10 @@ async def session(
 
 
 async def _log_in(
-    credentials: Credentials, databases: Sequence[str], parameters: Mapping[str, Any]
+    attempt: Attempt,
+    credentials: Credentials,
+    databases: Sequence[str],
+    parameters: Mapping[str, Any],
 ) -> Connection:
     """Try each database with each password, and return the first connection that succeeds."""
     parameters = {**parameters, **await _addresses(parameters)}
@@ -225,18 +232,14 @@ async def _log_in(
     failures: list[psycopg.OperationalError] = []
     for database, password in product(databases, passwords):
         try:
-            conn = await psycopg.AsyncConnection[DictRow].connect(
-                dbname=database,
-                password=password,
-                autocommit=True,
-                context=ADAPTERS,
-                prepare_threshold=1,  # Planning costs more than running a status query.
-                row_factory=cast(Any, dict_row),
-                **parameters,
-            )
+            conn = await attempt(dbname=database, password=password, **parameters)
         except psycopg.OperationalError as error:
             failures.append(error)
         else:
+            await conn.set_autocommit(True)
+            register_loaders(conn)
+            conn.row_factory = dict_row
+            conn.prepare_threshold = 1  # Planning costs more than running a status query.
             if "replication" not in parameters:  # Such a connection accepts no SQL.
                 await _disable_transaction_timeout(conn)
             return conn

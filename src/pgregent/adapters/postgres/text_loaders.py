@@ -7,9 +7,8 @@ was created from, and PostgreSQL sends these bytes as they are.
 import json
 from typing import Any
 
-import psycopg
-from psycopg.abc import Buffer
-from psycopg.adapt import AdaptersMap, Loader
+from psycopg.abc import AdaptContext, Buffer
+from psycopg.adapt import Loader
 from psycopg.types.json import set_json_loads
 
 REPLACEMENT = "\ufffd"
@@ -29,7 +28,8 @@ def _load_json(data: str | bytes) -> Any:
     return json.loads(data if isinstance(data, str) else _decode(data))
 
 
-ADAPTERS = AdaptersMap(psycopg.adapters)
-ADAPTERS.register_loader("text", _TextLoader)
-ADAPTERS.register_loader("name", _TextLoader)
-set_json_loads(_load_json, ADAPTERS)
+def register_loaders(conn: AdaptContext) -> None:
+    """Have this connection replace the bytes that are not UTF-8."""
+    for name in ("text", "name"):
+        conn.adapters.register_loader(name, _TextLoader)
+    set_json_loads(_load_json, conn)

@@ -17,8 +17,12 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.asyncio_tasks import Job, now
 from pgregent.adapters.postgres.monitor import catalog_locks
 from pgregent.adapters.postgres.monitor.cpu_limit import CpuLimit, make_server_nicer
-from pgregent.adapters.postgres.monitor.login_probe import probe_login
-from pgregent.adapters.postgres.monitor.probe import cannot_connect_now, fault_in
+from pgregent.adapters.postgres.monitor.login import Login
+from pgregent.adapters.postgres.monitor.probe import (
+    cannot_connect_now,
+    fault_in,
+    read_first_message,
+)
 from pgregent.adapters.postgres.monitor.stopped_server import observe_stopped
 from pgregent.adapters.postgres.monitor.walreceiver import Walreceiver, received_wal_end
 from pgregent.adapters.postgres.postmaster import postmaster_status
@@ -190,13 +194,13 @@ class Observer:
         if self.is_starting():
             return False
         self._login_checked_at = asked_at = now()
+        login = Login()
         try:
-            conn = await self._log_in(timeout)
+            conn = await self._log_in(login, timeout)
         except Unavailable as error:
             if self.is_starting():
                 return False
-            refuses = bool(self._session_error) and error.reason == self._session_error[0]
-            refuses = refuses or self._lock_wait.is_recent or await self._probe_login()
+            refuses = self._lock_wait.is_recent or await self._judge_failure(login)
             if self._login_checked_at != asked_at:
                 return refuses  # A later login check has already updated the state.
             reason = self._session_error[0] if self._session_error else error.reason
@@ -218,35 +222,41 @@ class Observer:
             self._responded_at = max(self._responded_at, asked_at)
         return True
 
-    async def _log_in(self, timeout: float) -> sql.Connection:
-        """Raises Unavailable. A failed login takes several connections, so one probe replaces it
-        for as long as all sessions fail."""
-        if self._session_error and await self._probe_login() and self._session_error:
-            raise Unavailable("postgres", self._session_error[0])
-        server, user = self.config.local, self.config.superuser
-        settings = catalog_locks.SESSION_SETTINGS
-        connect = sql.connect(server, user, timeout=timeout, settings=settings, superuser=True)
+    async def _log_in(self, login: Login, timeout: float) -> sql.Connection:
+        """Raises Unavailable."""
+        connect = sql.connect(
+            self.config.local,
+            self.config.superuser,
+            timeout=timeout,
+            settings=catalog_locks.SESSION_SETTINGS,
+            superuser=True,
+            attempt=login.attempt,
+        )
         if self._has_responded:
             return await connect
-        login = asyncio.create_task(connect)
+        task = asyncio.create_task(connect)
         try:
-            while not (await asyncio.wait({login}, timeout=RESPONSE_TIMEOUT))[0]:
+            while not (await asyncio.wait({task}, timeout=RESPONSE_TIMEOUT))[0]:
                 if self.is_starting():
                     raise Unavailable("postgres", "the server does not accept connections yet")
-            return login.result()
+            return task.result()
         finally:
-            login.cancel()
+            task.cancel()
 
-    async def _probe_login(self) -> bool:
+    async def _judge_failure(self, login: Login) -> bool:
         """Record the error that all new sessions fail with, if any. Return True if the server
-        responds, and is neither starting nor stopping."""
-        server, user = self.config.local, self.config.superuser
+        responds, and is neither starting nor stopping.
+
+        The server's first message shows what libpq does not: whether an error precedes
+        authentication, and the error of a postmaster that cannot fork."""
+        server, user = self.config.local, self.config.superuser.user
         try:
-            reply, late = await probe_login(server, user, timeout=time_limit(RESPONSE_TIMEOUT))
+            reply = await read_first_message(server, user, timeout=time_limit(RESPONSE_TIMEOUT))
         except OSError:
             return False
         since = self._session_error[1] if self._session_error else now()
-        self._session_error = (error, since, late) if (error := fault_in(reply)) else None
+        early = fault_in(reply)
+        self._session_error = (error, since, not early) if (error := early or login.fault) else None
         return not cannot_connect_now(reply)
 
     @contextlib.asynccontextmanager

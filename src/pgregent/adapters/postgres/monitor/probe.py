@@ -1,8 +1,6 @@
 """Checks that a server is alive, without logging in, by reading its first protocol message."""
 
 import asyncio
-from collections.abc import AsyncGenerator
-from contextlib import asynccontextmanager
 
 from pgregent.adapters import dns, round_trips
 from pgregent.adapters.postgres import sql
@@ -12,14 +10,15 @@ DNS_TIMEOUT_S = 3.0
 _PROTOCOL = 3 << 16
 _CANNOT_CONNECT_NOW = b"C57P03\0"
 """The SQLSTATE field of the error "cannot connect now", which is the same in every language."""
-_OF_DATABASE = (b"3D000", b"55000", b"42501")
+OF_DATABASE = ("3D000", "55000", "42501")
 """The database does not exist, accepts no connections, or is not open to this role."""
 _HARMLESS = (
-    b"28",  # the password, the role, or pg_hba.conf
-    *_OF_DATABASE,
-    b"53300",  # too many clients
-    b"55P03",  # lock_timeout
-    b"57",  # starting up, shutting down, cancelled or terminated
+    "08",  # what this client has sent, as during authentication
+    "28",  # the password, the role, or pg_hba.conf
+    *OF_DATABASE,
+    "53300",  # too many clients
+    "55P03",  # lock_timeout
+    "57",  # starting up, shutting down, cancelled or terminated
 )
 """The SQLSTATE codes and classes with which a sound server refuses a session."""
 REPLY_BYTES = 4096
@@ -49,9 +48,9 @@ def cannot_connect_now(reply: bytes) -> bool:
     return reply.startswith(b"E") and _CANNOT_CONNECT_NOW in reply
 
 
-def refuses_database(reply: bytes) -> bool:
-    """True if this message refuses a session only for its database."""
-    return reply.startswith(b"E") and any(b"\0C%b\0" % code in reply for code in _OF_DATABASE)
+def is_fault(sqlstate: str) -> bool:
+    """True if a sound server refuses no session with this code."""
+    return not sqlstate.startswith(_HARMLESS)
 
 
 def fault_in(reply: bytes) -> str:
@@ -61,40 +60,30 @@ def fault_in(reply: bytes) -> str:
     if reply[1:2] != b"\0":
         # No length follows: a postmaster that cannot fork sends bare text, as in protocol 2.
         return reply[1:].decode(errors="replace").strip("\0\n")
-    fields = {field[:1]: field[1:] for field in reply[5:].split(b"\0")}
-    is_harmless = fields.get(b"C", b"").startswith(_HARMLESS)
-    return "" if is_harmless else fields.get(b"M", b"").decode(errors="replace")
+    fields = {field[:1]: field[1:] for field in reply[5:].decode(errors="replace").split("\0")}
+    return fields.get("M", "") if is_fault(fields.get("C", "")) else ""
 
 
 async def read_first_message(server: sql.Server, user: str, *, timeout: float) -> bytes:
     """Send a startup packet and return the reply: an authentication request or an error. Raises
     TimeoutError, ConnectionError if the connection is refused, or another OSError."""
-    async with asyncio.timeout(timeout), start_session(server, user) as (_, _, reply):
-        return reply
+    async with asyncio.timeout(timeout):
+        if server.host.startswith("/"):
+            path = f"{server.host}/.s.PGSQL.{server.port}"
+            reader, writer = await asyncio.open_unix_connection(path)
+        else:
+            reader, writer = await dns.open_connection(server.host, int(server.port))
+        try:
+            writer.write(_startup_packet(user))
+            if not (reply := await reader.read(REPLY_BYTES)):
+                raise ConnectionResetError("the server closed the connection without a response")
+            return reply
+        finally:
+            writer.close()
 
 
-@asynccontextmanager
-async def start_session(
-    server: sql.Server, user: str, *settings: str, database: str = sql.MAINTENANCE_DATABASE
-) -> AsyncGenerator[tuple[asyncio.StreamReader, asyncio.StreamWriter, bytes]]:
-    """Send a startup packet, and yield the connection and its first bytes. `settings` are names and
-    values in turn. Raises OSError."""
-    if server.host.startswith("/"):
-        path = f"{server.host}/.s.PGSQL.{server.port}"
-        reader, writer = await asyncio.open_unix_connection(path)
-    else:
-        reader, writer = await dns.open_connection(server.host, int(server.port))
-    try:
-        writer.write(_startup_packet(user, *settings, database=database))
-        if not (reply := await reader.read(REPLY_BYTES)):
-            raise ConnectionResetError("the server closed the connection without a response")
-        yield reader, writer, reply
-    finally:
-        writer.close()
-
-
-def _startup_packet(user: str, *settings: str, database: str = sql.MAINTENANCE_DATABASE) -> bytes:
-    texts = ("user", user, "database", database, *settings, "application_name")
+def _startup_packet(user: str) -> bytes:
+    texts = ("user", user, "database", sql.MAINTENANCE_DATABASE, "application_name")
     fields = b"".join(text.encode() + b"\0" for text in texts)
     body = _PROTOCOL.to_bytes(4, "big") + fields + b"pgregent probe\0\0"
     return (len(body) + 4).to_bytes(4, "big") + body
