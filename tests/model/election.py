@@ -33,7 +33,8 @@ class Election(Nodes):
         if s.slot:
             yield "the CAS without a reply lands", cas(s, s.slot)
         parts = (self.sees, self.votes, self.streams, self.promotes, self.reigns, self.starts,
-                 self.writes, self.admits_readers, self.fails, self.made_anew)  # fmt: skip
+                 self.writes, self.admits_readers, self.fails, self.made_anew,
+                 self.resignations)  # fmt: skip
         for i, n in enumerate(s.nodes):
             for part in parts:
                 for label, after in part(s, i, n):
@@ -91,7 +92,7 @@ class Election(Nodes):
             if w.incarnation % 10 in self.ineligible:
                 continue
             voters = [v for v in votes if self.covers(w, v)]
-            if not all(self.satisfied(rule, voters) for rule in r.rules):
+            if (end := self.proved_end(r, w, voters)) is None:
                 continue
             others = tuple(v.incarnation for v in votes if v is not w) or tuple(
                 n.incarnation for n in s.nodes if n.incarnation % 10 != w.incarnation % 10
@@ -101,7 +102,42 @@ class Election(Nodes):
                 rules = rules[-1:]
             new = Register(r.term + 1, w.incarnation, rules, False)
             label = f"{name(w.incarnation)} is elected, members {'+'.join(map(name, others))}"
+            yield from self.begins_term(label, s, new, end)
+
+    def proved_end(self, r: Register, w: Vote, voters: list[Vote]) -> tuple[int, int] | None:
+        """The lowest position at which the voters show all acknowledged commits to end."""
+        if not self.have_all(r, voters):
+            return None
+        if self.bug is Bug.END_IS_THE_LOWEST_VOTE:
+            return min(v[1:] for v in voters)
+        enough = (v for v in voters if self.have_all(r, [o for o in voters if self.covers(v, o)]))
+        return min(v[1:] for v in (w, *enough))
+
+    def have_all(self, r: Register, voters: list[Vote]) -> bool:
+        """Any voter that has reached the recorded end satisfies the retired sync sets."""
+        reached = r.end is not None and any(v[1:] >= r.end for v in voters)
+        return all(self.satisfied(rule, voters) for rule in r.rules[r.retired * reached :])
+
+    def begins_term(
+        self, label: str, s: State, new: Register, end: tuple[int, int]
+    ) -> Iterator[Step]:
+        """Record `end` with the new term. A member of an older release records none."""
+        if self.older_members or new.term == self.terms:
             yield from self.both(label, s, new, cas(s, new))
+        if new.term < self.terms:
+            retired = len(new.rules) - (self.bug is not Bug.WINNERS_SET_RETIRED)
+            new = new._replace(retired=retired, end=end)
+            yield from self.both(f"{label}, commits end at {end}", s, new, cas(s, new))
+
+    def resignations(self, s: State, i: int, n: Node) -> Iterator[Step]:
+        """A winner that was never promoted loses its WAL. It becomes a new incarnation, retires
+        its own sync sets, and begins an election."""
+        r = s.register
+        unused = timeline(n.log) < r.term or self.bug is Bug.RESIGNS_AFTER_ITS_PROMOTION
+        if self.resigns and r.end and unused and n.role == STANDBY and n.incarnation == r.primary:
+            new = r._replace(electing=True, retired=len(r.rules))
+            lost = put(s, i, incarnation=n.incarnation + 10, log=n.log[:1], vote=None, source=-1)
+            yield from self.both("resigns", lost, new, cas(lost, new))
 
     def covers(self, w: Vote, v: Vote) -> bool:
         if self.bug is Bug.TERM_BLIND:
@@ -135,4 +171,4 @@ class Election(Nodes):
                 rules = (*r.rules, Rule(w.incarnation, 1, others))
                 new = Register(r.term + 1, w.incarnation, rules, False)
                 label = f"{name(old.incarnation)} switches over to {name(w.incarnation)}"
-                yield from self.both(label, s, new, cas(s, new))
+                yield from self.begins_term(label, s, new, (timeline(old.log), len(old.log)))

@@ -12,6 +12,7 @@ from election_state import (
     State,
     acknowledge,
     cas,
+    last_set_only,
     name,
     put,
     start,
@@ -43,6 +44,9 @@ class Bug(Enum):
     EARLY_SEAL_LIFTED_WITHOUT_A_WRITE = auto()
     ADMITS_WITHOUT_A_COPY = auto()
     ADMITS_AFTER_AN_UNFINISHED_TERM = auto()
+    END_IS_THE_LOWEST_VOTE = auto()
+    WINNERS_SET_RETIRED = auto()
+    RESIGNS_AFTER_ITS_PROMOTION = auto()
     START_WITHOUT_CAS = auto()  # none for S1 to S5: the tests say so
 
 
@@ -65,6 +69,8 @@ class Nodes:
         handovers: bool = False,
         early_votes: bool = False,
         admits: bool = False,
+        older_members: bool = False,
+        resigns: bool = False,
         ineligible: tuple[int, ...] = (),
     ) -> None:
         self.bug = bug
@@ -73,6 +79,8 @@ class Nodes:
         self.handovers = handovers
         self.early_votes = early_votes
         self.admits = admits
+        self.older_members = older_members
+        self.resigns = resigns
         self.ineligible = ineligible
         self.initial = start(writes, recreations, changes)
 
@@ -150,7 +158,7 @@ class Nodes:
             yield from self.both("cancels an election", s, new, landed)
         through = not n.barrier or self.bug is Bug.NO_BARRIER
         if len(r.rules) > 1 and n.names == r.rules[-1] and through:
-            new = r._replace(rules=r.rules[-1:])
+            new = last_set_only(r)
             yield from self.both("drops the older sync sets", s, new, cas(s, new, i))
         streaming = tuple(m.incarnation for m in s.nodes if m.source == i)
         rule = Rule(n.incarnation, 1, streaming)

@@ -36,6 +36,8 @@ class Register(NamedTuple):
     primary: int
     rules: tuple[Rule, ...]
     electing: bool
+    retired: int = 0  # no more commits are acknowledged under this many of the first sync sets
+    end: tuple[int, int] | None = None  # the timeline and LSN at which their commits end
 
 
 class Vote(NamedTuple):
@@ -112,12 +114,16 @@ def cas(s: State, new: Register, author: int = -1, **changes: Any) -> State:
     return s._replace(register=new, slot=None, nodes=tuple(nodes))
 
 
+def last_set_only(r: Register) -> Register:
+    return r._replace(rules=r.rules[-1:], retired=0, end=None)
+
+
 def _outdated(n: Node, electing: bool) -> Node:
     """Keep only the parts of an old register that still matter, and votes only during an
     election."""
     vote = n.vote if electing else None
     if n.current:
-        old = SEALED if n.seen.electing else n.seen._replace(rules=n.seen.rules[-1:])
+        old = SEALED if n.seen.electing else last_set_only(n.seen)
         return n._replace(current=False, seen=old, vote=vote)
     return n if n.vote == vote else n._replace(vote=vote)
 

@@ -6,7 +6,7 @@ import pytest
 from bfs import search
 from election import Election
 from election_nodes import Bug
-from election_state import broken
+from election_state import State, broken
 
 pytestmark = pytest.mark.slow
 
@@ -21,6 +21,7 @@ BOUNDS: list[dict[str, Any]] = [
     {"early_votes": True, "terms": 2, "lost_replies": True, "changes": 1},
     {"early_votes": True, "writes": 0},
     {"admits": True},
+    {"resigns": True, "older_members": True},
 ]
 WIDER: list[dict[str, Any]] = [
     {"lost_replies": True},
@@ -31,6 +32,8 @@ WIDER: list[dict[str, Any]] = [
     {"recreations": 1, "changes": 1, "writes": 0},
     {"handovers": True, "ineligible": (1,)},
     {"early_votes": True, "admits": True},
+    {"resigns": True, "handovers": True, "admits": True},
+    {"resigns": True, "terms": 4, "writes": 0},
 ]
 
 BUGS: dict[Bug, dict[str, Any]] = {
@@ -52,6 +55,9 @@ BUGS: dict[Bug, dict[str, Any]] = {
     Bug.EARLY_SEAL_LIFTED_WITHOUT_A_WRITE: {"early_votes": True, "terms": 2},
     Bug.ADMITS_WITHOUT_A_COPY: {"admits": True},
     Bug.ADMITS_AFTER_AN_UNFINISHED_TERM: {"admits": True, "terms": 4},
+    Bug.END_IS_THE_LOWEST_VOTE: {},
+    Bug.WINNERS_SET_RETIRED: {},
+    Bug.RESIGNS_AFTER_ITS_PROMOTION: {"resigns": True},
 }
 DEEP = {Bug.ADMITS_AFTER_AN_UNFINISHED_TERM}
 """Found only after about 280,000 states."""
@@ -89,6 +95,17 @@ def test_a_start_without_a_cas_of_its_own_loses_nothing_here() -> None:
     print(result)
     assert result.complete, result
     assert result.broken is None, result
+
+
+def test_the_third_member_alone_can_succeed_a_winner_that_never_opened() -> None:
+    model = Election()
+
+    def elects_alone(s: State) -> str | None:
+        voters = [n.incarnation for n in s.nodes if n.vote]
+        never_opened = [rule.writer for rule in s.register.rules] == [0, 1]
+        return "c wins" if never_opened and voters == [2] and any(model.appoints(s)) else None
+
+    assert search([model.initial], model.actions, elects_alone).broken
 
 
 def test_every_bug_is_tested() -> None:
