@@ -63,9 +63,49 @@ NETWORK = "tests/stories/test_network_faults.py::"
 EARLY_VOTES = "tests/stories/test_early_votes.py::"
 SETTINGS = "tests/stories/test_settings.py::"
 BARRIER = "tests/conformance/test_postgres_sql.py::test_barrier[pg18]"
+LOST_WINNER = "tests/stories/test_lost_winner.py::"
 ADMISSION = "tests/stories/test_admission.py::"
 
 MUTANTS: tuple[Mutant, ...] = (
+    # The recorded end of acknowledged WAL
+    Mutant(
+        name="acknowledged WAL ends at the lowest vote",
+        file="core/failover/quorum.py",
+        old="min(enough, default=max(ends.values()))",
+        new="min(ends.values())",
+        why="A member that lacks commits succeeds the winner.",
+        caught_by=LOST_WINNER
+        + "test_a_member_that_lacks_commits_does_not_succeed_the_winner[kill]",
+        says="S1: ",
+    ),
+    Mutant(
+        name="acknowledged WAL ends before the handover",
+        file="core/operations/handover.py",
+        old="Position(register.term, end)",
+        new="Position(register.term, 0)",
+        why="A member that lacks commits succeeds the candidate.",
+        caught_by=LOST_WINNER
+        + "test_a_member_that_lacks_commits_does_not_succeed_the_winner[leave]",
+        says="S1: ",
+    ),
+    Mutant(
+        name="a winner resigns after it has served",
+        file="core/requests.py",
+        old="may_have_served = state.register.term if state.register else None",
+        new="may_have_served = 0",
+        why="The commits that the winner acknowledged alone are lost.",
+        caught_by=LOST_WINNER + "test_a_winner_that_has_served_alone_does_not_resign[False]",
+        says="S1: ",
+    ),
+    Mutant(
+        name="a new agent resigns for its predecessor",
+        file="core/cluster_view.py",
+        old="may_have_served = register.term",
+        new="may_have_served = 0",
+        why="The commits that the winner acknowledged alone are lost.",
+        caught_by=LOST_WINNER + "test_a_winner_that_has_served_alone_does_not_resign[True]",
+        says="S1: ",
+    ),
     # Synchronous standby sets and their changes
     Mutant(
         name="sync set applied before the CAS",
@@ -102,7 +142,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="older sync sets dropped at the election",
         file="core/failover/election.py",
-        old="rules=with_sync_set(register, make_sync_set(state, winner, followers)),",
+        old="rules=with_sync_set(retired, make_sync_set(state, winner, followers)),",
         new="rules=(make_sync_set(state, winner, followers),),",
         why="A member without the old term's commits can win an election before the barrier.",
         caught_by=SYNC_SETS + "test_the_elected_member_dies_and_only_a_lagging_standby_is_left",
@@ -111,7 +151,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="older sync sets dropped at the switchover",
         file="core/operations/handover.py",
-        old="rules=with_sync_set(register, make_sync_set(state, target, others)),",
+        old="rules=with_sync_set(retired, make_sync_set(state, target, others)),",
         new="rules=(make_sync_set(state, target, others),),",
         why="After a switchover, a member without the old term's commits can win an election.",
         caught_by=SYNC_SETS

@@ -31,6 +31,8 @@ def _slow_promotion(story: Story) -> tuple[str, Server]:
 def test_a_server_that_may_still_promote_is_stopped_before_it_votes(agent_dies: bool) -> None:
     story = Story()
     winner, server = _slow_promotion(story)
+    (other,) = {"n2", "n3"} - {winner}
+    story[other].freeze()  # Otherwise it would take over without the winner's vote.
     if agent_dies:
         story[winner].kill_agent()
         story[winner].start_agent()
@@ -45,6 +47,7 @@ def test_a_server_that_may_still_promote_is_stopped_before_it_votes(agent_dies: 
 
     story.until(f"{winner} votes", voted, 8.0)
     assert not server.alive, f"{winner} voted, and its server is about to promote"
+    story[other].thaw()
     story["n1"].start_agent()
     story.well(60)
 

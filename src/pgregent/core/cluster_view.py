@@ -1,6 +1,6 @@
 """Updates the state from the DCS and from peers: the register, lease grants, DCS data loss.
 
-Changes: dcs, durable, heartbeats, peers, role, served_at, server.
+Changes: dcs, durable, heartbeats, peers, process, role, served_at, server.
 """
 
 from dataclasses import replace
@@ -99,6 +99,8 @@ def handle_register_read(
             if register != newest:
                 # This copy came from a member of an older release, and lacks the newer fields.
                 state.durable = replace(state.durable, register=register)
+            if state.process.may_have_served is None:
+                state.process.may_have_served = register.term
             state.dcs.read_at = max(state.dcs.read_at, asked_at)
             if not register.electing:
                 state.dcs.confirmed_at = max(state.dcs.confirmed_at, asked_at)

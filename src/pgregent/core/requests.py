@@ -64,6 +64,7 @@ def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> b
         # From here on the names may be empty, whatever becomes of the effect: only a CHECKPOINT
         # after the next reload makes the sync flag certain again.
         state.process.names_were_empty |= not synchronous_standby_names(effect.sync_set)
+        state.process.may_have_served = state.register.term if state.register else None
     if isinstance(effect, ApplySyncSet):
         # Nothing is known of the sync set in force until it is done, also if it fails.
         state.server.applied = state.server.confirmed = state.server.barrier = None

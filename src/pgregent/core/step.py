@@ -77,6 +77,7 @@ from pgregent.core.events import (
     UpgradeEnded,
 )
 from pgregent.core.failover.damping import note_failovers, reset_damping
+from pgregent.core.failover.resignation import plan_resignation
 from pgregent.core.heartbeat import is_beat_due, publish
 from pgregent.core.isolation import note_contact
 from pgregent.core.lease import set_deadline
@@ -189,6 +190,8 @@ def _decide(state: State) -> None:
         plan_failback(state, state.role, register)
     else:
         plan_standby(state, state.role, register)
+    if register is not None:
+        plan_resignation(state, register)
     plan_accepted_loss(state)
     plan_removal(state)
     review_script(state)

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from pgregent.core.failover.damping import earliest_replacement
+from pgregent.core.failover.quorum import unsatisfied
 from pgregent.core.reasons import Reason
 from pgregent.core.requests import probe
 from pgregent.core.short_lease import promised_suspension
@@ -82,7 +83,8 @@ def required_sync_sets(
     asynchronous primaries that have certainly stopped. Also why these still count, if they do."""
     if state.votes_early:
         return register, None  # No lease ends while the DCS shows no election.
-    lost = tuple(r for r in register.rules if r.lease and r.writer not in cast)
+    lacking = unsatisfied(register, {m: vote.position for m, vote in cast.items() if vote.eligible})
+    lost = tuple(r for r in lacking if r.lease and r.writer not in cast)
     began = max((_voted_at(state, sync_set, cast) for sync_set in lost), default=float("inf"))
     if _is_writer(state, lost):
         return register, Reason(

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from pgregent.core.failover.damping import was_only_silent
-from pgregent.core.failover.quorum import satisfies_all
+from pgregent.core.failover.quorum import retire_sync_sets, satisfies_all
 from pgregent.core.health import why_unfit
 from pgregent.core.scripts import pre_promote_failure
 from pgregent.core.state import State
@@ -88,10 +88,13 @@ def _member_with_all_commits(
         timeline = vote.position.timeline
         if timeline not in elected and timeline >= forgotten:
             continue
-        behind = {m: v.position for m, v in cast.items() if v.position <= vote.position}
-        if satisfies_all(register, behind):
+        if satisfies_all(register, _not_ahead_of(vote, cast)):
             return winner
     return None
+
+
+def _not_ahead_of(vote: Vote, cast: Mapping[Incarnation, Vote]) -> dict[Incarnation, Position]:
+    return {m: v.position for m, v in cast.items() if v.position <= vote.position}
 
 
 def with_election(register: Register, why: str) -> Register:
@@ -124,7 +127,8 @@ def with_winner(
         and v.position.lsn <= vote.position.lsn
         and _may_count(state, m)
     )
-    lossy = any(s.asynchronous and s.writer not in cast for s in register.rules)
+    retired, end = retire_sync_sets(register, _not_ahead_of(vote, cast))
+    lossy = any(s.asynchronous and not s.retired and s.writer not in cast for s in retired.rules)
     start, silent = vote.position, was_only_silent(state, register)
     # The history keeps the cause of the election with its result.
     both = why if why == register.why else f"{register.why}; {why}"
@@ -135,9 +139,9 @@ def with_winner(
         seq=register.seq + 1,
         term=term,
         primary=winner,
-        rules=with_sync_set(register, make_sync_set(state, winner, followers)),
+        rules=with_sync_set(retired, make_sync_set(state, winner, followers)),
         electing=False,
-        terms=(*register.terms, entry)[-MAX_TERMS:],
+        terms=(*register.terms, replace(entry, acknowledged_end=end))[-MAX_TERMS:],
         why=why,
     )
 

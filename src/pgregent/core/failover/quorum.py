@@ -1,7 +1,14 @@
-"""Which members can prove that they have every acknowledged commit, and so can elect a primary."""
+"""Which members can prove that they have every acknowledged commit, and so can elect a primary.
+
+There are two proofs for the commits of a sync set. The first is to count: its writer has them all,
+and so has one of any n - k + 1 of its standbys. The second is a position. An election or a handover
+has shown where these commits end, and has recorded that with the new term. Any member whose WAL
+reaches that position has them all, so it can succeed a winner that never opened. The winner's own
+sync set still needs the count. tests/model/election.py checks both proofs.
+"""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pgregent.core.reasons import Reason
 from pgregent.core.types.record import Record
@@ -25,8 +32,39 @@ def wal_ends(records: Iterable[Record]) -> dict[Incarnation, Position | None]:
 
 def unsatisfied(register: Register, ends: WalEnds) -> tuple[SyncSet, ...]:
     """The sync sets under which a commit may have been acknowledged that these members lack."""
-    holders = frozenset(ends)
-    return tuple(r for r in register.rules if not r.satisfied_by(holders))
+    holders, proved = frozenset(ends), register.acknowledged_end
+    lacking = [r for r in register.rules if not r.satisfied_by(holders)]
+    if proved is not None and any(_reaches(end, proved) for end in ends.values()):
+        lacking = [r for r in lacking if not _is_retired(register, r)]
+    return tuple(lacking)
+
+
+def _reaches(end: Position | None, proved: Position) -> bool:
+    # A standby can report a new timeline before it has the WAL up to the fork.
+    return end is not None and end.timeline >= proved.timeline and end.lsn >= proved.lsn
+
+
+def _is_retired(register: Register, sync_set: SyncSet) -> bool:
+    """A primary that was elected again and has changed its sync set since may be using a retired
+    set of its own as the `transitional_set`: older releases do not clear the mark then."""
+    own = [r for r in register.rules if r.writer == register.primary]
+    in_transition = sum(not r.retired for r in own) > 1 and any(r.k > 1 for r in own)
+    return sync_set.retired and not (in_transition and sync_set.writer == register.primary)
+
+
+def retire_sync_sets(
+    register: Register, ends: Mapping[Incarnation, Position]
+) -> tuple[Register, Position]:
+    """Retire the sync sets that these sealed members satisfy. Also returns the lowest position at
+    which they show the commits to end; if commits may be missing, that is the highest."""
+    lacking = unsatisfied(register, ends)
+    rules = tuple(replace(r, retired=r not in lacking) for r in register.rules)
+    enough = (
+        end
+        for end in ends.values()
+        if satisfies_all(register, {m: other for m, other in ends.items() if other <= end})
+    )
+    return replace(register, rules=rules), min(enough, default=max(ends.values()))
 
 
 def satisfies_all(register: Register, ends: WalEnds) -> bool:

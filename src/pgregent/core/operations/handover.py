@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from pgregent.core.effects import Checkpoint, Stop
 from pgregent.core.events import Switchover
+from pgregent.core.failover.quorum import retire_sync_sets
 from pgregent.core.failover.replay_lag import is_behind
 from pgregent.core.failover.slot_preference import missing_slots
 from pgregent.core.heartbeat import record_of, serving
@@ -23,7 +24,7 @@ from pgregent.core.timelines import MAX_TERMS
 from pgregent.core.timing import SETTLE_TIME, STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
-from pgregent.core.types.register import Incarnation, Register, Term
+from pgregent.core.types.register import Incarnation, Position, Register, Term
 from pgregent.core.types.settings import site_key
 
 SHUTDOWN_RECORD_SIZE = 1024
@@ -180,13 +181,14 @@ def with_switchover(state: State, register: Register, target: Incarnation, end: 
     others += tuple(m for m in _streaming_reserves(state, register) if m != target)
     # The shutdown checkpoint is the last record; the candidate's promotion will tell its exact end.
     entry = Term(term, target, register.term, end + SHUTDOWN_RECORD_SIZE, why, state.epoch)
-    entry = replace(entry, by_choice=is_chosen, by_failback=is_failback)
+    retired, proved = retire_sync_sets(register, {state.me: Position(register.term, end)})
+    entry = replace(entry, by_choice=is_chosen, by_failback=is_failback, acknowledged_end=proved)
     return replace(
         register,
         seq=register.seq + 1,
         term=term,
         primary=target,
-        rules=with_sync_set(register, make_sync_set(state, target, others)),
+        rules=with_sync_set(retired, make_sync_set(state, target, others)),
         terms=(*register.terms, entry)[-MAX_TERMS:],
         why=why,
     )

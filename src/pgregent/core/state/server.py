@@ -145,6 +145,9 @@ class Process:
     """Whether this agent itself started or promoted the server."""
     has_served: bool = False
     """This agent has seen its server serve as the primary: the machine was not restored since."""
+    may_have_served: int | None = None
+    """The last term in which this member may have acknowledged commits. It begins as the first term
+    that the agent reads from the DCS, since the state directory may be from a snapshot."""
     start_failures: int = 0
     """Starts that failed, or whose server died soon, since it last streamed or served."""
     start_error: str = ""

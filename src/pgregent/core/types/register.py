@@ -72,6 +72,9 @@ class SyncSet(Stored):
     members: tuple[Incarnation, ...]
     strict: bool = False
     lease: float = 0.0
+    retired: bool = field(default=False, compare=False)
+    """Whether no more commits can be acknowledged under this set, and those that were end at the
+    current term's `acknowledged_end`."""
 
     @property
     def asynchronous(self) -> bool:
@@ -137,6 +140,9 @@ class Term(Stored):
     by_choice: bool = False
     """Whether an operator's switchover named the writer, or its site."""
     by_failback: bool = False
+    acknowledged_end: Position | None = None
+    """Where the acknowledged WAL of all earlier terms ends, as the election or the handover has
+    proved. None if the term began in another way, or if an older release recorded it."""
 
 
 PREPARING, UPGRADING, CANCELLED = "preparing", "upgrading", "cancelled"
@@ -248,6 +254,11 @@ class Register(Stored):
     def sync_set(self) -> SyncSet:
         """The sync set that is being applied: the last of `rules`."""
         return self.rules[-1]
+
+    @property
+    def acknowledged_end(self) -> Position | None:
+        """See Term."""
+        return next((t.acknowledged_end for t in reversed(self.terms) if t.term == self.term), None)
 
     @property
     def newest_term(self) -> int:

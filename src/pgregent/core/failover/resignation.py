@@ -1,0 +1,54 @@
+"""A winner that has never served, and can no longer vote, lets the others elect without it.
+
+Only the winner knows that it has acknowledged no commit. It first becomes a new incarnation, which
+can never serve in this term. Then it retires its own sync sets, and begins an election.
+
+Changes: role.
+"""
+
+from dataclasses import replace
+
+from pgregent.core.failover.election import with_election
+from pgregent.core.primary.giving_way import others_could_take_over
+from pgregent.core.requests import renew_incarnation, write_register
+from pgregent.core.retries import START
+from pgregent.core.state import State
+from pgregent.core.types.durable import Stage
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Register
+
+
+def plan_resignation(state: State, register: Register) -> None:
+    if not _has_never_served(state, register) or register.sync_set.retired:
+        return
+    if state.settings.paused or state.operations.accepted_loss is not None or not state.dcs.ok:
+        return
+    winner = register.primary
+    rules = tuple(replace(r, retired=True) if r.writer == winner else r for r in register.rules)
+    resigned = replace(register, rules=rules)
+    if state.is_primary and _cannot_vote(state):
+        is_needed = not others_could_take_over(state, register)
+        if is_needed and others_could_take_over(state, resigned):
+            renew_incarnation(state)
+            state.update_role()
+    if not state.is_primary:
+        why = f"{winner.name} cannot become the primary, and has acknowledged no commit"
+        write_register(state, with_election(resigned, why))
+
+
+def _has_never_served(state: State, register: Register) -> bool:
+    """Whether this member won the register's term, and has not let a commit through in it. Until
+    its agent applies a sync set, synchronous_standby_names matches no standby."""
+    served, winner = state.process.may_have_served, register.primary
+    if served is None or served >= register.term or register.acknowledged_end is None:
+        return False
+    # The memory may be from a snapshot too. Then the standbys know of WAL on the new timeline.
+    reached = state.wal.high_water.get(winner.id)
+    is_unused = reached is None or reached.timeline < register.term
+    return is_unused and (winner.name, winner.base) == (state.me.name, state.me.base)
+
+
+def _cannot_vote(state: State) -> bool:
+    """Whether the data directory is gone or unusable, or PostgreSQL fails to start."""
+    is_gone = state.postgres.state is PgState.ABSENT or state.durable.stage is not Stage.NONE
+    return is_gone or (state.stopped and START in state.retries.failed)

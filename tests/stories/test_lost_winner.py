@@ -1,0 +1,139 @@
+"""The winner of an election or a handover fails before it opens."""
+
+from dataclasses import replace
+
+import pytest
+
+from pgregent.core.failover.quorum import satisfies_all
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
+from tests.sim.fake_postgres import Server
+from tests.sim.node import Node
+from tests.stories.story import Story
+
+
+def commit(story: Story, name: str = "n1") -> None:
+    for _ in range(5):
+        story.acknowledges(name)
+    story.run(0.1)
+
+
+def fail_starts(node: Node) -> None:
+    def run_server(deadline: float | None) -> Server:
+        server = Node.run_server(node, deadline)
+        server.die("a FATAL error during startup")
+        return server
+
+    node.run_server = run_server
+
+
+def await_winner(story: Story) -> str:
+    story.until("a winner", lambda: story.register.term == 2, 40.0)
+    return story.register.primary.name
+
+
+@pytest.mark.parametrize("how", ["kill", "leave"])
+def test_the_third_member_succeeds_a_winner_that_dies(how: str) -> None:
+    story = Story(clients=False)
+    commit(story)
+    getattr(story["n1"], how)()
+    winner = await_winner(story)
+    story[winner].kill()
+    (third,) = {"n2", "n3"} - {winner}
+    story.primary_is(third, 10.0)
+    story.acknowledges(third)
+    story["n1"].start_agent()
+    story[winner].start_agent()
+    story.well()
+
+
+def test_the_third_member_takes_over_after_two_clean_stops() -> None:
+    story = Story()
+    story["n1"].leave()
+    winner = await_winner(story)
+    story[winner].leave()
+    (third,) = {"n2", "n3"} - {winner}
+    story.primary_is(third, 15.0)
+    story.acknowledges(third)
+
+
+@pytest.mark.parametrize("how", ["kill", "leave"])
+def test_a_member_that_lacks_commits_does_not_succeed_the_winner(how: str) -> None:
+    story = Story(clients=False)
+    story.isolate("n3", "sql")
+    commit(story)
+    getattr(story["n1"], how)()
+    assert await_winner(story) == "n2"
+    story["n1"].kill()
+    story["n2"].kill()
+    story.heal()
+    story.run(15.0)
+    assert story.register.term == 2
+    story["n1"].start_agent()
+    story.primary_is("n1", 20.0)
+
+
+def two_members_with_a_winner(*, damaged: bool) -> Story:
+    """n2 is elected without a standby, and has yet to be promoted."""
+    story = Story(2, clients=False)
+    standby = story["n2"].server
+    assert standby is not None
+    standby.blocked = True
+    commit(story)
+    if damaged:
+        story["n2"].damage_wal()
+    story["n1"].kill_server()
+    assert await_winner(story) == "n2"
+    story.run(0.3 * damaged)
+    assert standby.state is PgState.STANDBY
+    return story
+
+
+def test_the_old_primary_succeeds_a_winner_that_crashes_with_damaged_wal() -> None:
+    story = two_members_with_a_winner(damaged=True)
+    story["n2"].kill_server()
+    story.primary_is("n1", 20.0)
+    story.well()
+
+
+def test_the_old_primary_succeeds_a_winner_whose_server_does_not_start() -> None:
+    story = two_members_with_a_winner(damaged=False)
+    fail_starts(story["n2"])
+    story["n2"].kill_server()
+    story.primary_is("n1", 20.0)
+    del story["n2"].run_server
+    story.well(60.0)
+
+
+@pytest.mark.parametrize("agent_restarts", [False, True])
+def test_a_winner_that_has_served_alone_does_not_resign(agent_restarts: bool) -> None:
+    story = Story(2, clients=False)
+    story["n1"].kill()
+    story.primary_is("n2", 5.0)
+    commit(story, "n2")
+    fail_starts(story["n2"])
+    if agent_restarts:
+        story["n2"].kill_agent()
+    story["n2"].kill_server()
+    story["n2"].start_agent()
+    story["n1"].start_agent()
+    story.run(15.0)
+    assert story.register.term == 2
+
+
+def test_the_recorded_end_covers_only_retired_sets_of_its_own_term() -> None:
+    a, b, c, d = (Incarnation(name, name) for name in "abcd")
+    end = Position(1, 100)
+    rules = (SyncSet(a, 1, (b, c, d), retired=True), SyncSet(a, 1, (c,)))
+    term = Term(2, a, 1, 100, acknowledged_end=end)
+    register = Register(5, 1, 2, a, rules, False, "1", (term,))
+    assert satisfies_all(register, {c: end})
+    assert not satisfies_all(register, {c: Position(1, 99)})
+    assert not satisfies_all(register, {c: Position(2, 99)})
+    assert not satisfies_all(register, {d: end})
+
+    by_older_release = replace(register, term=3, terms=(term, Term(3, a, 2, 200)))
+    assert not satisfies_all(by_older_release, {c: end})
+    # While the walsenders reload, b alone can acknowledge a commit: the first set is in use again.
+    in_transition = replace(register, rules=(*rules, SyncSet(a, 2, (b, c, d))))
+    assert not satisfies_all(in_transition, {c: end, d: end})
