@@ -12,12 +12,15 @@ groups:
           summary: "{{ $labels.scope }}: no primary accepts writes, or more than one member claims to be the primary"
           runbook: docs/troubleshooting.md#no-primary
 
+      # The second condition is for agents of older releases.
       - alert: PgregentCommitsWait
-        expr: sum by (scope) (patroni_postgres_streaming) < max by (scope) (pgregent_rule_k)
+        expr: >-
+          max by (scope) (pgregent_commits_blocked) == 1
+          or sum by (scope) (patroni_postgres_streaming) < max by (scope) (pgregent_rule_k)
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.scope }}: commits are blocked: too few synchronous standbys are streaming"
+          summary: "{{ $labels.scope }}: commits are blocked; pgregent why names the cause"
           runbook: docs/troubleshooting.md#commits-hang
 
       - alert: PgregentAgentDown

@@ -67,6 +67,7 @@ def test_redundancy() -> None:
     state = primary()
     state.peers["n2"].record = record(N2, replace(STANDBY, state=PgState.STOPPED, streaming=False))
     state.peers["n3"].record = record(N3, replace(STANDBY, streaming=False))
+    state.server.blocked_since = state.now - 5
     assert kinds(state) == {
         ("postgres_down", "n2"),
         ("not_streaming", "n3"),

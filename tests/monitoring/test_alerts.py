@@ -44,6 +44,7 @@ HEALTHY = {
     **of("pgregent_term", ALWAYS, ALWAYS, ALWAYS),
     **of("pgregent_rule_k", ALWAYS, ALWAYS, ALWAYS),
     **of("pgregent_rule_members", "2+0x400", "2+0x400", "2+0x400"),
+    **of("pgregent_commits_blocked", NEVER, NEVER, NEVER),
     EXPIRY: f"{31 * 86400}+0x400",
     **{k: v for kind in PROBLEMS for k, v in of(f"pgregent_{kind}", *[NEVER] * 3).items()},
 }
@@ -76,6 +77,11 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
         of("patroni_postgres_streaming", NEVER, NEVER, NEVER),
         "5m",
         {"CommitsWait", "StandbyDoesNotStream"},
+    ),
+    "standbys stream, but strict mode may use none": (
+        {**of("pgregent_commits_blocked", *[ALWAYS] * 3), **of("pgregent_rule_k", *[NEVER] * 3)},
+        "2m",
+        {"CommitsWait"},
     ),
     "one standby does not stream": (
         of("patroni_postgres_streaming", NEVER, ALWAYS, NEVER),

@@ -185,9 +185,9 @@ def access_facts(config: AgentConfig, access: Access) -> AccessFacts:
 def _dcs_access(config: AgentConfig) -> tuple[tuple[str, ...], bool]:
     """Return the hosts of a DCS that may be open to anyone, and whether the agent authenticates."""
     if zookeeper := config.zookeeper:
-        return tuple(s.host for s in zookeeper.hosts), bool(zookeeper.set_acls or zookeeper.cert)
+        return config.dcs_hosts, bool(zookeeper.set_acls or zookeeper.cert)
     if etcd := config.etcd3:
-        return tuple(member.host for member in etcd.members), bool(etcd.login or etcd.cert)
+        return config.dcs_hosts, bool(etcd.login or etcd.cert)
     if consul := config.consul:
         return (host_of(consul.connect_string),), bool(consul.token or consul.cert)
     return (), config.kubernetes is not None

@@ -107,6 +107,7 @@ async def serve(
         server.version,
         lambda: server.slots.kept,
         lambda: server.upgrade.step,
+        dcs_hosts=config.dcs_hosts,
     )
     access = build_access(config, agent, key, [host for host, _ in configured_peers.values()])
     port_tls = server_context(config.restapi)

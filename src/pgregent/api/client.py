@@ -40,6 +40,15 @@ class Statuses:
         return max(answers, key=lambda name: _recency(answers[name]), default=None)
 
     @property
+    def judged(self) -> Status:
+        """The best status, with a `verdict` from agents of any release; empty if none answers."""
+        best = self.best or {}
+        own = self.by_node.get(self.primary or "")
+        if own and "verdict" not in own and _condition(best) == "writable":
+            return _with_verdict(best)  # An older primary does not report blocked commits.
+        return best if "verdict" in best or not best else _with_verdict(best)
+
+    @property
     def primary(self) -> str | None:
         """The primary's name, according to the best status."""
         return self.best.get("primary") if self.best else None
@@ -69,11 +78,48 @@ def _members(status: Status | None) -> dict[str, dict[str, Any]]:
     return {member["name"]: member for member in (status or {}).get("members") or ()}
 
 
-def _recency(status: Status) -> tuple[int, int, int, bool]:
+def _recency(status: Status) -> tuple[int, int, int, bool, bool]:
     register: Mapping[str, Any] = status.get("register") or {}
     numbers = (register.get(key) or 0 for key in ("seq", "round", "term"))
     version, round_, term = (n if isinstance(n, int) else 0 for n in numbers)
-    return version, round_, term, bool(status.get("serving"))
+    return version, round_, term, _is_serving(status), _condition(status) == "no_primary"
+
+
+def _condition(status: Status) -> str | None:
+    return status.get("verdict", {}).get("condition")
+
+
+def _is_serving(status: Status) -> bool:
+    """Older releases repeat the primary's last record, however old it is."""
+    state = _members(status).get(status.get("primary") or "", {}).get("state")
+    return bool(status.get("serving")) and ("verdict" in status or state != "not answering")
+
+
+def _with_verdict(status: Status) -> Status:
+    """Return the status with the verdict that follows from the fields of older releases."""
+    states = {name: member.get("state") for name, member in _members(status).items()}
+    register: Status = status.get("register") or {}
+    condition, why, reason = "writable", status.get("why"), ""
+    if leader := status.get("standby_leader"):
+        condition = "standby_cluster"
+        if states.get(leader) not in ("running", "streaming"):
+            condition, why = "no_primary", f"the standby leader {leader} is not running"
+    elif not _is_serving(status):
+        condition = "no_primary"
+        if status.get("serving"):
+            why = f"no primary: {status['primary']} sends no heartbeats"
+        if not (succession := status.get("succession") or "").startswith("if "):
+            reason = succession
+    elif rules := register.get("rules"):
+        # A standby streams on when only its agent is down.
+        able = {name for name, state in states.items() if state in ("streaming", "not answering")}
+        last = rules[-1]
+        count = sum(member["name"] in able for member in last.get("members", ()))
+        if last.get("strict") or count < last.get("k", 0):
+            condition, reason = "commits_blocked", "too few synchronous standbys stream"
+    unknown: Status = {"since": None, "code": "", "needed": [], "remedy": ""}
+    verdict = {"condition": condition, "summary": why, "reason": reason, **unknown}
+    return {**status, "why": why, "serving": _is_serving(status), "verdict": verdict}
 
 
 async def fetch_statuses(

@@ -58,7 +58,9 @@ async def examine(
     probed = [name for name in able if probe and facts[name].access is not None]
     results = await asyncio.gather(*(_fetch(Probes, agents[name], key, tls) for name in probed))
     probes = dict(zip(probed, results, strict=True))
-    return run_checks(Cluster(best, register, statuses.by_node, statuses.problems, facts, probes))
+    return run_checks(
+        Cluster(statuses.judged, register, statuses.by_node, statuses.problems, facts, probes)
+    )
 
 
 async def _fetch(cls: type[T], address: tuple[str, int], key: Key, tls: ssl.SSLContext | None) -> T:

@@ -10,9 +10,11 @@ from pgregent.api.node import Node
 from pgregent.api.patroni_documents import COMPATIBLE_VERSION
 from pgregent.core.failover.damping import is_damped
 from pgregent.core.heartbeat import record_of
+from pgregent.core.reasons import code_of
 from pgregent.core.tolerance import silence_timeout
 from pgregent.core.types import problem_kinds as kinds
 from pgregent.core.types.observation import PgState
+from pgregent.core.verdict import Condition, verdict
 
 STATES = {
     "initializing new cluster": 0,
@@ -140,7 +142,12 @@ def _positions(node: Node) -> Iterator[Metric]:
 
 
 def _cluster(node: Node) -> Iterator[Metric]:
-    unlocked, seen = node.has_no_primary, node.dcs_last_seen
+    found, seen = verdict(node.state, record_of(node.state)), node.dcs_last_seen
+    blocked = found.condition is Condition.COMMITS_BLOCKED
+    yield "pgregent_commits_blocked", "gauge", "1 if the primary's commits are blocked.", blocked
+    # Under Patroni, a primary keeps its lock while it restarts.
+    is_awaited = code_of(found.reason or "") == "waiting_for_primary"
+    unlocked = node.has_no_primary or (found.condition is Condition.NO_PRIMARY and not is_awaited)
     yield "patroni_cluster_unlocked", "gauge", "1 if there is no primary.", unlocked
     yield "patroni_dcs_last_seen", "gauge", "Last DCS contact, in seconds since the epoch.", seen
     help_text = "1 if this primary accepts writes while the DCS is unreachable."

@@ -44,6 +44,8 @@ class Node:
     tags: Mapping[str, object] = field(default_factory=dict[str, object])
     proxy: str = ""
     """Host and port of a connection pooler in front of this member's PostgreSQL."""
+    dcs_hosts: tuple[str, ...] = ()
+    """The hosts of the DCS's voting servers, as far as the configuration names them."""
     drill: bool = False
     """Whether `pgregent drill` may kill and freeze this member."""
     pending_restart: Mapping[str, tuple[str, str]] = field(
@@ -80,6 +82,10 @@ class Node:
     def alive(self) -> bool:
         """True if the agent's main loop is running."""
         return self.clock() - self.state.now <= LOOP_STALE_S
+
+    def to_epoch(self, at: float) -> float | None:
+        """Convert a time on the core's clock to seconds since the epoch; None for "never"."""
+        return round(self.state.epoch - (self.state.now - at), 1) if at > float("-inf") else None
 
     def is_expired(self, name: str) -> bool:
         """True if this peer has sent no heartbeat for more than `ttl`, over the channel or in the

@@ -1,7 +1,6 @@
 """GET /pgregent/status: the cluster as this agent sees it, served from memory."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import asdict
 from typing import Any
 
 from aiohttp import web
@@ -10,6 +9,7 @@ from pgregent import __version__
 from pgregent.api.loss_estimate import estimate_loss
 from pgregent.api.node import Node, format_lsn, is_silent
 from pgregent.api.server import read_routes
+from pgregent.api.verdict import verdict_fields
 from pgregent.core import explain
 from pgregent.core.codec import plain
 from pgregent.core.effects import (
@@ -23,12 +23,10 @@ from pgregent.core.effects import (
     Stop,
 )
 from pgregent.core.errors import Refused
-from pgregent.core.heartbeat import record_of, serving
+from pgregent.core.heartbeat import record_of
 from pgregent.core.reasons import code_of
-from pgregent.core.site_losses import explain_site_losses
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
-from pgregent.core.tolerance import explain_tolerance
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import CANCELLED, Register
@@ -46,8 +44,6 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
     register = state.register
     primary = register.primary.name if register and register.term else None
     primary_record = records.get(register.primary.name) if register else None
-    reports_serving = bool(primary_record and primary_record.serving)
-    is_serving = serving(state) if primary == state.me.name else reports_serving
     end = primary_record.position.lsn if primary_record and primary_record.position else 0
     restart, switchover = node.scheduled_restart, node.scheduled_switchover
     return {
@@ -58,15 +54,9 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "register": plain(register) if register else None,
         "primary": primary,
         "standby_leader": register.primary.name if register and register.follows else None,
-        "serving": is_serving,
         "term": register.term if register else 0,
-        "why": explain.explain_cluster(state, own),
+        **verdict_fields(node, own),
         "state_code": code_of(state.why),
-        "succession": explain.explain_failover(state, own),
-        "tolerance": explain_tolerance(state),
-        "candidates": explain.failover_candidates(state, own, frozenset()),
-        "if_dies": explain.explain_failures(state, own),
-        "sites": {site: asdict(loss) for site, loss in explain_site_losses(state, own).items()},
         "synchronous_cross_site": state.settings.cross_site.value,
         "failback": state.role.failback.why if isinstance(state.role, Primary) else "",
         "forgotten": {

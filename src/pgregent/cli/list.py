@@ -9,7 +9,7 @@ import click
 from pgregent.api.client import Statuses
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table, watch_options
 from pgregent.cli.target import cluster_argument, target_options
-from pgregent.client.members import warnings
+from pgregent.client.members import age_note, verdict_lines, warnings
 from pgregent.client.target import Target, poll_agents
 from pgregent.up.cluster_dir import HOST
 
@@ -70,7 +70,7 @@ def _print(target: Target, statuses: Statuses, form: str, extended: bool) -> Non
         return
     _print_members(target, rows, extended)
     for row in rows:
-        click.echo(f"{row['Member']}: {row['Why']}")
+        click.echo(f"{row['Member']}: {row['Why']}{age_note(statuses, row['Member'])}")
     for name, why in expired_members(statuses).items():
         click.echo(f"{name} is missing: {why}")
     for line in warnings(statuses):
@@ -82,8 +82,8 @@ def _print(target: Target, statuses: Statuses, form: str, extended: bool) -> Non
         click.echo(f"Switchover scheduled at: {switchover.pop('at')}")
         for key, name in switchover.items():
             click.echo(f"{key:>24}: {name}")
-    for sentence in (best.get("why"), best.get("succession")):
-        click.echo(sentence or "", nl=bool(sentence))
+    for line in verdict_lines(statuses):
+        click.echo(line)
 
 
 def _print_members(target: Target, rows: Rows, extended: bool = False) -> None:

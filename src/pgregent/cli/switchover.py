@@ -121,7 +121,8 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
     status: Any = statuses.best or {}
     primary = status.get("primary") or status.get("standby_leader")
     register: dict[str, Any] = status.get("register") or {}
-    if primary is None or register.get("electing"):
+    is_stuck = not status.get("serving") and status.get("verdict", {}).get("remedy")
+    if primary is None or register.get("electing") or is_stuck:
         why = f"{status.get('why')}; {status.get('succession')}"
         raise Unavailable(f"cluster {target.scope}", f"waiting for a primary to be elected: {why}")
     if candidate is None:

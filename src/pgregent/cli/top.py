@@ -16,6 +16,7 @@ from rich.text import Text
 from pgregent.api.client import Event, Statuses, fetch_events
 from pgregent.cli.list import member_rows
 from pgregent.cli.target import target_options
+from pgregent.client.members import is_outage, verdict_lines
 from pgregent.client.target import Target, poll_agents
 
 _EVERY_S = 0.5
@@ -68,11 +69,11 @@ def _head(target: Target, statuses: Statuses) -> Iterator[Text]:
     if best is None:
         yield Text(f"{target.scope}: {target.no_answer_message}", style="bold red")
         return
-    serves = next((m["name"] for m in best.get("members") or () if m.get("serving")), None)
+    serves = None if is_outage(statuses) else statuses.primary
     verdict = f"{serves} accepts writes" if serves else "no member accepts writes"
     yield Text(f"{target.scope}: {verdict}", style="bold green" if serves else "bold red")
-    for sentence in (best.get("why"), best.get("succession")):
-        yield Text(_printable(sentence or ""))
+    for sentence in verdict_lines(statuses):
+        yield Text(_printable(sentence))
 
 
 def _members(target: Target, statuses: Statuses) -> Table:

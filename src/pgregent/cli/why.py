@@ -7,7 +7,7 @@ import click
 from pgregent.api.client import Statuses
 from pgregent.cli.options import format_option, print_json
 from pgregent.cli.target import target_options
-from pgregent.client.members import warnings
+from pgregent.client.members import age_note, is_outage, verdict_lines, warnings
 from pgregent.client.target import Target, poll_agents_or_fail
 
 
@@ -29,7 +29,7 @@ def command(target: Target, form: str) -> None:
 
 
 def _summary(statuses: Statuses) -> dict[str, Any]:
-    best = statuses.best or {}
+    best = statuses.judged
     keys = ("primary", "serving", "term", "why", "succession", "tolerance", "if_dies", "dcs")
     problems, primary = statuses.problems, statuses.by_node.get(statuses.primary or "") or {}
     members = {
@@ -44,6 +44,7 @@ def _summary(statuses: Statuses) -> dict[str, Any]:
     return {
         "v": 1,
         **{key: best.get(key) for key in keys},
+        "verdict": best.get("verdict"),
         "sites": best.get("sites") or {},
         "failback": primary.get("failback") or "",
         "members": members,
@@ -53,21 +54,21 @@ def _summary(statuses: Statuses) -> dict[str, Any]:
 
 def _lines(statuses: Statuses) -> list[str]:
     summary = _summary(statuses)
-    why = summary["why"] or "the agents have not reported a cluster state yet"
-    lines = [
-        why,
-        summary["succession"] or "",
-        *filter(None, (summary["tolerance"], summary["failback"])),
-        "",
-    ]
+    lines = verdict_lines(statuses) or ["the agents have not reported a cluster state yet"]
+    if not is_outage(statuses):
+        lines += filter(None, (summary["tolerance"], summary["failback"]))
+    lines.append("")
     for name, member in summary["members"].items():
         parts = (member["state"], member["why"])
-        code = f" [{member['code']}]" if member["code"] else ""
+        code = f" [{member['code']}]" if member["code"] else age_note(statuses, name)
         lines.append(f"{name}: {': '.join(str(part) for part in parts if part)}{code}")
-    lines += [f"{name}: its agent does not answer" for name in summary["silent"]]
+    shown = {name for name, m in summary["members"].items() if m["state"] == "not answering"}
+    lines += [f"{n}: its agent does not answer" for n in summary["silent"] if n not in shown]
     dcs: dict[str, Any] = summary["dcs"] or {}
     lines.append(f"DCS: {dcs.get('why') or ('reachable' if dcs.get('ok') else 'unknown')}")
     lines += warnings(statuses)
+    if is_outage(statuses):
+        return lines
     if_dies: dict[str, str] = summary["if_dies"] or {}
     lines += ["", *(f"if {name} failed now: {sentence}" for name, sentence in if_dies.items())]
     for site, loss in summary["sites"].items():

@@ -72,3 +72,29 @@ def warnings(statuses: Statuses) -> list[str]:
     """Return one line for each problem that a member reports."""
     found = sorted(statuses.problems.items())
     return [f"warning: {name}: {one['text']}" for name, problems in found for one in problems]
+
+
+def is_outage(statuses: Statuses) -> bool:
+    """True unless the cluster is known to commit, or is a standby cluster with a leader."""
+    return statuses.judged.get("verdict", {}).get("condition") not in (
+        "writable",
+        "standby_cluster",
+    )
+
+
+def verdict_lines(statuses: Statuses) -> list[str]:
+    """Return the cluster's condition, and who would take over or, in an outage, what to do."""
+    if not (status := statuses.judged):
+        return []
+    rest = [status.get("succession")]
+    if is_outage(statuses):
+        rest = [f"{k}: {text}" for k in ("reason", "remedy") if (text := status["verdict"][k])]
+    return [line for line in (status.get("why"), *rest) if line]
+
+
+def age_note(statuses: Statuses, name: str) -> str:
+    """Return what to append to the line about a member whose record is old; else nothing."""
+    member = find_member(statuses.best or {}, name)
+    if member.get("state") != "not answering" or member.get("heard_ms_ago") is None:
+        return ""
+    return f" (last heartbeat {member['heard_ms_ago'] // 1000} s ago)"

@@ -530,6 +530,13 @@ class AgentConfig(Section):
         return self.postgresql.authentication.replication.secret
 
     @property
+    def dcs_hosts(self) -> tuple[str, ...]:
+        """The host of each listed server of etcd or ZooKeeper."""
+        if self.zookeeper is not None:
+            return tuple(server.host for server in self.zookeeper.hosts)
+        return tuple(member.host for member in self.etcd3.members) if self.etcd3 else ()
+
+    @property
     def dcs_path(self) -> str:
         """The path of the cluster's keys in the DCS."""
         return f"{self.namespace}/{self.scope}"

@@ -1,14 +1,16 @@
-"""The texts of `pgregent why`: the cluster's state, and what a failure would do now."""
+"""The forecasts of `pgregent why`: what the failure of a member would do now."""
 
-from pgregent.core.failover.quorum import can_elect, wal_ends
+from pgregent.core.failover.pre_vote import NO_CANDIDATE
+from pgregent.core.failover.quorum import missing_voters, wal_ends
 from pgregent.core.failover.replay_lag import BACKLOG, backlog
 from pgregent.core.state import State
+from pgregent.core.synchronous_standbys import make_sync_set, may_count
 from pgregent.core.timing import NEWS_WITHIN
 from pgregent.core.tolerance import silence_timeout
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import DURABILITY_REDUCED, FAILOVER_LAG
 from pgregent.core.types.record import Record
-from pgregent.core.types.register import Incarnation, Register
+from pgregent.core.types.register import Incarnation, Register, SyncSet
 
 
 def all_records(state: State, own: Record) -> dict[str, Record]:
@@ -28,13 +30,27 @@ def running_members(state: State, own: Record) -> dict[Incarnation, Record]:
 def failover_candidates(state: State, own: Record, without: frozenset[str]) -> list[str]:
     """Who could take over if the primary and `without` died now."""
     register = state.register
-    if register is None or register.term == 0 or not state.dcs.ok or state.settings.paused:
-        return []
-    standbys = {m: r for m, r in running_members(state, own).items() if m != register.primary}
-    alive = {m: r for m, r in standbys.items() if m.name not in without}
-    if not can_elect(register, wal_ends(alive.values())) or _all_lag(state, own, register):
-        return []
-    return sorted(m.name for m, r in alive.items() if r.eligible and r.dcs_ok)
+    return _successors(state, own, register, without)[0] if register and register.term else []
+
+
+def _successors(
+    state: State, own: Record, register: Register, without: frozenset[str]
+) -> tuple[list[str], str]:
+    """The candidates, and the reason in case there are none."""
+    if state.settings.paused:
+        return [], "the cluster is paused"
+    if not state.dcs.ok:
+        return [], "the DCS is unavailable"
+    if _all_lag(state, own, register):
+        return [], "all lag by more than maximum_lag_on_failover"
+    running = running_members(state, own).items()
+    alive = [r for m, r in running if m != register.primary and m.name not in without]
+    if shortfall := missing_voters(register, wal_ends(alive)):
+        return [], shortfall.reason
+    able = sorted(r.incarnation.name for r in alive if r.eligible and r.dcs_ok)
+    return able, "no eligible one reaches the DCS" if any(
+        r.eligible for r in alive
+    ) else NO_CANDIDATE
 
 
 def _all_lag(state: State, own: Record, register: Register) -> bool:
@@ -53,27 +69,12 @@ def explain_failover(state: State, own: Record) -> str:
     if register is None or register.term == 0:
         return _without_primary(register)
     primary = register.primary.name
-    if able := failover_candidates(state, own, frozenset()):
+    able, obstacle = _successors(state, own, register, frozenset())
+    if able:
         why = f"if {primary} failed now, {' or '.join(able)} would take over"
         least = min(backlog(all_records(state, own)[name]) for name in able)
         return f"{why}, after replaying {least >> 20} MB of WAL" if least > BACKLOG else why
-    if state.settings.paused:
-        return f"no standby would take over from {primary}: the cluster is paused"
-    if not state.dcs.ok:
-        return f"no standby could take over from {primary}: the DCS is unavailable"
-    if _all_lag(state, own, register):
-        return (
-            f"no standby would take over from {primary}: all lag by more than "
-            "maximum_lag_on_failover"
-        )
-    sync_set = register.sync_set
-    if sync_set.k == 0 and not sync_set.asynchronous:
-        return f"no standby could take over from {primary}: none is known to have all commits"
-    need = f"{sync_set.electors} of {', '.join(m.name for m in sync_set.members)}"
-    return (
-        f"no standby could take over from {primary}: a failover needs {need} to be "
-        "running, eligible and connected to the DCS"
-    )
+    return f"no standby could take over from {primary}: {obstacle}"
 
 
 def _without_primary(register: Register | None) -> str:
@@ -115,33 +116,38 @@ def explain_failures(state: State, own: Record) -> dict[str, str]:
                 if able
                 else "writes would stop until this member is back: " + explain_failover(state, own)
             )
-        elif register.sync_set.k and any(m.name == name for m in register.sync_set.members):
-            if len(register.sync_set.members) > register.sync_set.k:
-                found[name] = "writes would continue without a pause"
-            elif state.dcs.ok:
-                found[name] = (
-                    "writes would pause briefly, until this member is removed from the "
-                    "synchronous standbys"
-                )
-            else:
-                found[name] = "writes would be blocked until this member or the DCS is back"
         else:
-            found[name] = "writes would continue: no commit waits for this member"
+            found[name] = _without_standby(state, own, register, name)
     return found
 
 
-def explain_cluster(state: State, own: Record) -> str:
-    """One sentence on the cluster as a whole."""
-    register = state.register
-    if register is not None and register.follows:
-        return f"this is a standby cluster, and {register.primary.name} is its leader"
-    if register is None or register.term == 0:
-        return state.why
-    if register.electing:
-        return f"an election is in progress (round {register.round}): {register.why}"
-    record = all_records(state, own).get(register.primary.name)
-    primary, term = register.primary.name, register.term
-    if record is not None and record.serving:
-        return f"{primary} is primary of term {term}; {register.sync_set.effect}"
-    why = record.why if record is not None else "no heartbeat received"
-    return f"{primary} is primary of term {term} but does not accept writes: {why}"
+def _without_standby(state: State, own: Record, register: Register, name: str) -> str:
+    sync_set = register.sync_set
+    if all(m.name != name for m in sync_set.members) or (state.dcs.ok and not sync_set.k):
+        return "writes would continue: no commit waits for this member"
+    if keeps_committing(state, own, sync_set, (name,)):
+        return "writes would continue without a pause"
+    if next_sync_set(state, own, register.primary, (name,)).strict:
+        return "synchronous_mode_strict would block commits until a standby is back"
+    if not state.dcs.ok:
+        return "writes would be blocked until this member or the DCS is back"
+    return "writes would pause briefly, until this member is removed from the synchronous standbys"
+
+
+def keeps_committing(state: State, own: Record, sync_set: SyncSet, lost: tuple[str, ...]) -> bool:
+    """Whether the primary needs no DCS after this loss. An asynchronous one then has a lease only
+    if all its standbys respond."""
+    left = [m for m in running_members(state, own) if m in sync_set.members and m.name not in lost]
+    return len(left) >= (sync_set.k or len(sync_set.members))
+
+
+def next_sync_set(
+    state: State, own: Record, primary: Incarnation, lost: tuple[str, ...]
+) -> SyncSet:
+    left = tuple(
+        member
+        for member, record in running_members(state, own).items()
+        if member != primary and member.name not in lost
+        if may_count(state, record) and not record.nostream
+    )
+    return make_sync_set(state, primary, left)

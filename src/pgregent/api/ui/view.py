@@ -17,16 +17,15 @@ MAX_DOWNTIMES = 20
 
 def view(node: Node, events: Sequence[Event], versions: Mapping[str, str]) -> dict[str, Any]:
     """Return the data for the page, except for its charts. It is constant while nothing happens."""
-    state, register = node.state, node.state.register
+    register = node.state.register
     document = status(node, dict)
     primary = document["primary"]
-    is_serving = any(member["serving"] for member in document["members"])
     return {
         **{key: document[key] for key in ("scope", "name", "primary", "term", "why", "succession")},
-        **{key: document[key] for key in ("dcs", "paused", "switchover")},
+        **{key: document[key] for key in ("dcs", "paused", "switchover", "verdict")},
         "electing": register is not None and register.electing,
         "commits": _commits(node.sync_set),
-        "served_at": None if is_serving else _to_epoch(node, state.served_at),
+        "served_at": document["verdict"]["since"],
         "members": [
             {**_member(node, m, document["if_dies"], primary), "version": versions.get(m["name"])}
             for m in document["members"]
@@ -73,13 +72,7 @@ def _member(
         "waited_for": member["role"] == "quorum_standby",
         "streams_from": primary if member["state"] == "streaming" else None,
         "silent": is_silent,
-        "heard_at": _to_epoch(node, heard_at) if is_silent and heard_at is not None else None,
+        "heard_at": node.to_epoch(heard_at) if is_silent and heard_at is not None else None,
         "if_dies": if_dies.get(name, ""),
         "ui": ui_address(member["api_url"]),
     }
-
-
-def _to_epoch(node: Node, at: float) -> float | None:
-    """Convert a time on the core's clock to seconds since the epoch; None for "never"."""
-    state = node.state
-    return round(state.epoch - (state.now - at), 1) if at > float("-inf") else None

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from pgregent.core.doctor.facts import Cluster, Status
 from pgregent.core.doctor.findings import NOTE, Finding, finding, format_size
+from pgregent.core.verdict import Condition
 
 MAX_LAG = 100_000_000
 """Bytes of WAL by which a standby or a slot may be behind. alerts.yml has the same value."""
@@ -13,21 +14,19 @@ def check_leader(cluster: Cluster) -> Iterator[Finding]:
     status = cluster.status
     if status.get("paused"):
         yield finding("paused", None, "automatic failover is paused")
+    verdict: Status = status["verdict"]
+    is_blocked = verdict["condition"] == Condition.COMMITS_BLOCKED
+    is_missing = verdict["condition"] in (Condition.NO_PRIMARY, Condition.UNKNOWN)
+    if is_blocked or is_missing:
+        text = "; ".join(filter(None, (status["why"], verdict["reason"])))
+        kind = "commits_blocked" if is_blocked else "no_primary"
+        yield finding(kind, cluster.leader, text, remedy=verdict["remedy"])
     if leader := status.get("standby_leader"):
         running = {m["name"] for m in cluster.members if m["state"] in ("running", "streaming")}
-        if leader not in running:
-            yield finding("no_primary", leader, "the leader of this standby cluster is not running")
-        elif running == {leader}:
+        if running == {leader}:
             yield finding("no_candidate", None, f"no other member could take over from {leader}")
-    elif not status.get("serving") or cluster.leader not in _responding(cluster):
-        why = "the primary's agent is silent" if status.get("serving") else status["why"]
-        yield finding("no_primary", cluster.leader, why)
-    elif not _has_candidate(status):
+    elif not (is_missing or _has_candidate(status)):
         yield finding("no_candidate", None, status["succession"])
-
-
-def _responding(cluster: Cluster) -> set[str]:
-    return {m["name"] for m in cluster.members if m["state"] != "not answering"}
 
 
 def _has_candidate(status: Status) -> bool:
@@ -40,12 +39,6 @@ def check_commits(cluster: Cluster) -> Iterator[Finding]:
     if register is None or not register.rules or register.follows or register.electing:
         return
     sync_set, primary = register.sync_set, register.primary.name
-    # A standby streams on when only its agent is down.
-    able = {m["name"] for m in cluster.members if m["state"] in ("streaming", "not answering")}
-    if sync_set.strict:
-        yield finding("commits_blocked", primary, sync_set.effect)
-    elif sum(m.name in able for m in sync_set.members) < sync_set.k:
-        yield finding("commits_blocked", primary, f"{sync_set.effect}, but too few of them stream")
     if not sync_set.asynchronous:
         return
     yield finding("asynchronous", None, "replication is asynchronous: a failover can lose commits")

@@ -4,6 +4,9 @@ from collections.abc import Iterator, Mapping
 
 from pgregent.core.doctor.facts import Cluster, DcsFacts, Status
 from pgregent.core.doctor.findings import NOTE, Finding, finding, format_list
+from pgregent.core.site_losses import describe_dcs_loss, place_hosts
+
+_SPREAD = "run the DCS in three sites, with less than half of its servers in each"
 
 
 def check_sites(cluster: Cluster) -> Iterator[Finding]:
@@ -11,36 +14,29 @@ def check_sites(cluster: Cluster) -> Iterator[Finding]:
     if len(sites) < 2:
         return
     for site, loss in sites.items():
-        if loss["loses_commits"] or loss["stops_writes"]:
-            yield finding("site_critical", None, f"if site {site} failed now: {loss['text']}")
+        remedy = _SPREAD if loss.get("stops_dcs") else ""
+        if loss["loses_commits"] or loss["stops_writes"] or remedy:
+            text = f"if site {site} failed now: {loss['text']}"
+            yield finding("site_critical", None, text, remedy=remedy)
     seen = [facts.dcs for facts in cluster.facts.values() if facts.dcs is not None]
     if seen and (dcs := max(seen, key=lambda one: len(one.servers))).product != "local":
-        yield from _check_dcs(dcs, _sites_by_host(cluster, sites))
+        yield from _check_dcs(cluster, dcs, sites)
 
 
-def _sites_by_host(cluster: Cluster, sites: Mapping[str, Status]) -> dict[str, str]:
-    """The site of each member's host, unless members of two sites have that address."""
-    hosts = {member["name"]: str(member["host"]).lower() for member in cluster.members}
-    pairs = {(hosts[name], site) for site, loss in sites.items() for name in loss["members"]}
-    return {host: site for host, site in pairs if sum(host == other for other, _ in pairs) == 1}
-
-
-def _check_dcs(dcs: DcsFacts, site_at: Mapping[str, str]) -> Iterator[Finding]:
-    """A server's site is known only if it runs on a member's host."""
+def _check_dcs(cluster: Cluster, dcs: DcsFacts, sites: Mapping[str, Status]) -> Iterator[Finding]:
+    """Add what the forecast cannot know: which servers are down, or are not configured."""
     total = max(dcs.ensemble, len(dcs.servers))
-    placed = [site_at.get(server.host.lower()) for server in dcs.servers]
+    members = {site: loss["members"] for site, loss in sites.items()}
+    host_of = {member["name"]: member["host"] for member in cluster.members}
+    placed = place_hosts((server.host for server in dcs.servers), members, host_of)
     for site in sorted(filter(None, set(placed))):
         left = total - sum(
             where == site or bool(server.error)
             for server, where in zip(dcs.servers, placed, strict=True)
         )
-        if 2 * left <= total:
-            text = (
-                f"if site {site} failed now: the DCS would keep {left} of its {total} servers, so "
-                "no failover would be possible, and commits could hang"
-            )
-            remedy = "run the DCS in three sites, with less than half of its servers in each"
-            yield finding("site_critical", None, text, remedy=remedy)
+        if 2 * left <= total and not sites[site].get("stops_dcs"):
+            text = f"if site {site} failed now: {describe_dcs_loss(left, total)}"
+            yield finding("site_critical", None, text, remedy=_SPREAD)
     unplaced = [one.name for one, where in zip(dcs.servers, placed, strict=True) if not where]
     if unplaced:
         text = f"the site of {format_list(unplaced)} is unknown: no member runs on the same host"

@@ -1,14 +1,21 @@
 // The summary at the top: does the cluster accept writes, and would it survive a failure?
 
 import { icon, make } from "./dom.js";
-import { isUp } from "./members.js";
 import { joinNames, sentence } from "./format.js";
 
-export const acceptsWrites = (cluster) => !cluster.electing && cluster.members.some((member) => member.serving);
+// The page may have switched to an agent of an older release, which sends no verdict.
+function verdictOf(cluster) {
+  const serves = !cluster.electing && cluster.members.some((member) => member.serving);
+  return cluster.verdict ?? { condition: serves ? "writable" : "no_primary", summary: cluster.why };
+}
+
+export const acceptsWrites = (cluster) => verdictOf(cluster).condition === "writable";
 
 export function verdict(cluster) {
   const [level, title] = state(cluster);
   const lines = [commits(cluster), sentence(cluster.succession, names(cluster))];
+  const { summary, reason, remedy } = verdictOf(cluster);
+  const paragraph = (text) => text && make("p", {}, ...sentence(text, names(cluster)).split("`").map((part, i) => (i % 2 ? make("code", {}, part) : part)));
   const problems = findProblems(cluster);
   const shown = level === "ok" && problems.length ? "warn" : level;
   return {
@@ -16,8 +23,10 @@ export function verdict(cluster) {
     title,
     contents: [
       make("h1", { id: "verdict-title" }, icon(shown), title),
-      level === "ok" ? null : make("p", {}, sentence(cluster.why, names(cluster))),
-      cluster.served_at && make("p", {}, "No member has accepted writes for ", make("b", { role: "timer", "data-since": cluster.served_at }), "."),
+      acceptsWrites(cluster) ? null : paragraph(summary),
+      cluster.served_at && make("p", {}, "Writes were last known to succeed ", make("b", { role: "timer", "data-since": cluster.served_at }), " ago."),
+      paragraph(reason),
+      paragraph(remedy),
       ...(level === "ok" ? lines.filter(Boolean).map((line) => make("p", {}, line)) : []),
       problems.length ? make("ul", { class: "troubles" }, ...problems.map((t) => make("li", {}, t))) : null,
     ].filter(Boolean),
@@ -27,13 +36,14 @@ export function verdict(cluster) {
 const names = (cluster) => cluster.members.map((member) => member.name);
 
 function state(cluster) {
-  const primary = cluster.members.find((member) => member.primary);
+  const { condition } = verdictOf(cluster);
+  if (condition === "standby_cluster") return ["ok", "Standby cluster"];
+  if (condition === "unknown") return ["bad", `No primary is reachable from ${cluster.name}`];
   if (!cluster.term) return ["warn", "The cluster has no primary yet"];
   if (cluster.electing) return ["bad", "Failover in progress: electing a new primary"];
   if (cluster.switchover) return ["warn", `Switchover from ${cluster.primary} in progress`];
-  if (primary?.serving) return ["ok", `${cluster.primary} accepts writes`];
-  if (!primary || primary.silent) return ["bad", `${cluster.primary} is the primary, but is not responding`];
-  return ["bad", isUp(primary) ? `${cluster.primary} is taking over` : `${cluster.primary} does not accept writes`];
+  if (condition === "writable") return ["ok", `${cluster.primary} accepts writes`];
+  return ["bad", condition === "commits_blocked" ? "Commits are blocked" : "There is no primary"];
 }
 
 function commits({ commits: syncSet, primary }) {
@@ -50,7 +60,7 @@ function findProblems(cluster) {
   const problems = [];
   if (cluster.paused) problems.push("The cluster is paused: there is no automatic failover until you run pgregent resume.");
   if (cluster.dcs.lost) problems.push(`The DCS has lost the cluster's register: ${cluster.dcs.lost}.`);
-  else if (!cluster.dcs.ok) problems.push(`${cluster.name} cannot reach the DCS: ${cluster.dcs.why}. Writes continue, but failover is not possible.`);
+  else if (!cluster.dcs.ok) problems.push(`${cluster.name} cannot reach the DCS: ${cluster.dcs.why}. A failover needs the DCS.`);
   for (const member of cluster.members) {
     for (const text of member.problems ?? []) problems.push(`${member.name}: ${text}.`);
     if (member.primary) continue;
