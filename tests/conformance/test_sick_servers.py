@@ -91,7 +91,7 @@ async def test_a_primary_that_died_with_a_catalog_lock_finds_its_end_of_wal(
     async with asyncio.timeout(LIMIT_S):
         await server.start("", NOBODY, None, True, None)
     seen = await server.observe()
-    assert seen.state is PgState.STARTING and seen.position is not None
+    assert seen.state is PgState.STANDBY and seen.position is not None
 
 
 async def test_a_lock_is_no_failure_for_a_new_agent(members: Members) -> None:

@@ -300,7 +300,10 @@ class Port:
         yield self.world.between(0.005, 0.2)
         reachable = self.world.net.both("peers", node.name, source) and other.agent is not None
         log = other.disk.log
-        if not reachable or other.server is not None or not extends(node.disk.log, log):
+        theirs = other.server
+        is_sealed = theirs is not None and theirs.state is PgState.STANDBY and not theirs.upstream
+        sends = theirs is None or (is_sealed and other.disk.damaged < 0)
+        if not reachable or not sends or not extends(node.disk.log, log):
             raise Unavailable("peer", "its agent has no WAL for this member")
         server = self._running()
         node.disk.log.extend(log[len(node.disk.log) :])

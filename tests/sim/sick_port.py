@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.synchronous_standbys import placeholder_names
-from pgregent.core.types.observation import Fault, PgState, Postgres, Problem
+from pgregent.core.types.observation import Fault, PgState, Postgres, Problem, Stuck
 from pgregent.core.types.problem_kinds import (
     CATALOG_LOCKED,
     CPU_THROTTLED,
@@ -29,6 +29,8 @@ LOGIN_TIMEOUT = 10.0
 """Seconds for which a step waits for its login."""
 NOTICED_AFTER = {CPU_THROTTLED: 2.0, LOCALE_MISSING: 5.0, TABLESPACE_STALLED: 40.0}
 """Seconds until an agent reports each of these problems."""
+STUCK_AFTER = 8.0
+"""Seconds until an agent knows that a standby is stuck."""
 CANNOT_FORK = "could not fork new process for connection"
 LOCKED = "sessions wait for a lock on a system catalog"
 CLONE_ERROR = "pg_basebackup: could not open file: Permission denied"
@@ -44,10 +46,13 @@ class SickPort(Port):
         self._login_due = 0.0
         self._login_error = ""
         self._fails_since = 0.0
+        self._started_sealed: tuple[Server | None, int] | None = None
+        """The server that this agent started without an upstream, and its end of WAL then."""
+        self._stuck_since = float("inf")
 
     def gone(self) -> None:
         super().gone()
-        self._login_due, self._login_error = 0.0, ""
+        self._login_due, self._login_error, self._stuck_since = 0.0, "", float("inf")
 
     def _is_connected(self, server: Server) -> bool:
         if server.accepts_logins:
@@ -58,7 +63,24 @@ class SickPort(Port):
         is_alone = server.state is PgState.STANDBY and server.upstream is None
         return not self._is_connected(server) and is_alone and server.is_locked
 
+    def _is_sealed(self, server: Server) -> bool:
+        return self._started_sealed == (server, server.disk.end)
+
     def look(self) -> Postgres:
+        """See adapters/postgres/monitor/stuck_standby.py."""
+        seen, server, now = self._observe(), self.node.server, self.world.now
+        if server is None or server.state is not PgState.STANDBY or not server.answers:
+            return seen
+        streams = server.receiver is not None
+        is_out = server.is_locked and not self._is_connected(server) and not self._is_sealed(server)
+        is_idle = is_out and not self.node.tablespace_hangs
+        is_stuck = is_idle or (server.startup_is_stopped and not streams)
+        self._stuck_since = min(self._stuck_since, now) if is_stuck else float("inf")
+        if now - self._stuck_since < STUCK_AFTER:
+            return seen
+        return replace(seen, stuck=Stuck("the standby is stuck", server.disk.position, streams))
+
+    def _observe(self) -> Postgres:
         seen, server, now = super().look(), self.node.server, self.world.now
         if server is None or seen.state not in (PgState.PRIMARY, PgState.STANDBY):
             return seen
@@ -67,6 +89,8 @@ class SickPort(Port):
         seen = replace(seen, problems=problems, postmaster_runs=server.answers)
         if self._is_locked_out(server):
             end = server.disk.position if now - self._fails_since >= UNOPENED_AFTER else None
+            if end is not None and self._is_sealed(server):
+                return replace(seen, login_error=LOCKED)
             return Postgres(PgState.STARTING, end, answered_at=self._fails_since)
         if not self._is_connected(server):
             return Postgres(
@@ -105,9 +129,21 @@ class SickPort(Port):
 
     def _running(self) -> Server:
         server = super()._running()
-        if not self._is_connected(server):
+        needs_no_session = self._is_locked_out(server) and self._is_sealed(server)
+        if not needs_no_session and not self._is_connected(server):
             raise Unavailable("postgres", LOCKED if server.can_fork else CANNOT_FORK)
         return server
+
+    def start(
+        self, label: str, names: str, upstream: str | None, standby: bool, deadline: float | None
+    ) -> Work:
+        yield from super().start(label, names, upstream, standby, deadline)
+        self._started_sealed = None if upstream else (self.node.server, self.node.disk.end)
+
+    def _reconfigure(self, label: str, names: str, upstream: str | None) -> Work:
+        if upstream is not None:
+            self._started_sealed = None
+        yield from super()._reconfigure(label, names, upstream)
 
     def _log_in(self) -> Work:
         until = self.world.now + LOGIN_TIMEOUT

@@ -147,10 +147,6 @@ def settle(chaos: Chaos, seconds: float) -> str:
     so the operator may have to accept a loss. There must be none, since an intact copy exists."""
     cluster = chaos.cluster
     problem = cluster.settle(OPERATOR_AFTER)
-    if problem and _election_needs_a_login(cluster):
-        cluster.world.say("*", "no failover is promised now: the lock is erased from all WAL")
-        for record in (record for node in chaos.nodes() for record in node.disk.log):
-            record.locked = False
     if problem and chaos.world.struck[CUT_AT_DAMAGE]:
         for node in chaos.nodes():
             ask_to_accept_loss(chaos, node, 20)
@@ -158,17 +154,6 @@ def settle(chaos: Chaos, seconds: float) -> str:
     if lost := cluster.checker.given_up:
         cluster.checker.broken(f"S1: {lost} was given up, although a member had an intact copy")
     return problem
-
-
-def _election_needs_a_login(cluster: Cluster) -> bool:
-    """Whether there is no primary, and a lock that only one could release keeps an agent out of its
-    standby. See "A system catalog is locked" in docs/troubleshooting.md."""
-    servers = [node.server for node in cluster.nodes.values() if node.server is not None]
-    return not any(server.is_promoted for server in servers) and any(
-        server.is_locked and server.node.agent.state.postgres.state is not PgState.STANDBY
-        for server in servers
-        if server.node.agent is not None
-    )
 
 
 # --- the right outcomes, if nothing else is wrong ------------------------------------------------

@@ -1,9 +1,11 @@
 """The steps of a promotion that take time: replay, the end of recovery, and checkpoints."""
 
-from collections.abc import Sequence
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Sequence
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import Poll
+from pgregent.adapters.postgres.asyncio_tasks import POLL_INTERVAL, Poll
 from pgregent.adapters.postgres.monitor.catalog_locks import is_lock_timeout
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.stalled_replay import ReplayMonitor
@@ -83,6 +85,26 @@ async def end_recovery(conn: sql.Connection, observer: Observer, slots: Sequence
     """Promote, create `slots` meanwhile, and return the new timeline. This takes long with many
     files on a slow disk."""
     work = promotion_queries.promote(conn, timeout=NO_LIMIT, slots=slots)
+    return await _wait_for_timeline(work, observer)
+
+
+async def await_end_of_recovery(observer: Observer) -> int:
+    """Wait for a promotion that a signal has requested, and return the new timeline. It releases
+    the locks of the old primary, and so lets the agent in."""
+
+    async def log_in() -> int:
+        while True:
+            if not observer.is_standby:
+                with contextlib.suppress(Unavailable):
+                    async with observer.connection() as conn:
+                        if timeline := await promotion_queries.new_timeline(conn):
+                            return timeline
+            await asyncio.sleep(POLL_INTERVAL)
+
+    return await _wait_for_timeline(log_in(), observer)
+
+
+async def _wait_for_timeline(work: Awaitable[int], observer: Observer) -> int:
     try:
         return await wait_while_progressing(
             work, observer.postmaster, PROMOTE_TIMEOUT, observer.record_promotion_progress, STARTUP

@@ -38,6 +38,10 @@ class SealedWal:
     async def final_end(self, config: ServerConfig, expected: int = 0) -> Position:
         """Wait for the seal, repair the last segment, and return the end of WAL. If WAL up to
         `expected` was added to the files, the check of the seal also wakes recovery to read it."""
+        if (end := self._observer.locked_wal_end) is not None:
+            return end  # Its start has repaired the files.
+        if self._observer.is_locked_out:
+            raise Unavailable("postgres", "cannot seal: a system catalog is locked")
         async with self._observer.connection() as conn:
             await self._wait_until_sealed(conn, config)
             position = await self._wait_for(conn, expected, SEAL_TIMEOUT)
@@ -49,6 +53,8 @@ class SealedWal:
 
     async def current_end(self) -> Position | None:
         """Return the end of WAL; None while recovery is still reading."""
+        if (end := self._observer.locked_wal_end) is not None:
+            return end
         async with self._observer.connection() as conn:
             return await self._observer.wal_end(conn, max_records=MAX_RECORDS)
 
@@ -58,11 +64,12 @@ class SealedWal:
 
     async def keep_last_segment(self, config: ServerConfig) -> None:
         """Have the next seal undo any damage that a walreceiver does to the present WAL."""
-        async with self._observer.connection() as conn:
-            status = await status_queries.observe(conn)
-            end = await self._observer.wal_end(conn, status)
-        lsn = end.lsn if end else status.replay_lsn
-        await self._files(kept_segment.keep, config.data_dir, lsn, config.owner)
+        if (end := self._observer.locked_wal_end) is None:
+            async with self._observer.connection() as conn:
+                status = await status_queries.observe(conn)
+                end = await self._observer.wal_end(conn, status)
+            end = end or Position(status.timeline, status.replay_lsn)
+        await self._files(kept_segment.keep, config.data_dir, end.lsn, config.owner)
 
     async def _note_torn_record(self, config: ServerConfig, valid_lsn: int) -> None:
         is_torn = await self._files(torn_record.exists, config.data_dir, valid_lsn)
@@ -74,6 +81,7 @@ class SealedWal:
 
     def expect_more(self) -> None:
         """Forget the end of WAL. Call this before adding WAL, which may fail half-way."""
+        self._observer.expect_wal()
         self._observer.clear_observation()
         self.checked = False
 

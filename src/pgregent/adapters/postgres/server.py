@@ -14,6 +14,7 @@ from pgregent.adapters.postgres import failback_losses, incidents, promotion, sl
 from pgregent.adapters.postgres.adoption import unmanaged
 from pgregent.adapters.postgres.archive.completeness import Archiving
 from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Poll
+from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.background import BackgroundTasks
 from pgregent.adapters.postgres.conf import conf_files, post_bootstrap
 from pgregent.adapters.postgres.conf.conf_files import RoleSettings
@@ -26,6 +27,7 @@ from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.probe import probe
 from pgregent.adapters.postgres.monitor.server_certificates import ServerCertificates
 from pgregent.adapters.postgres.monitor.stalled_replay import ReplayMonitor
+from pgregent.adapters.postgres.monitor.stuck_standby import StuckStandbyMonitor
 from pgregent.adapters.postgres.monitor.upstream_login import UpstreamLogin
 from pgregent.adapters.postgres.passwords import PasswordChange
 from pgregent.adapters.postgres.preflight import (
@@ -97,6 +99,7 @@ class LocalServer:
         )
         self._wal = SealedWal(self._observer, self._files)
         self._replay = ReplayMonitor(self._observer)
+        self._stuck = StuckStandbyMonitor(self._observer)
         self._replacement = Replacement(self._files, on_set_aside)
         self._background = BackgroundTasks(self._observer, self._files)
         self._archiving = Archiving(self._observer, self._files)
@@ -158,7 +161,7 @@ class LocalServer:
         else:
             self._password_tried_at = time.monotonic()
         observed = await asyncio.to_thread(self._with_slots_and_problems, observed)
-        return self._replay.with_findings(observed)
+        return self._replay.with_findings(await self._stuck.with_finding(observed))
 
     async def _correct_history(self, timeline: int) -> None:
         """Correct the history file before anybody learns of a promotion, whose reply may be lost:
@@ -234,7 +237,13 @@ class LocalServer:
         mark = await self._files(server_log.mark, config, time.time())
         self._wal.before_start(streams=upstream is not None)
         await self._supervisor.start(
-            guard, config, mark, deadline, standby=standby, keep_waiting=self._assist_start
+            guard,
+            config,
+            mark,
+            deadline,
+            standby=standby,
+            sealed=standby and upstream is None,
+            keep_waiting=self._assist_start,
         )
         if raised:
             # The server runs with its primary's higher values. Write the configured ones back, so
@@ -341,7 +350,8 @@ class LocalServer:
         self._live.role = role
         self._background.cancel_upstream_tasks()
         if role.upstream is not None:
-            self._observer.starting_wal_end, self._wal.checked = None, False
+            self._observer.expect_wal()
+            self._wal.checked = False
         await self._files(conf_files.write_role, self.config, role, **options)
         await self._supervisor.reload()
 
@@ -363,6 +373,7 @@ class LocalServer:
         if read_archive:
             async with self._observer.connection() as conn:
                 await wait_until_sealed(conn, self.config)
+            self._observer.expect_wal()
             archived = await self._background.read_archive(self.config)
         return self._sealed(round_, await self._wal.final_end(self.config), archived)
 
@@ -395,8 +406,10 @@ class LocalServer:
         return self._sealed(round_, end)
 
     async def read_wal(self, number: int, start: int, end: int) -> tuple[int, bytes]:
-        """Return a segment's timeline and a byte range of it, while stopped. Raises Refused."""
-        if self._observer.postmaster is not None:
+        """Return a segment's timeline and a byte range of it, while the server is stopped or
+        sealed. Raises Refused."""
+        is_sealed = self._wal.checked and self._observer.is_standby
+        if self._observer.postmaster is not None and not is_sealed:
             raise Refused("cannot send WAL files while PostgreSQL is running; stream instead")
         data_dir = self.config.data_dir
         return await asyncio.to_thread(catch_up_from_peer.read_part, data_dir, number, start, end)
@@ -432,19 +445,29 @@ class LocalServer:
         if has_consumers:
             noted = slot_files.Promotion(term, max(sent, self._observer.upstream_lsn), accepts_loss)
             await self._files(slot_files.save_promotion, config, noted)
-        if has_consumers or not await self._has_promotion_settings(names):
+        locked_at = self._observer.locked_wal_end
+        if has_consumers or locked_at or not await self._has_promotion_settings(names):
             role = RoleSettings(names=names)
             await self._apply_role(role, no_apply_delay=True, read_only=has_consumers)
-        async with self._observer.connection() as conn:
-            status = await promotion.finish_replay(conn, self._observer, self._replay)
-            if has_consumers:
-                await logical.drop_copies_beyond_wal(conn, config)
-            early = config.use_slots and promotion.can_stream_during_promotion(
-                status, last_fork_lsn
-            )
-            slots = [config.slot_of(name) for name in standbys] if early else []
-            timeline = await promotion.end_recovery(conn, self._observer, slots)
+        if locked_at is not None:
+            await self._files(write_file, config.data_dir / "promote", "", config.owner)
+            await (await self._supervisor.connect()).signal("USR1")
+            timeline, early = await promotion.await_end_of_recovery(self._observer), False
             fork = await self._files(correct_fork, config.data_dir, timeline, config.owner)
+            if has_consumers:
+                async with self._observer.connection() as conn:
+                    await logical.drop_copies_after(conn, config, locked_at.lsn)
+        else:
+            async with self._observer.connection() as conn:
+                status = await promotion.finish_replay(conn, self._observer, self._replay)
+                if has_consumers:
+                    await logical.drop_copies_beyond_wal(conn, config)
+                early = config.use_slots and promotion.can_stream_during_promotion(
+                    status, last_fork_lsn
+                )
+                slots = [config.slot_of(name) for name in standbys] if early else []
+                timeline = await promotion.end_recovery(conn, self._observer, slots)
+                fork = await self._files(correct_fork, config.data_dir, timeline, config.owner)
         self._corrected_timeline = timeline
         self._observer.upstream_lsn = 0
         if has_consumers:

@@ -155,6 +155,7 @@ class Supervisor:
         deadline: float | None,
         *,
         standby: bool,
+        sealed: bool,
         keep_waiting: Callable[[], bool],
     ) -> None:
         """Start the postmaster and wait until it responds, or `keep_waiting` returns False."""
@@ -173,6 +174,7 @@ class Supervisor:
             )
             self._start_number = started.start
             self._set_postmaster(guard, started.pid)
+            self._observer.started_sealed = sealed
             await self._wait_until_responsive(started, config, keep_waiting)
         finally:
             self._is_starting = False

@@ -31,8 +31,10 @@ from pgregent.core.failover.slot_preference import prefer_slots
 from pgregent.core.reasons import Reason
 from pgregent.core.requests import request, write_register
 from pgregent.core.state import State
+from pgregent.core.stuck_standby import is_locked, restart_if_stuck
 from pgregent.core.synchronous_standbys import reserves
 from pgregent.core.timing import (
+    CATCH_UP_LIMIT,
     FAILOVER_TIME,
     HEARD_WITHIN,
     HEARTBEAT,
@@ -122,7 +124,9 @@ def vote_in_election(state: State, register: Register) -> None:
     if vote is not None and vote.round == early_round(register.seq - 1):
         # No register in between could have lifted the seal.
         state.server.vote, state.server.voted_at = replace(vote, round=register.round), state.now
-    seal_and_vote(state, register)
+    # The others may do without its vote, or be streaming its WAL.
+    if not restart_if_stuck(state, CATCH_UP_LIMIT if vote else FAILOVER_TIME):
+        seal_and_vote(state, register)
     if (elected := elect_winner(state, register)) is not None:
         write_register(state, elected)
 
@@ -211,7 +215,7 @@ def _catch_up(
     if record is not None and record.damaged_wal:
         return  # A walreceiver would overwrite the intact start of its own last segment.
     later_timeline = cast[state.me].position.timeline != vote.position.timeline
-    if record is None or record.state is not PgState.STOPPED:
+    if record is None or not (record.state is PgState.STOPPED or is_locked(record)):
         state.why += f"; streaming the missing WAL from {source.name}"
         request(state, CatchUp(register.round, source, vote.position.lsn, later_timeline))
     elif not later_timeline:

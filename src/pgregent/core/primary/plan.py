@@ -25,6 +25,7 @@ from pgregent.core.reasons import Reason
 from pgregent.core.requests import new_incarnation, request, restart_if_sessions_fail
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
+from pgregent.core.stuck_standby import restart_if_stuck
 from pgregent.core.timing import GIVE_WAY_AFTER, stop_server_after
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
@@ -42,7 +43,8 @@ def plan_primary(state: State, role: Primary, register: Register) -> None:
         plan_during_election(state, role, register)
     elif not plan_early_vote(state, role, register):
         state.server.vote = None
-        _plan_server(state, role, register)
+        if not restart_if_stuck(state, 0.0):
+            _plan_server(state, role, register)
 
 
 def _plan_server(state: State, role: Primary, register: Register) -> None:

@@ -20,11 +20,11 @@ from pgregent.core.standby.when_to_clone import (
 )
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
+from pgregent.core.stuck_standby import is_locked, restart_if_stuck
 from pgregent.core.timelines import Rejoin
-from pgregent.core.timing import RESTART_TIME, STEP_TIMEOUT
+from pgregent.core.timing import LONG_WAIT, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
-from pgregent.core.types.observation import PgState, Problem
-from pgregent.core.types.problem_kinds import CATALOG_LOCKED
+from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
 from pgregent.core.upstream import has_upstream, primary_serves
 
@@ -50,6 +50,8 @@ def run_standby(state: State, role: Standby, register: Register) -> None:
     """Keep the server running as a standby of its upstream; rewind or clone it where needed."""
     stop_if_stranded = stop_if_diverged if register.follows else stop_if_wal_is_gone
     if stop_for_clone(state) or stop_if_stranded(state, register):
+        return
+    if _restart_brings_wal(state, register) and restart_if_stuck(state, STEP_TIMEOUT):
         return
     match state.postgres.state:
         case PgState.PRIMARY:
@@ -89,11 +91,6 @@ def run_standby(state: State, role: Standby, register: Register) -> None:
             replace_data(state, register, Rejoin.CLONE, "the data directory is empty")
         case PgState.STARTING if register.follows or state.durable.stage is not Stage.REWOUND:
             state.explain("recovering", "waiting for PostgreSQL to finish recovery")
-        case PgState.UNKNOWN if _has_former_primarys_lock(state, register):
-            state.explain(
-                "restarting", "a former primary's lock keeps the agent out; restarting PostgreSQL"
-            )
-            request(state, Stop(immediate=True))
         case PgState.STARTING | PgState.UNKNOWN:
             stop_if_silent(state, state.settings.primary_start_timeout)
 
@@ -113,17 +110,11 @@ def _waits_for_former_upstream(state: State, role: Standby, register: Register) 
     return earlier and not lately and not state.settings.paused
 
 
-def _has_former_primarys_lock(state: State, register: Register) -> bool:
-    """Whether this agent cannot log in for a lock that the primary does not have. Only that one's
-    WAL releases it, and without a session the agent cannot redirect the server."""
-    record = state.recent_record(register.primary.name)
-    if record is None or not primary_serves(state, register) or _is_locked(record.problems):
+def _restart_brings_wal(state: State, register: Register) -> bool:
+    """Whether this standby is stuck and gets no WAL, although the primary could send it some."""
+    stuck, record = state.postgres.stuck, state.recent_record(register.primary.name)
+    if stuck is None or stuck.streams or state.postgres.state is PgState.STARTING:
         return False
-    waited = state.now - max(state.dcs.register_seen_at, state.observing_since)
-    is_due = waited > RESTART_TIME and not state.settings.paused
-    is_outdated = state.server.requested_term < register.term
-    return is_due and is_outdated and _is_locked(state.postgres.problems)
-
-
-def _is_locked(problems: tuple[Problem, ...]) -> bool:
-    return any(problem.kind == CATALOG_LOCKED for problem in problems)
+    sends = record is not None and primary_serves(state, register) and not is_locked(record)
+    lately = state.now - state.process.restarted_for_fault_at < LONG_WAIT
+    return sends and not (lately and state.server.requested_term == register.term)

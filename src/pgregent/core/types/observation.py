@@ -51,6 +51,16 @@ class Fault:
     """False if the cause of failing sessions would probably outlast a restart."""
 
 
+@dataclass(frozen=True, slots=True)
+class Stuck:
+    """Why the agent cannot act on a standby whose replay is idle; see core/stuck_standby.py."""
+
+    text: str
+    received: Position
+    """The end of the last complete record in its files, even behind damage."""
+    streams: bool
+
+
 NEEDS_CLONE = -1
 
 
@@ -117,6 +127,7 @@ class Postgres:
     those of which it has a usable copy."""
     problems: tuple[Problem, ...] = ()
     fault: Fault | None = None
+    stuck: Stuck | None = None
     flushed_lsn: int = 0
     """On a standby, the end of a complete record that it has flushed and not replayed; else 0."""
     promotion_steps: int = 0

@@ -63,6 +63,10 @@ class Observer:
     _hangs_since = math.inf
     """When the first of the queries began that have hung for longer than BUSY_LIMIT."""
     _login_timed_out = False
+    is_locked_out = False
+    """True if a lock on a catalog has kept the agent from observing the server ever since."""
+    started_sealed = False
+    """True if this agent started the server as a standby, and has given it no source of WAL."""
 
     def __init__(self, config: ServerConfig) -> None:
         self.config = config
@@ -125,6 +129,7 @@ class Observer:
         self._session_error, self._has_responded, self._recovery = None, False, None
         self._lock_wait, self._login_late_for = catalog_locks.LockWait(), 0.0
         self._hangs_since, self._login_timed_out = math.inf, False
+        self.is_locked_out = self.started_sealed = False
         self.clear_observation()
         self._drop_connection()
 
@@ -132,13 +137,41 @@ class Observer:
         """True if the server does not accept connections yet."""
         if self._has_responded:
             return False
-        return self._postmaster_status() == "starting" or self._is_locked_out()
+        if self._postmaster_status() == "starting":
+            return True
+        # Without an upstream, nothing releases a replayed lock.
+        return not self.config.passfile.exists() and self._check_replayed_lock()
 
-    def _is_locked_out(self) -> bool:
-        """True if logins wait for a replayed lock, and no upstream can send its release."""
-        is_standby = (self.config.data_dir / "standby.signal").exists()
-        is_alone = is_standby and not self.config.passfile.exists()
-        return is_alone and catalog_locks.has_waiting_login(self.postmaster)
+    def _check_replayed_lock(self) -> bool:
+        """Record and return whether this is a standby whose logins wait for a lock."""
+        if waits := self.is_standby and catalog_locks.has_waiting_login(self.postmaster):
+            self._record_lock_out()
+        return waits
+
+    def _record_lock_out(self) -> None:
+        self._lock_wait.record()
+        self.is_locked_out = True
+
+    @property
+    def is_standby(self) -> bool:
+        """True until a promotion has ended recovery. This needs no session."""
+        return (self.config.data_dir / "standby.signal").exists()
+
+    @property
+    def _is_sealed_and_locked(self) -> bool:
+        return self.started_sealed and self.is_locked_out and self.is_standby
+
+    @property
+    def locked_wal_end(self) -> Position | None:
+        """The final end of WAL of a standby that has to vote and be promoted without a session.
+        Logins wait for a lock only once recovery is consistent."""
+        return self.starting_wal_end if self._is_sealed_and_locked else None
+
+    def expect_wal(self) -> None:
+        """Forget the end of WAL that was read from the files, because more WAL may come."""
+        if self._is_sealed_and_locked:
+            self.clear_observation()
+        self.started_sealed, self.starting_wal_end = False, None
 
     async def last_startup_progress(self) -> float:
         """Return when the starting server last made progress."""
@@ -200,6 +233,8 @@ class Observer:
         except Unavailable as error:
             if self.is_starting():
                 return False
+            if login.met_lock and self._conn is None:
+                self._record_lock_out()
             refuses = self._lock_wait.is_recent or await self._judge_failure(login)
             if self._login_checked_at != asked_at:
                 return refuses  # A later login check has already updated the state.
@@ -212,7 +247,7 @@ class Observer:
                 conn.pgconn.finish()
             else:
                 self._drop_connection()
-                self._conn = conn
+                self._conn, self.is_locked_out = conn, False
         self._login_timed_out = now() - asked_at >= BUSY_LIMIT
         if self._login_unanswered or self.postmaster is None:
             return False
@@ -237,8 +272,8 @@ class Observer:
         task = asyncio.create_task(connect)
         try:
             while not (await asyncio.wait({task}, timeout=RESPONSE_TIMEOUT))[0]:
-                if self.is_starting():
-                    raise Unavailable("postgres", "the server does not accept connections yet")
+                if self._check_replayed_lock():
+                    raise Unavailable("postgres", self._lock_wait.message)
             return task.result()
         finally:
             task.cancel()
@@ -299,7 +334,10 @@ class Observer:
         await self._check_cpu_limit()
         runs = self._check_postmaster() and not self._login_unanswered
         self._time_login(self._responded_at - responded_before if runs else 0.0)
-        if seen is not None and runs and self._cpu_limit.is_saturated:
+        if self._is_sealed_and_locked and self._check_postmaster():
+            seen = self._last_observed = await self._observe_without_session()
+            self._responded_at = now()
+        elif seen is not None and runs and self._cpu_limit.is_saturated:
             # The agent shares the limit, and may itself have taken seconds to get here.
             self._responded_at = now()
         elif seen is None or self._is_unresponsive():
@@ -317,6 +355,22 @@ class Observer:
             login_error=self.login_error or lock,
             postmaster_runs=runs,
         )
+
+    async def _observe_without_session(self) -> Postgres:
+        """A sealed standby that keeps its agent out is starting until it has replayed all WAL."""
+        with contextlib.suppress(Refused, Unavailable):
+            files = await asyncio.to_thread(observe_stopped, self.config, self._control_file)
+            if (end := self.locked_wal_end) is not None:
+                last = self._last_observed
+                return Postgres(
+                    PgState.STANDBY,
+                    position=end,
+                    replay_lsn=end.lsn,
+                    system_id=files.system_id,
+                    newest_history=files.newest_history,
+                    promotion_steps=last.promotion_steps if last else 0,
+                )
+        return Postgres(PgState.STARTING)
 
     @property
     def problems(self) -> tuple[Problem, ...]:
@@ -384,7 +438,7 @@ class Observer:
             if logs_in and await asyncio.to_thread(
                 catalog_locks.has_waiting_login, self.postmaster
             ):
-                self._lock_wait.record()
+                self._record_lock_out()
                 since = now()
         except asyncio.CancelledError:
             query.cancel()
@@ -432,14 +486,14 @@ class Observer:
             if not catalog_locks.is_lock_timeout(error):
                 # If the server is alive but rejects the agent, only the last observation is known.
                 return self._last_observed if self.login_error else None
-            self._lock_wait.record()
+            self._record_lock_out()
             seen = self._last_observed
         else:
             self.version, self.loaded_at = status.version, status.loaded_at
             self._record_flush(status)
             self._walreceiver.record_receipt(status, asked_at)
             seen = self._standby(status, end) if status.in_recovery else self._primary(status)
-            self._last_observed = seen
+            self._last_observed, self.is_locked_out = seen, False
         # A response on this connection does not show that new clients can connect. So it
         # counts only from a moment at which the postmaster, too, was seen to run.
         if not self._login_unanswered:

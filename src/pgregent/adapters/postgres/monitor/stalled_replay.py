@@ -8,13 +8,13 @@ replay and recovery conflicts have other wait events, and a torn record is not c
 
 import asyncio
 import contextlib
-import re
 from dataclasses import replace
 from pathlib import Path
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.asyncio_tasks import Job, now
 from pgregent.adapters.postgres.monitor.observer import BUSY_LIMIT, Observer
+from pgregent.adapters.postgres.process import liveness
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal.intact_records import intact_record
 from pgregent.adapters.postgres.wal.records import WalFiles, has_complete_record
@@ -89,9 +89,9 @@ class ReplayMonitor:
         rows = await sql.fetch(conn, _STARTUP, timeout=timeout)
         event, lsn = rows[0]["wait_event"] if rows else None, status.replay_lsn
         self._delayed_lsn = lsn if event == "RecoveryApplyDelay" else -1
-        blocked, sleeps = _scheduling(rows[0]["pid"]) if rows else (False, 0)
+        state, sleeps = liveness.scheduling(rows[0]["pid"]) if rows else ("", 0)
         if event not in _WAITS_FOR_WAL:
-            if not blocked or self._blocked != (lsn, sleeps):
+            if state not in ("D", "T", "t") or self._blocked != (lsn, sleeps):
                 self._blocked, self._blocked_at = (lsn, sleeps), now()
             self._frozen_lsn = lsn if now() - self._blocked_at >= FROZEN_AFTER else -1
             return False
@@ -117,16 +117,6 @@ def _frozen_text(lsn: int) -> str:
         f"WAL replay makes no progress at {format_lsn(lsn)}: the startup process is stopped, or "
         "waits for a disk"
     )
-
-
-def _scheduling(pid: int) -> tuple[bool, int]:
-    """Return whether the process is stopped or waits for I/O, and how often it has slept."""
-    try:
-        status = Path(f"/proc/{pid}/status").read_bytes()
-    except OSError:
-        return False, 0
-    sleeps = re.search(rb"\nvoluntary_ctxt_switches:\s*(\d+)", status)
-    return bool(re.search(rb"\nState:\s*[DTt]", status)), int(sleeps[1]) if sleeps else 0
 
 
 def _next_record_is_intact(data_dir: Path, status: status_queries.PgStatus) -> bool:

@@ -54,7 +54,7 @@ async def promote(conn: Connection, *, timeout: float, slots: Sequence[str] = ()
         for name in slots:
             await create_slot(conn, name, timeout=timeout)
     while (left := deadline - loop.time()) > 0:
-        if timeline := await value(conn, _TIMELINE, timeout=left):
+        if timeline := await new_timeline(conn, timeout=left):
             return timeline
         await asyncio.sleep(POLL_INTERVAL)
     raise TimeoutError
@@ -65,6 +65,11 @@ SELECT CASE WHEN NOT pg_is_in_recovery()
             THEN ('x' || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8))::bit(32)::int
        END AS timeline
 """
+
+
+async def new_timeline(conn: Connection, *, timeout: float = 1.0) -> int | None:
+    """Return the timeline that the server writes; None during recovery. Raises Unavailable."""
+    return await value(conn, _TIMELINE, timeout=timeout)
 
 
 async def checkpoint(conn: Connection, *, timeout: float) -> None:

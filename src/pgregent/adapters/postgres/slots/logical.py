@@ -203,12 +203,17 @@ async def drop_copies_beyond_wal(conn: sql.Connection, config: ServerConfig) -> 
         if not await slot_queries.has_logical_slot_after(conn, end):
             return
         slots = slots_to_preserve(config, await slot_queries.logical_slots(conn))
-        beyond = [name for name, slot in slots.items() if slot.restart_lsn > end]
-        if ended or not beyond:
+        if ended or all(slot.restart_lsn <= end for slot in slots.values()):
             break
         await asyncio.sleep(0.01)
-    for name in beyond:
-        await slot_queries.drop_copy(conn, name)
+    await drop_copies_after(conn, config, end)
+
+
+async def drop_copies_after(conn: sql.Connection, config: ServerConfig, end: int) -> None:
+    """Drop the slot copies that start after `end`. Raises Refused, Unavailable."""
+    for name, slot in slots_to_preserve(config, await slot_queries.logical_slots(conn)).items():
+        if slot.restart_lsn > end:
+            await slot_queries.drop_slot(conn, name)
 
 
 def are_in_use(config: ServerConfig) -> bool:

@@ -1,4 +1,4 @@
-"""Completes a sealed standby's WAL from the disk of a member whose server has stopped.
+"""Completes a sealed standby's WAL from the disk of a member whose server is stopped or locked.
 
 Recovery polls pg_wal for new WAL. The standby's last segment is extended in place, as a walreceiver
 would do. A further segment is installed only once it has been fetched whole.

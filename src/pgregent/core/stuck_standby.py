@@ -1,0 +1,35 @@
+"""Restarts a standby that its agent can neither seal, promote nor redirect.
+
+Its startup process is stopped, or a replayed lock keeps the agent out. The next run replays that
+lock again. But if it has no upstream, it is sealed from its start, so the agent needs no session to
+vote for it or to promote it.
+
+Changes: process, wal.
+"""
+
+from pgregent.core.effects import Follow, Stop
+from pgregent.core.requests import request
+from pgregent.core.state import State
+from pgregent.core.types.problem_kinds import CATALOG_LOCKED
+from pgregent.core.types.record import Record
+from pgregent.core.wal_high_water import raise_high_water
+
+
+def restart_if_stuck(state: State, after: float) -> bool:
+    """Stop a stuck standby once the present election or term has lasted for `after` seconds;
+    returns whether that is due. The server is started as usual."""
+    stuck = state.postgres.stuck
+    if stuck is None or state.settings.paused or state.now - state.dcs.register_seen_at < after:
+        return False
+    # A start ends the WAL at any damage, and no heartbeat may have reported the commits behind it.
+    raise_high_water(state, state.me.id, stuck.received)
+    state.explain("restarting", f"{stuck.text}; restarting PostgreSQL")
+    if request(state, Stop(immediate=True), preempt=isinstance(state.pg, Follow)):
+        state.process.restarted_for_fault_at = state.now
+        state.announce("restart", state.why)
+    return True
+
+
+def is_locked(record: Record) -> bool:
+    """Whether logins to this member wait for a lock, also those for replication."""
+    return any(problem.kind == CATALOG_LOCKED for problem in record.problems)
