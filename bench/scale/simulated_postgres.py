@@ -90,8 +90,8 @@ class SimulatedPostgres:
         runs = self._servers.by_host[host].state in (PgState.PRIMARY, PgState.STANDBY)
         return Answer.ANSWERED if runs else Answer.REFUSED
 
-    async def suspend_at(self, at: float | None) -> float:
-        return 0.0
+    async def suspend_at(self, at: float | None) -> bool:
+        return True
 
     def name_slots(self, plain: bool) -> None:
         pass

@@ -77,7 +77,7 @@ class NoServer:
     def name_slots(self, plain: bool) -> None:
         pass
 
-    async def open(self, on_exit: Any) -> None:
+    async def open(self, on_exit: Any, on_suspension: Any) -> None:
         pass
 
     async def observe(self) -> Postgres:

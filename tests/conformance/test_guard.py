@@ -37,7 +37,9 @@ from pgregent.adapters.postgres.process.guard_client import (
     Guard,
     GuardEvent,
     GuardLost,
+    Resumed,
     Started,
+    Suspended,
 )
 from pgregent.core.errors import Unavailable
 from tests.conformance.refusals import refused
@@ -479,6 +481,22 @@ async def test_suspension_keeps_sessions_and_only_suspend_ends_it(site: Site) ->
     assert await guard.suspend_at(started.start, boottime() + 600) > 0
     assert is_resumed(server)
     assert session.execute("SELECT 1").fetchone() == (1,)
+    await guard.close()
+
+
+async def test_every_connection_is_told_of_a_suspension_once(site: Site) -> None:
+    guard, server = await site.guard(), site.server
+    started = await server.start(guard)
+    await guard.suspend_at(started.start, boottime())
+    await eventually("the report", lambda: bool(site.events))
+    os.kill(started.pid, signal.SIGCONT)
+    await suspended(server)
+    later: list[GuardEvent] = []
+    other = await Guard.connect(site.state_dir, later.append)
+    seconds = await other.suspend_at(started.start, None)
+    await guard.status()
+    assert site.events == later == [Suspended(started.start), Resumed(started.start, seconds)]
+    await other.close()
     await guard.close()
 
 

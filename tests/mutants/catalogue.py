@@ -58,6 +58,7 @@ RESTART = "tests/stories/test_restart.py::"
 ASYNCHRONOUS = "tests/stories/test_asynchronous.py::"
 POOLERS = "tests/stories/test_poolers.py::"
 SHORT_LEASE = "tests/stories/test_short_lease.py::"
+SUSPENSION = "tests/stories/test_suspension.py::"
 UPGRADE = "tests/stories/test_upgrade.py::"
 NETWORK = "tests/stories/test_network_faults.py::"
 EARLY_VOTES = "tests/stories/test_early_votes.py::"
@@ -536,7 +537,7 @@ names = {h.name for h in holders}
     Mutant(
         name="election canceled without a fresh reply",
         file="core/primary/during_election.py",
-        old="elif postgres.answered_at > state.dcs.register_seen_at or is_suspended(state):",
+        old="elif postgres.answered_at > state.dcs.register_seen_at or is_only_suspended(state):",
         new="else:",
         why="The primary's server may have frozen since its last reply.",
         caught_by=ELECTIONS + "test_a_primary_cancels_no_election_without_a_reply_from_its_server",
@@ -1166,7 +1167,7 @@ state.dcs.read_at = state.now
         name="deadline sent to the guard counted as confirmed",
         file="core/lease.py",
         old="return sync_set.k == 0 or kept is not None",
-        new="return sync_set.k == 0 or state.process.deadline is not None",
+        new="return sync_set.k == 0 or state.server.deadline is not None",
         why="Another member can be elected, and nothing stops this server.",
         caught_by=CORNERS + "test_no_failover_while_the_guard_has_not_confirmed_its_deadline",
         says="S6: ",
@@ -1395,6 +1396,25 @@ state.dcs.read_at = state.now
         why="The old primary acknowledges commits after an asynchronous failover.",
         caught_by=GUARD + "test_suspension_keeps_sessions_and_only_suspend_ends_it",
         says="the server is suspended",
+    ),
+    Mutant(
+        name="deadline lifted during a promotion",
+        file="core/guard.py",
+        old=" and not server.may_be_promoted:",
+        new=":",
+        why="Nothing stops the new primary if its agent dies.",
+        caught_by=SUSPENSION + "test_only_a_certain_standby_runs_without_a_deadline[promoting]",
+        says="== False",
+    ),
+    Mutant(
+        name="report of a suspension ignored",
+        file="core/guard.py",
+        old="state.now if event.is_suspended else ",
+        new="",
+        why="The agent takes its suspended server for one that hangs.",
+        caught_by=SUSPENSION + "test_a_new_agent_reports_the_suspension_that_it_finds",
+        says="== 'suspended'",
+        breaks_safety=False,
     ),
     # Major upgrades
     Mutant(

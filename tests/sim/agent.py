@@ -62,6 +62,7 @@ from pgregent.core.events import (
     RegisterRead,
     ScriptEnded,
     SuspendConfirmed,
+    SuspensionChanged,
     Tick,
     UpgradeEnded,
 )
@@ -184,6 +185,9 @@ class SimAgent:
         self.port.gone()
         if not self.port.stopping:
             self.post(PostgresExited(why))
+        if self.port.knows_suspension:
+            self.port.knows_suspension = False
+            self.post(SuspensionChanged(False))
 
     def peer_closed(self, name: str, positive: bool) -> None:
         self.post(PeerClosed(name, positive))
@@ -228,12 +232,12 @@ class SimAgent:
                 asked_at = self.node.clock()
                 self._spawn(
                     self.port.set_deadline(number, at, grace),
-                    lambda r, e: None if e else self.post(DeadlineConfirmed(at, asked_at, r)),
+                    lambda r, e: None if e else self.post(DeadlineConfirmed(at, asked_at)),
                 )
             case Suspend(at):
                 self._spawn(
                     self.port.suspend_at(self.node.starts, at),
-                    lambda r, e: None if e else self.post(SuspendConfirmed(effect, r)),
+                    lambda r, e: None if e else self.post(SuspendConfirmed(effect)),
                 )
             case _ if isinstance(effect, PostgresEffect):
                 self._postgres(effect)

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from pgregent.core.events import Leave, PostgresExited, RestartAgent
+from pgregent.core.events import Leave, PostgresExited, RestartAgent, SuspensionChanged
 from pgregent.core.timing import AGENT_RESTART_LIMIT, DCS_FRESH
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.register import Incarnation
@@ -40,18 +40,23 @@ class Guard:
         self.suspend_number = 0
         self.suspended_since: float | None = None
 
-    def set_suspend_at(self, at: float | None) -> float:
-        """Suspend the server from this time on; return the length of a suspension that ends."""
+    def set_suspend_at(self, at: float | None) -> None:
+        """Suspend the server from this time on."""
         self.check()
         self.suspend_at = at
-        return self._resume(at)
+        self._resume(at)
 
-    def set_deadline(self, at: float | None, grace: float = 0.0) -> float:
-        """Suspend the server that runs now at this time, and kill it `grace` later. Returns like
-        set_suspend_at."""
+    def set_deadline(self, at: float | None, grace: float = 0.0) -> None:
+        """Suspend the server that runs now at this time, and kill it `grace` later."""
         self.check()
         self.deadline, self.grace = at, grace
-        return self._resume(at)
+        self._resume(at)
+
+    def report(self, resumed_after: float = 0.0) -> None:
+        """Tell the agent whether the server is suspended."""
+        if (agent := self.node.agent) is not None:
+            agent.port.knows_suspension = self.suspended_since is not None
+            agent.post(SuspensionChanged(agent.port.knows_suspension, resumed_after))
 
     def lose_agent(self) -> None:
         """Nobody could resume the server after its deadline."""
@@ -65,17 +70,17 @@ class Guard:
     def _is_due(self, at: float | None, later: float = 0.0) -> bool:
         return at is not None and self.node.clock() >= at + later - 1e-9
 
-    def _resume(self, new_time: float | None) -> float:
+    def _resume(self, new_time: float | None) -> None:
         node, since = self.node, self.suspended_since
         if new_time is not None:
             self._check_at(new_time)
         due = self._is_due(self.suspend_at) or self._is_due(self.deadline)
         if since is None or node.server is None or due:
-            return 0.0
+            return
         node.say("postgres is resumed")
         self.suspended_since = None
         node.world.thaw(node.server.proc)
-        return node.clock() - since
+        self.report(max(1e-6, node.clock() - since))
 
     def check(self) -> None:
         """Kill or suspend a server whose time has passed."""
@@ -96,6 +101,7 @@ class Guard:
             self.node.say("postgres is suspended")
             self.suspended_since = self.node.clock()
             server.proc.frozen += 1
+            self.report()
 
 
 class Node:
@@ -181,6 +187,8 @@ class Node:
         self.say("agent starts")
         self.agent = SimAgent(self)
         self.agent.proc.frozen += self.frozen
+        if self.guard is not None and self.guard.suspended_since is not None:
+            self.guard.report()
 
     def new_guard(self) -> None:
         """Start a guard, on a data directory that no process is left of."""

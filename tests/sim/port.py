@@ -49,7 +49,7 @@ class Port:
 
     def __init__(self, node: "Node") -> None:
         self.node, self.world = node, node.world
-        self.stopping = False
+        self.stopping = self.knows_suspension = False
         self._made_at = self._answered_at = 0.0
         self._closed_since = float("inf")
         """Since when this agent has seen its server reject connections after replaying its WAL."""
@@ -78,7 +78,7 @@ class Port:
         if server.state is PgState.STARTING:
             end = node.disk.position if self._stays_closed(server) else None
             seen = Postgres(PgState.STARTING, end, answered_at=self._answered_at)
-            return self._compared(server, seen)
+            return self._compared(server, replace(seen, starts_as_standby=node.disk.standby))
         if node.clock() - self._made_at >= FRESH_EVERY:
             silent = node.clock() - self._answered_at >= SILENT_AFTER
             if not server.answers and silent:
@@ -228,9 +228,9 @@ class Port:
         if server is None or server.number != number or self.node.guard is None:
             raise Unavailable("guard", "another server runs")
         if order < self.node.guard.heard:  # What is sent through a socket keeps its order.
-            return 0.0
+            return
         self.node.guard.heard = order
-        return self.node.guard.set_deadline(at, grace)
+        self.node.guard.set_deadline(at, grace)
 
     def suspend_at(self, start: int, at: float | None) -> Work:
         self.node.suspends += 1
@@ -238,13 +238,13 @@ class Port:
         yield self.world.between(0.0002, 0.002)
         server, guard = self.node.server, self.node.guard
         if server is None and at is None:
-            return 0.0
+            return
         if server is None or server.number != start or guard is None:
             raise Unavailable("guard", "another server runs")
         if number < guard.suspend_number:  # What is sent through a socket keeps its order.
-            return 0.0
+            return
         guard.suspend_number = number
-        return guard.set_suspend_at(at)
+        guard.set_suspend_at(at)
 
     # --- a running standby ---------------------------------------------------------------------
 

@@ -91,7 +91,9 @@ class SickPort(Port):
             end = server.disk.position if now - self._fails_since >= UNOPENED_AFTER else None
             if end is not None and self._is_sealed(server):
                 return replace(seen, login_error=LOCKED)
-            return Postgres(PgState.STARTING, end, answered_at=self._fails_since)
+            return Postgres(
+                PgState.STARTING, end, answered_at=self._fails_since, starts_as_standby=True
+            )
         if not self._is_connected(server):
             return Postgres(
                 PgState.UNKNOWN,

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core.short_lease import renew_short_lease
+from pgregent.core.guard import instruct_guard
 from pgregent.core.state import State
 from pgregent.core.state.server import ServerRun
 from pgregent.core.types.observation import Postgres
@@ -320,8 +320,8 @@ def test_an_elected_member_that_stays_a_standby_is_not_suspended() -> None:
     elected.server.short_lease.seq = register.seq
     elected.server.short_lease.promised_at = {state_of(story, "n3").me: state.now}
     elected.peer("n3").granted_term, elected.peer("n3").granted_at = register.term, state.now
-    renew_short_lease(elected)
-    assert elected.out == []
+    instruct_guard(elected)
+    assert not any(effect.at for effect in elected.out)
     elected.durable = replace(elected.durable, promoting=register.term)
-    renew_short_lease(elected)
-    assert elected.out
+    instruct_guard(elected)
+    assert any(effect.at for effect in elected.out)

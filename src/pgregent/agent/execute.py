@@ -310,8 +310,8 @@ class Executor:
     async def _set_deadline(self, effect: Deadline) -> None:
         asked_at = self._clock.now()
         try:
-            suspended_for = await self._server.set_deadline(effect.at, effect.grace)
-            self._post(DeadlineConfirmed(effect.at, asked_at, suspended_for))
+            await self._server.set_deadline(effect.at, effect.grace)
+            self._post(DeadlineConfirmed(effect.at, asked_at))
         except Exception as error:
             log.warning(
                 "could not extend the primary's lease, so it may be stopped soon: %s", error
@@ -319,12 +319,10 @@ class Executor:
 
     async def _suspend(self, effect: Suspend) -> None:
         try:
-            suspended_for = await self._server.suspend_at(effect.at)
+            if await self._server.suspend_at(effect.at):
+                self._post(SuspendConfirmed(effect))
         except Exception as error:
             log.warning("could not renew the primary's short lease: %s", error)
-            return
-        if suspended_for is not None:
-            self._post(SuspendConfirmed(effect, suspended_for))
 
     async def _run_script(self, effect: RunScript | KillScript) -> None:
         """KillScript has nothing to do but to replace the script's task."""

@@ -133,7 +133,7 @@ class Agent:
 
     async def run(self) -> None:
         """Run the agent until the core ends it by Exit or Detach. Raises for any other end."""
-        await self._server.open(self._on_postgres_exit)
+        await self._server.open(self._on_postgres_exit, self.post)
         self._tick()
         loops = (self.dcs.read_forever, self.dcs.watch, self._poller.run, self._handle_events)
         self._tasks = [asyncio.create_task(loop(), name=loop.__qualname__) for loop in loops]

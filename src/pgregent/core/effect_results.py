@@ -29,6 +29,7 @@ from pgregent.core.effects import (
 )
 from pgregent.core.events import Created, Done, Failed, Promoted, Sealed
 from pgregent.core.failover.election import vote_is_eligible
+from pgregent.core.health import is_silence_explained
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.restore import note_set_aside
 from pgregent.core.retries import START, action_name, note_failure, note_success
@@ -105,7 +106,7 @@ def handle_done(state: State, answer: Done) -> None:
         return
     state.pg = None
     state.process.effects_done += 1
-    if answer.postgres is not None:
+    if answer.postgres is not None and not is_silence_explained(state, answer.postgres):
         state.postgres = answer.postgres
     if not isinstance(effect, Start):
         note_success(state, effect)
@@ -124,7 +125,7 @@ def _apply_result(
             state.process.is_own, state.process.started_at = True, state.now
             state.operations.restart, state.process.start_error = None, ""
             # The guard ignored any deadline while nothing ran: send it again.
-            state.process.deadline_sent_at = float("-inf")
+            state.server.deadline = float("-inf")
             _note_applied(state, sync_set)
             if upstream is not None:
                 why = f"following {upstream.name} in term {term}"
@@ -261,7 +262,7 @@ def handle_failed(state: State, answer: Failed) -> None:
         return
     state.pg = None
     state.process.effects_done += 1
-    if answer.postgres is not None:
+    if answer.postgres is not None and not is_silence_explained(state, answer.postgres):
         state.postgres = answer.postgres
     if isinstance(answer.effect, Checkpoint):
         _note_checkpoint(state)

@@ -133,21 +133,26 @@ class Probed:
 
 @dataclass(frozen=True, slots=True)
 class DeadlineConfirmed:
-    """The guard confirms that it stops the server at `at` (None: never); sent at `asked_at`. If
-    that has resumed the server, `suspended_for` is the length of the suspension."""
+    """The guard confirms that it stops the server at `at` (None: never); sent at `asked_at`."""
 
     at: float | None
     asked_at: float
-    suspended_for: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
 class SuspendConfirmed:
-    """Answer to Suspend. If it has resumed the server, `suspended_for` is the length of that
-    suspension."""
+    """Answer to Suspend."""
 
     effect: Suspend
-    suspended_for: float
+
+
+@dataclass(frozen=True, slots=True)
+class SuspensionChanged:
+    """The guard has suspended the server, or that has ended. `resumed_after` is the length of the
+    suspension if the server runs again, and otherwise 0."""
+
+    is_suspended: bool
+    resumed_after: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -398,6 +403,7 @@ Event = (
     | ScriptEnded
     | DeadlineConfirmed
     | SuspendConfirmed
+    | SuspensionChanged
     | Observed
     | PostgresExited
     | Done

@@ -9,10 +9,46 @@ from pgregent.core.failover.quorum import can_elect, wal_ends
 from pgregent.core.locale_preference import unfit_for_locale
 from pgregent.core.scripts import pre_promote_failure
 from pgregent.core.state import State
-from pgregent.core.timing import LONG_WAIT, RESPONSE_GAP, SLOW_LIMIT, STALL, give_up_fault_after
-from pgregent.core.types.observation import Fault, PgState, Problem
+from pgregent.core.timing import (
+    LONG_WAIT,
+    RESPONSE_GAP,
+    SLOW_LIMIT,
+    STALL,
+    give_up_fault_after,
+    suspect_server_after,
+)
+from pgregent.core.types.observation import Fault, PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import CPU_THROTTLED, MEMBER_UNFIT
 from pgregent.core.types.register import Register
+
+
+def silent_since(state: State) -> float:
+    """Since when the server could have responded, and has not."""
+    return max(state.postgres.answered_at, state.server.resumed_at, state.server.silent_since)
+
+
+def unresponsive_for(state: State) -> float:
+    """Seconds of that silence, without those of a suspension."""
+    return max(0.0, min(state.now, state.server.suspended_at) - silent_since(state))
+
+
+def is_only_suspended(state: State) -> bool:
+    """Whether the server is suspended, or has just been resumed, and did not hang before that."""
+    lately = state.is_suspended or state.now - state.server.resumed_at < RESPONSE_GAP
+    return lately and _has_responded(state)
+
+
+def is_silence_explained(state: State, seen: Postgres) -> bool:
+    """Whether `seen` shows only that a healthy primary could not respond. After a freeze of the
+    host, an observation may come before the guard's report."""
+    if seen.state is not PgState.UNKNOWN or state.postgres.state is not PgState.PRIMARY:
+        return False
+    was_frozen = state.now - state.agent.awake_since < RESPONSE_GAP
+    return is_only_suspended(state) or (was_frozen and _has_responded(state))
+
+
+def _has_responded(state: State) -> bool:
+    return unresponsive_for(state) < suspect_server_after(state.settings.suspect_after)
 
 
 def is_stalled(state: State) -> bool:

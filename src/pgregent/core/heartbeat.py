@@ -8,7 +8,7 @@ from dataclasses import replace
 from pgregent.core.agent_restart import awaited_term
 from pgregent.core.audience import accepts_slow_beats, distant_peers
 from pgregent.core.effects import Clone, Publish, PutMember, Rewind, Start
-from pgregent.core.health import do_sessions_fail, is_eligible, is_stalled
+from pgregent.core.health import do_sessions_fail, is_eligible, is_stalled, unresponsive_for
 from pgregent.core.in_place_restore import is_restored
 from pgregent.core.lease import grant_for, has_lease
 from pgregent.core.locale_preference import unfit_for_locale
@@ -20,7 +20,6 @@ from pgregent.core.scripts import script_steps
 from pgregent.core.site_problems import site_problems
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
-from pgregent.core.suspension import has_short_lease_expired, unresponsive_for
 from pgregent.core.timing import (
     EARLY,
     HEARD_WITHIN,
@@ -127,7 +126,7 @@ def record_of(state: State) -> Record:
         knows_short_lease=settings.short_lease,
         short_lease=short_lease.seconds if short_lease.holders else 0.0,
         short_lease_for=short_lease.holders,
-        suspended=has_short_lease_expired(state),
+        suspended=short_lease.has_expired(state.now),
         poolers=tuple(sorted(state.poolers.reports)),
         pause=pause_request(state),
         pooler_check=state.poolers.check,

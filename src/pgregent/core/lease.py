@@ -3,10 +3,11 @@
 When it ends, the guard suspends PostgreSQL. A renewal resumes it with its sessions: that is as safe
 as a renewal in time, since it too shows that nobody had been elected (tests/model/lease.py).
 
-Changes: process, server.
+Changes: server.
 """
 
-from pgregent.core.effects import Deadline, Promote, Start
+from pgregent.core.effects import Deadline
+from pgregent.core.events import DeadlineConfirmed
 from pgregent.core.state import State
 from pgregent.core.timing import AGENT_RESTART_LIMIT, DEADLINE_STEP, RETRY_AFTER
 from pgregent.core.types.observation import PgState
@@ -112,62 +113,32 @@ def is_deadline_confirmed(state: State, sync_set: SyncSet) -> bool:
     return sync_set.k == 0 or kept is not None
 
 
-def set_deadline(state: State) -> None:
-    """Send the end of the lease to the guard. A primary that has been replaced keeps its last
-    deadline until it is stopped."""
-    register, running = state.register, state.postgres.state
-    if register is None or register.term == 0:
-        return
-    promoting = isinstance(state.pg, Promote) or state.durable.promoting == register.term
-    if state.postgres.damaged_wal and not state.durable.promoting:
-        _lift_deadline(state)
-        return
-    starting = isinstance(state.pg, Start) and state.pg.sync_set is not None
-    if running is PgState.STARTING and state.durable.promoted == register.term:
-        starting = True
-    # While the cluster is paused, a server that does not answer gets new deadlines, too: its last
-    # one would stop it.
-    left_alone = running is PgState.UNKNOWN and state.settings.paused and state.server.opened
-    # A server that refuses its agent (a new password, pg_hba) lives and serves clients.
-    refuses = running is PgState.UNKNOWN and bool(state.postgres.login_error)
-    refuses = refuses and state.durable.promoted == register.term
-    # A new agent has just resumed its server, and the deadline may be too near to await a response.
-    resumed = state.now - state.server.resumed_at < RETRY_AFTER
-    resumed = resumed and running is PgState.UNKNOWN
-    serves = running is PgState.PRIMARY or left_alone or refuses or resumed
-    if not state.is_primary or not (serves or promoting or starting):
-        return
+def renew_deadline(state: State, register: Register) -> None:
+    """Send the end of the lease to the guard, unless that has passed and the guard may have one."""
     at = guard_deadline(state)
     if at is not None and at <= state.now:
-        none_sent = state.process.deadline is None and state.process.deadline_sent_at > float(
-            "-inf"
-        )
-        if not none_sent:
+        if state.server.deadline is not None:
             return
         at = state.now
-    # The guard may have missed a deadline, or have that of an earlier agent.
-    sent = state.now - state.process.deadline_sent_at < RETRY_AFTER
-    moved = at != state.process.deadline and (
-        at is None
-        or state.process.deadline is None
-        or abs(at - state.process.deadline) >= DEADLINE_STEP
-    )
-    if moved or not sent:
-        if has_deadline_passed(state):
-            state.server.resumed_at = state.now  # An observation may come before the guard's reply.
-        state.process.deadline, state.process.deadline_sent_at = at, state.now
-        state.out.append(Deadline(at, _grace(state, register) if serves else 0.0))
+    may_have_sessions = state.postgres.state in (PgState.PRIMARY, PgState.UNKNOWN)
+    send_deadline(state, at, _grace(state, register) if may_have_sessions else 0.0)
 
 
-def _lift_deadline(state: State) -> None:
-    """Keep a standby running whose promotion was refused for damaged WAL. After a restart it would
-    no longer know how much WAL it has confirmed."""
-    if (
-        state.process.deadline is not None
-        or state.now - state.process.deadline_sent_at >= RETRY_AFTER
-    ):
-        state.process.deadline, state.process.deadline_sent_at = None, state.now
-        state.out.append(Deadline(None, 0.0))
+def send_deadline(state: State, at: float | None, grace: float = 0.0) -> None:
+    """Send a deadline that has moved, and repeat one that the guard may have missed."""
+    server, sent = state.server, state.server.deadline
+    moved = at != sent and (at is None or sent is None or abs(at - sent) >= DEADLINE_STEP)
+    if moved or state.now >= server.repeat_deadline_at:
+        server.deadline, server.repeat_deadline_at = at, state.now + RETRY_AFTER
+        state.out.append(Deadline(at, grace))
+
+
+def handle_deadline_confirmed(state: State, event: DeadlineConfirmed) -> None:
+    """Note the guard's reply, unless it was about an earlier server."""
+    if event.asked_at >= max(state.process.exited_at, state.process.started_at):
+        state.server.confirmed_deadline = event.at
+        if event.at is None and state.server.deadline is None and state.server.is_standby:
+            state.server.repeat_deadline_at = float("inf")
 
 
 def _grace(state: State, register: Register) -> float:
@@ -177,9 +148,3 @@ def _grace(state: State, register: Register) -> float:
     if register.sync_set.asynchronous:
         lease = min(lease, state.settings.isolation_timeout)
     return max(0.0, state.settings.kill_after - lease)
-
-
-def has_deadline_passed(state: State) -> bool:
-    """Whether the last deadline that this agent sent for the running server has passed."""
-    is_current = state.process.deadline_sent_at > state.process.exited_at
-    return is_current and state.process.deadline is not None and state.process.deadline <= state.now

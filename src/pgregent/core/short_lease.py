@@ -17,14 +17,13 @@ Changes: peers, process, server.
 
 from dataclasses import replace
 
-from pgregent.core.effects import Start, Suspend
+from pgregent.core.effects import Suspend
 from pgregent.core.events import SuspendConfirmed
 from pgregent.core.lease import granted_at
 from pgregent.core.requests import write_register
 from pgregent.core.state import State
 from pgregent.core.state.peer import Peer, Promise
 from pgregent.core.state.server import ShortLease
-from pgregent.core.suspension import note_resumption
 from pgregent.core.timing import (
     DRIFT,
     PUT_EVERY,
@@ -40,20 +39,15 @@ from pgregent.core.types.register import Incarnation, Register
 # --- the primary -------------------------------------------------------------------------------
 
 
-def renew_short_lease(state: State) -> None:
-    """Make and revoke promises, and tell the guard when to suspend PostgreSQL. A primary that has
-    been replaced keeps its last time, and so stays suspended until it is stopped."""
-    lease, register = state.server.short_lease, state.register
-    lease.holders = ()
-    if register is None or not state.is_primary:
-        return
-    if state.stopped or _is_standby(state, register):
-        return
+def renew_short_lease(state: State, register: Register) -> None:
+    """Make and revoke promises, and tell the guard when to suspend PostgreSQL."""
+    lease = state.server.short_lease
     if lease.suspend_at is None:
         lease.seconds = short_lease_seconds(state.settings)
     responsive = _responsive_standbys(state, register, lease)
     _forget_void_promises(state, register, lease)
-    _instruct_guard(state, register, lease, {*responsive, *lease.promised_at})
+    grants = [granted_at(state, register, m) for m in (*responsive, *lease.promised_at)]
+    send_suspend_at(state, min(grants) + lease.seconds if grants else None)
     if lease.confirmed:
         lease.holders = tuple(member.id for member in responsive)
         lease.promised_at.update(dict.fromkeys(responsive, state.now))
@@ -61,14 +55,6 @@ def renew_short_lease(state: State) -> None:
     if to_revoke and state.dcs.ok and not register.electing:
         lease.silent_at.update({member.name: state.now for member in to_revoke})
         write_register(state, replace(register, seq=register.seq + 1))
-
-
-def _is_standby(state: State, register: Register) -> bool:
-    """Whether the server is a standby whose promotion has not been requested. If another member is
-    elected, it keeps running, and nothing would end a suspension."""
-    starts = isinstance(state.pg, Start) and state.pg.sync_set is None
-    is_promoted = state.durable.promoting or state.durable.promoted == register.term
-    return (starts or state.postgres.state is PgState.STANDBY) and not is_promoted
 
 
 def _responsive_standbys(state: State, register: Register, lease: ShortLease) -> list[Incarnation]:
@@ -114,13 +100,11 @@ def promise_validity(register: Register) -> float:
     return register.sync_set.lease + VALID_BEYOND_LEASE
 
 
-def _instruct_guard(
-    state: State, register: Register, lease: ShortLease, standbys: set[Incarnation]
-) -> None:
-    """Send the time of the suspension, which all of `standbys` have to renew. It need not move back
-    for one that joins: that standby counts from a heartbeat that is yet to be sent."""
+def send_suspend_at(state: State, at: float | None) -> None:
+    """Send the time of the suspension. It need not move back for a standby that gets its first
+    promise: that standby counts from a heartbeat that is yet to be sent."""
+    lease = state.server.short_lease
     sent = lease.suspend_at
-    at = min((granted_at(state, register, m) + lease.seconds for m in standbys), default=None)
     if at is not None and sent == float("-inf") and not state.settings.short_lease:
         return  # The previous agent probably had this setting too, and sent the guard no time.
     if at is None or sent is None:
@@ -142,7 +126,6 @@ def handle_suspend_confirmed(state: State, event: SuspendConfirmed) -> None:
     lease = state.server.short_lease
     if event.effect == lease.pending:
         lease.pending, lease.confirmed = None, event.effect.at is not None
-    note_resumption(state, event.suspended_for, "short lease")
 
 
 # --- a standby ---------------------------------------------------------------------------------

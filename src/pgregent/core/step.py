@@ -72,15 +72,18 @@ from pgregent.core.events import (
     ScriptEnded,
     StartUpgrade,
     SuspendConfirmed,
+    SuspensionChanged,
     Switchover,
     Tick,
     UpgradeEnded,
 )
 from pgregent.core.failover.damping import note_failovers, reset_damping
 from pgregent.core.failover.resignation import plan_resignation
+from pgregent.core.guard import explain_suspension, handle_suspension, instruct_guard
+from pgregent.core.health import is_silence_explained, silent_since
 from pgregent.core.heartbeat import is_beat_due, publish
 from pgregent.core.isolation import note_contact
-from pgregent.core.lease import set_deadline
+from pgregent.core.lease import handle_deadline_confirmed
 from pgregent.core.operations.accepted_loss import begin_accepted_loss, plan_accepted_loss
 from pgregent.core.operations.failback import plan_failback
 from pgregent.core.operations.failback_losses import handle_losses
@@ -97,12 +100,11 @@ from pgregent.core.problems import note_problems
 from pgregent.core.read_only_lag import measure_replay_lag
 from pgregent.core.retries import explain_retries, review_retries
 from pgregent.core.scripts import handle_script_result, review_script
-from pgregent.core.short_lease import handle_suspend_confirmed, renew_short_lease
+from pgregent.core.short_lease import handle_suspend_confirmed
 from pgregent.core.standby.plan import plan_standby
 from pgregent.core.standby_cluster import STAYS_STOPPED, plan_demotion, plan_standby_cluster
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary, Standby
-from pgregent.core.suspension import discount_freeze, is_suspended, note_resumption
 from pgregent.core.synchronous_standbys import check_standby_names, note_walsenders
 from pgregent.core.timing import HEARD_WITHIN
 from pgregent.core.types.durable import Stage
@@ -127,7 +129,8 @@ def step(
     agent = state.agent
     if now - state.now > HEARD_WITHIN:  # Ticks come much more often, so this process was frozen.
         agent.awake_since = now
-        discount_freeze(state, now - state.now)
+        # Earlier silence counts, or an agent that often stalls would never report a hung server.
+        state.server.silent_since = silent_since(state) + now - state.now
     state.now, state.epoch, state.out = now, epoch, []
     agent.has_news = agent.has_news or not is_routine(state, event)
     _apply_event(state, event)
@@ -143,8 +146,7 @@ def step(
         agent.has_news, agent.decided_at, agent.decided_with = False, now, state.settings
         if not agent.exiting:
             _decide(state)
-    renew_short_lease(state)
-    set_deadline(state)
+    instruct_guard(state)
     if not acts:
         return state.out
     publish(state)
@@ -201,6 +203,8 @@ def _decide(state: State) -> None:
 def _annotate_why(state: State) -> None:
     """Add the errors that hold up the plan."""
     state.agent.plain_why = state.why
+    if state.is_suspended:
+        explain_suspension(state)
     state.why += explain_retries(state)
     if state.dcs.loss is not None:
         progress = state.dcs.loss.progress
@@ -235,10 +239,10 @@ def _apply_event(state: State, event: Event) -> None:
             handle_peer_evidence(state, event)
         case PoolerHeard(report):
             handle_pooler_report(state, report)
-        case DeadlineConfirmed(at, asked_at, suspended_for):
-            note_resumption(state, suspended_for, "lease")
-            if asked_at >= max(state.process.exited_at, state.process.started_at):
-                state.server.confirmed_deadline = at
+        case SuspensionChanged():
+            handle_suspension(state, event)
+        case DeadlineConfirmed():
+            handle_deadline_confirmed(state, event)
         case SuspendConfirmed():
             handle_suspend_confirmed(state, event)
         case Observed(postgres, effects_done):
@@ -321,8 +325,7 @@ def _apply_observation(state: State, postgres: Postgres, effects_done: int) -> N
         )
     if effects_done != state.process.effects_done or isinstance(state.pg, _OUTDATES_OBSERVATIONS):
         return
-    falls_silent = postgres.state is PgState.UNKNOWN and state.postgres.state is PgState.PRIMARY
-    if falls_silent and is_suspended(state):
+    if is_silence_explained(state, postgres):
         return
     was_running = state.running
     if was_running and postgres.state in (PgState.STOPPED, PgState.ABSENT):

@@ -4,13 +4,13 @@ Every call is bounded in time and raises Refused or Unavailable when it was not 
 not known whether it was; the agent checks again either way.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Protocol
 
 from pgregent.core.effects import FindLosses
-from pgregent.core.events import LossesFound, Promoted, Sealed, Upgraded
+from pgregent.core.events import LossesFound, Promoted, Sealed, SuspensionChanged, Upgraded
 from pgregent.core.types.observation import Postgres
 from pgregent.core.types.register import Position, Restore, Upgrade
 
@@ -139,8 +139,11 @@ class PostgresServer(Protocol):
     @property
     def upgrade(self) -> Upgrades: ...
 
-    async def open(self, on_exit: OnExit) -> None:
-        """Take over or start the guard; `on_exit` is called if the server exits unexpectedly."""
+    async def open(
+        self, on_exit: OnExit, on_suspension: Callable[[SuspensionChanged], None]
+    ) -> None:
+        """Take over or start the guard; `on_exit` is called if the server exits unexpectedly, and
+        `on_suspension` when a suspension is found, begins or ends."""
         ...
 
     async def observe(self) -> Postgres:
@@ -300,14 +303,14 @@ class PostgresServer(Protocol):
         `primary` (None: from the server that this one streams from)."""
         ...
 
-    async def set_deadline(self, at: float | None, grace: float) -> float:
+    async def set_deadline(self, at: float | None, grace: float) -> None:
         """Have the guard suspend the server that runs now at `at` (CLOCK_BOOTTIME; None: never),
-        and kill it `grace` seconds later. Return the seconds of the suspension that this ends."""
+        and kill it `grace` seconds later."""
         ...
 
-    async def suspend_at(self, at: float | None) -> float | None:
-        """Have the guard suspend the server that runs now from `at` on (None: never). Return the
-        seconds of the suspension that this ends, or 0; None if the guard cannot suspend it."""
+    async def suspend_at(self, at: float | None) -> bool:
+        """Have the guard suspend the server that runs now from `at` on (None: never). Return False
+        if the guard cannot suspend it."""
         ...
 
     async def find_losses(self, effect: FindLosses, candidate: Upstream) -> LossesFound:

@@ -53,7 +53,7 @@ from pgregent.adapters.postgres.wal.timelines import correct_fork, newest_histor
 from pgregent.core.divergence import diverged_at
 from pgregent.core.effects import FindLosses
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.events import LossesFound, Promoted, Sealed
+from pgregent.core.events import LossesFound, Promoted, Sealed, SuspensionChanged
 from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import Position, Restore
@@ -116,7 +116,10 @@ class LocalServer:
         self._password_tried_at = float("-inf")
         self._corrected_timeline = 1
 
-    async def open(self, on_exit: OnExit) -> None:
+    async def open(
+        self, on_exit: OnExit, on_suspension: Callable[[SuspensionChanged], None] = lambda _: None
+    ) -> None:
+        self._supervisor.suspension.on_change = on_suspension
         self._supervisor.on_exit = on_exit
         await unmanaged.shut_down(self.config)
         await self._supervisor.connect()
@@ -146,6 +149,9 @@ class LocalServer:
         if self._upstream_login.error:
             observed = replace(observed, upstream_error=self._upstream_login.error)
         self._background.start_due_tasks(self.config, observed, self._live.role.upstream)
+        if observed.state is PgState.STARTING:
+            is_standby = (self.config.data_dir / "standby.signal").exists()
+            observed = replace(observed, starts_as_standby=is_standby)
         if observed.state in RECOVERING:
             observed = replace(observed, divergence=self._background.divergence)
         in_lineage = self._background.is_in_upstream_history(self.config, observed)
@@ -270,10 +276,10 @@ class LocalServer:
     async def run_script(self, command: tuple[str, ...]) -> str:
         return await scripts.run_script(command, ends_with_agent=True)
 
-    async def set_deadline(self, at: float | None, grace: float) -> float:
-        return await self._supervisor.set_deadline(at, grace)
+    async def set_deadline(self, at: float | None, grace: float) -> None:
+        await self._supervisor.set_deadline(at, grace)
 
-    async def suspend_at(self, at: float | None) -> float | None:
+    async def suspend_at(self, at: float | None) -> bool:
         return await self._supervisor.suspend_at(at)
 
     async def quit(self) -> None:

@@ -19,13 +19,16 @@ from pgregent.adapters.postgres.process.guard_client import (
     Guard,
     GuardEvent,
     GuardLost,
+    Resumed,
     Started,
+    Suspended,
 )
 from pgregent.adapters.postgres.process.shutdown import (
     WALSENDER_TIMEOUT,
     is_only_exiting,
     stop_fast,
 )
+from pgregent.adapters.postgres.process.suspension import Suspension
 from pgregent.adapters.postgres.process.watchdog import Watchdog
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -56,6 +59,7 @@ class Supervisor:
         self._config, self._observer, self._on_found_running = config, observer, on_found_running
         self.on_exit: OnExit = lambda why, *, data_at_fault=True: None
         self.watchdog = Watchdog(lease)
+        self.suspension = Suspension()
         self.closing = False
         self.is_standby = False
         """True if this agent started the server as a standby and has not begun to promote it."""
@@ -137,8 +141,14 @@ class Supervisor:
                 if not self.closing:
                     self._observer.record_exit()
                     self.on_exit(f"lost the connection to the guard ({reason})")
+            case Suspended():
+                self.suspension.report(True)
+            case Resumed(_, seconds):
+                self.suspension.report(False, seconds)
             case Emptied():
                 pass
+        if isinstance(event, Exited | Emptied | GuardLost):
+            self.suspension.forget()
 
     async def _report_failed_start(self, why: str) -> None:
         """Report a failed start, and whether the data is at fault, so that recloning would help."""
@@ -246,6 +256,7 @@ class Supervisor:
     async def _lift_leases(self, guard: Guard) -> None:
         """Let a postmaster that can commit nothing any more exit, although nobody renews its
         leases. A late renewal waits in `connect`, and then finds no server."""
+        self.suspension.forget()
         with contextlib.suppress(Unavailable):  # It has exited, or is being killed.
             await guard.set_deadline(self._start_number, None)
             if guard.can_suspend:
@@ -259,19 +270,26 @@ class Supervisor:
                     return await slot_queries.consumer_pids(conn)
         return frozenset()
 
-    async def set_deadline(self, at: float | None, grace: float) -> float:
+    async def set_deadline(self, at: float | None, grace: float) -> None:
         """See ports.postgres.PostgresServer."""
         guard = await self.connect()
-        if self._observer.postmaster is None:
-            return 0.0
-        return await guard.set_deadline(self._start_number, self.watchdog.guard_deadline(at), grace)
+        if self._observer.postmaster is not None:
+            at = self.watchdog.guard_deadline(at)
+            seconds = await guard.set_deadline(self._start_number, at, grace)
+            self.suspension.note_reply(guard, "deadline", self._if_running(at), seconds)
 
-    async def suspend_at(self, at: float | None) -> float | None:
+    async def suspend_at(self, at: float | None) -> bool:
         """See ports.postgres.PostgresServer."""
         guard = await self.connect()
-        if guard.can_suspend and self._observer.postmaster is not None:
-            return await guard.suspend_at(self._start_number, at)
-        return 0.0 if at is None else None
+        if not guard.can_suspend or self._observer.postmaster is None:
+            return at is None
+        seconds = await guard.suspend_at(self._start_number, at)
+        self.suspension.note_reply(guard, "suspend", self._if_running(at), seconds)
+        return True
+
+    def _if_running(self, at: float | None) -> float | None:
+        """A time ends with its server, whose exit can be handled before an earlier reply."""
+        return None if self._observer.postmaster is None else at
 
     async def close(self) -> None:
         """Disconnect from the guard, which keeps running."""

@@ -22,7 +22,6 @@ from pgregent.core.effects import SetAside, Stop
 from pgregent.core.events import CutOver
 from pgregent.core.failover.asynchronous import probe_old_primary
 from pgregent.core.failover.damping import reset_damping
-from pgregent.core.lease import has_deadline_passed
 from pgregent.core.operations.accepted_loss import missing_members
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.switchover import end_switchover
@@ -36,7 +35,6 @@ from pgregent.core.requests import (
 )
 from pgregent.core.state import State
 from pgregent.core.state.operations import CuttingOver
-from pgregent.core.suspension import has_short_lease_expired
 from pgregent.core.synchronous_standbys import make_sync_set
 from pgregent.core.timing import GONE_AFTER, surely_expired
 from pgregent.core.types.durable import Durable, Stage
@@ -243,7 +241,7 @@ def _replace_data(state: State, register: Register, restore: Restore) -> bool:
     ):
         return True
     if not state.stopped or state.pg is not None:
-        immediate = _cannot_shut_down(state)
+        immediate = postgres.state is PgState.UNKNOWN or state.is_suspended
         request(state, Stop(immediate), preempt=immediate or not isinstance(state.pg, Stop))
     elif installs and restore.unfenced:
         _await_fence(state, register, restore)
@@ -264,12 +262,6 @@ def _has_new_data(state: State, register: Register, restore: Restore) -> bool:
     postgres = state.postgres
     timeline = postgres.position.timeline if postgres.position else postgres.disk_timeline
     return postgres.system_id == register.system_id and timeline >= restore.term
-
-
-def _cannot_shut_down(state: State) -> bool:
-    """Whether the server does not respond, or is suspended because its lease has ended."""
-    is_suspended = has_short_lease_expired(state)
-    return state.postgres.state is PgState.UNKNOWN or is_suspended or has_deadline_passed(state)
 
 
 def _end_operations(state: State) -> None:

@@ -5,7 +5,7 @@ Changes: agent, operations.
 
 from pgregent.core.effects import Clone, Exit, Initdb, Rewind, Stop
 from pgregent.core.failover.election import renew_eligibility
-from pgregent.core.lease import has_deadline_passed, has_lease
+from pgregent.core.lease import has_lease
 from pgregent.core.operations.handover import candidate, hand_over, may_stop, stop_to_hand_over
 from pgregent.core.poolers import is_pausing
 from pgregent.core.reasons import Reason
@@ -46,7 +46,7 @@ def plan_leaving(state: State, leaving: Leaving) -> None:
         return
     since = max(leaving.since, state.postgres.answered_at)
     silent = state.postgres.state is PgState.UNKNOWN and state.now - since > STEP_TIMEOUT
-    suspended = state.is_primary and has_deadline_passed(state) and not has_lease(state)
+    suspended = state.is_primary and state.is_suspended and not has_lease(state)
     if silent or (suspended and state.now - leaving.since > STEP_TIMEOUT):
         state.explain(
             "shutting_down", "shutting down: PostgreSQL does not respond, stopping it immediately"

@@ -13,13 +13,13 @@ from pgregent.core.failover.early_votes import (
 from pgregent.core.failover.election import with_election, with_election_cancelled
 from pgregent.core.failover.suspicion import reports_crash
 from pgregent.core.failover.voting import vote_in_election
+from pgregent.core.health import is_only_suspended
 from pgregent.core.primary.giving_way import others_could_take_over
 from pgregent.core.primary.restart import wal_end_while_starting
 from pgregent.core.primary.serving import apply_sync_set
 from pgregent.core.requests import write_register
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
-from pgregent.core.suspension import is_suspended
 from pgregent.core.timing import SETTLE_TIME, STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
@@ -47,7 +47,7 @@ def plan_during_election(state: State, role: Primary, register: Register) -> Non
         )
         if state.server.applied is None:
             apply_sync_set(state, register)
-        elif postgres.answered_at > state.dcs.register_seen_at or is_suspended(state):
+        elif postgres.answered_at > state.dcs.register_seen_at or is_only_suspended(state):
             # Another barrier re-arms it, and shows that acknowledgements still come.
             role.reclaim_armed, role.reclaim_round = False, register.round
             state.server.confirmed = state.server.barrier = None

@@ -16,7 +16,6 @@ from pgregent.core.sites import awaits_sites
 from pgregent.core.slots import maintain_slots
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
-from pgregent.core.suspension import has_short_lease_expired
 from pgregent.core.synchronous_standbys import (
     desired_sync_set,
     streaming_members,
@@ -79,17 +78,7 @@ def serve(state: State, role: Primary, register: Register) -> None:
     else:
         state.explain("primary", f"primary of term {register.term}; {sync_set.effect}")
         if not has_lease(state):
-            state.explain(
-                "suspended",
-                "the lease has expired: PostgreSQL is suspended until the DCS or the standbys "
-                "respond",
-            )
-        elif has_short_lease_expired(state):
-            state.explain(
-                "suspended",
-                "the short lease has expired: PostgreSQL is suspended until all standbys respond, "
-                "or the DCS accepts a write",
-            )
+            state.explain("suspended", "waiting for the DCS or the standbys to renew the lease")
     for member in sync_set.members:
         if state.peer(member.name).closed:
             probe(state, member.name)

@@ -54,7 +54,7 @@ def run_standby(state: State, role: Standby, register: Register) -> None:
     if _restart_brings_wal(state, register) and restart_if_stuck(state, STEP_TIMEOUT):
         return
     match state.postgres.state:
-        case PgState.PRIMARY:
+        case running if running is PgState.PRIMARY or (state.is_suspended and not state.running):
             state.explain(
                 "fenced",
                 f"{register.primary.name} is the primary of term {register.term}; stopping this "

@@ -212,6 +212,11 @@ class State:
         )
 
     @property
+    def is_suspended(self) -> bool:
+        """Whether the guard has reported that it has suspended PostgreSQL."""
+        return self.server.suspended_at <= self.now
+
+    @property
     def running(self) -> bool:
         """Whether PostgreSQL answers here."""
         return self.postgres.state in (PgState.STANDBY, PgState.PRIMARY)

@@ -30,6 +30,10 @@ class ShortLease:
     silent_at: dict[str, float] = field(default_factory=dict[str, float])
     """When each standby's promise was revoked, or when it was last silent after that."""
 
+    def has_expired(self, now: float) -> bool:
+        """Whether the last time that this agent sent its guard has passed."""
+        return self.suspend_at is not None and float("-inf") < self.suspend_at <= now
+
     @classmethod
     def inherited(cls, durable: Durable, now: float) -> "ShortLease":
         """The short lease of a server that may be running, and for which any promise may have been
@@ -57,10 +61,17 @@ class ServerRun:
 
     written_seq: int = -1
     """The newest seq that a CAS of this agent produced during this run."""
+    is_standby: bool = False
+    may_be_promoted: bool = False
+    """Whether it was a standby when its state was last known, and was asked to end that."""
+    deadline: float | None = float("-inf")
+    repeat_deadline_at: float = float("-inf")
+    """The deadline that the guard was last sent (-inf: unknown), and when to send it again."""
     confirmed_deadline: float | None = None
     """The last deadline that the guard has confirmed."""
+    suspended_at: float = float("inf")
     resumed_at: float = float("-inf")
-    """When the guard last ended a suspension."""
+    """When the guard reported the present suspension, and the end of the last one."""
     silent_since: float = float("-inf")
     """The time of its last response, plus the seconds for which this agent was frozen since."""
 
@@ -158,9 +169,6 @@ class Process:
     promotion_failed_at: float = float("-inf")
     names_were_empty: bool = True
     """Whether synchronous_standby_names may have been empty since the last checkpoint."""
-    deadline: float | None = None
-    deadline_sent_at: float = float("-inf")
-    """The end of the lease as last sent to the guard, and when."""
     barriers: int = 0
     suspends: int = 0
     """These number the requests, so that a late reply is not taken for a newer request's."""

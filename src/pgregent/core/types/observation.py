@@ -135,6 +135,8 @@ class Postgres:
     divergence: Divergence | None = None
     damaged_wal: bool = False
     """Whether this standby has received the record at `replay_lsn`, but cannot read it."""
+    starts_as_standby: bool = False
+    """Whether the server is starting, and is in standby mode."""
     replay_delayed: bool = False
     """Whether this standby, which does not stream, waits for recovery_min_apply_delay."""
     upstream_error: str = ""

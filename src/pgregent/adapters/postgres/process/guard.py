@@ -9,7 +9,8 @@ frozen disk cannot keep it from killing the server in time.
 
 Protocol: JSON lines on the Unix socket DIR/guard.sock; the first line of either side is
 {"version", "min_version"}. Requests {"id", "command", …} get {"id", "ok": true, …} or
-{"id", "error"}; events have "event" and go to every connection. Unknown fields are ignored.
+{"id", "error"}; events have "event" and go to every connection. A new connection gets the event
+"suspended" too, if the server is suspended. Unknown fields and events are ignored.
 Exit codes: 0 quit, 2 bad usage, 3 another guard holds DIR/guard.lock. Times in seconds; deadlines
 on CLOCK_BOOTTIME, which runs on while the machine is suspended.
 """
@@ -502,9 +503,12 @@ class Guard:
         return self.runs_until() if self.suspended_since is None else self.sweep_at
 
     def suspend(self) -> None:
-        self.suspended_since = self.suspended_since or boottime()
+        began = boottime()
         signal_descendants(signal.SIGSTOP)
         self.sweep_at = boottime() + SWEEP_MAX_S
+        if self.suspended_since is None:
+            self.suspended_since = began
+            self.broadcast("suspended")
 
     def resume(self) -> float:
         """Resume a suspended server if it may run, and return the seconds of its suspension."""
@@ -516,7 +520,9 @@ class Guard:
         for pid in descendants():
             with contextlib.suppress(OSError):
                 os.kill(pid, signal.SIGCONT)
-        return boottime() - since
+        seconds = boottime() - since
+        self.broadcast("resumed", suspended_for=seconds)
+        return seconds
 
     def begin_stop(self, mode: str, timeout_s: float) -> None:
         if self.empty or self.killing:
@@ -545,7 +551,7 @@ class Guard:
         self.connections.add(connection)
         self.selector.register(sock, selectors.EVENT_READ, connection)
         hello = {"version": VERSION, "min_version": MIN_VERSION, "pid": os.getpid()}
-        connection.send(hello | {"can_suspend": True})
+        connection.send(hello | {"can_suspend": True, "reports_suspension": True})
 
     def serve(self, connection: Connection, mask: int) -> None:
         if mask & selectors.EVENT_WRITE:
@@ -589,6 +595,8 @@ class Guard:
             mine = f"this guard supports {MIN_VERSION} to {VERSION}"
             connection.send({"error": f"found protocol versions {oldest} to {newest}, {mine}"})
             connection.closed = True
+        elif self.suspended_since is not None and not self.killing:
+            connection.send({"event": "suspended", "start": self.start})
 
     def broadcast(self, event: str, **fields: Any) -> None:
         message = {"event": event, "start": self.start, **fields}

@@ -69,13 +69,28 @@ class DeadlinePassed:
 
 
 @dataclass(frozen=True, slots=True)
+class Suspended:
+    """The guard has suspended the server, possibly before this connection began."""
+
+    start: int
+
+
+@dataclass(frozen=True, slots=True)
+class Resumed:
+    """The server runs again, after a suspension of this many seconds."""
+
+    start: int
+    seconds: float
+
+
+@dataclass(frozen=True, slots=True)
 class GuardLost:
     """The connection ended: the guard is dead or has dropped this client."""
 
     reason: str
 
 
-GuardEvent = Exited | Emptied | DeadlinePassed | GuardLost
+GuardEvent = Exited | Emptied | DeadlinePassed | Suspended | Resumed | GuardLost
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +127,10 @@ def _event(message: Mapping[str, Any]) -> GuardEvent | None:
             return Emptied(message["start"])
         case "deadline":
             return DeadlinePassed(message["start"])
+        case "suspended":
+            return Suspended(message["start"])
+        case "resumed":
+            return Resumed(message["start"], message["suspended_for"])
         case _:
             return None  # an event that only newer versions know
 
@@ -127,7 +146,7 @@ class Guard:
         on_event: Callable[[GuardEvent], None],
     ) -> None:
         self.pid = 0
-        self.can_suspend = False
+        self.can_suspend = self.reports_suspension = False
         self.closed = asyncio.Event()
         self._reader, self._writer, self._on_event = reader, writer, on_event
         self._numbers = itertools.count(1)
@@ -300,6 +319,7 @@ class Guard:
                 "guard_version",
             )
         self.pid, self.can_suspend = theirs["pid"], theirs.get("can_suspend") is True
+        self.reports_suspension = theirs.get("reports_suspension") is True
 
     async def _read(self) -> None:
         reason = "the guard closed the connection"

@@ -1,0 +1,109 @@
+"""The guard suspends only a primary, and the agent does not take that for a failure."""
+
+from dataclasses import replace
+
+import pytest
+
+from pgregent.config.dynamic import Dcs
+from pgregent.config.schema import Pgregent
+from pgregent.config.timers import timing_settings
+from pgregent.core.effects import Deadline, Start
+from pgregent.core.events import Observed, RegisterRead
+from pgregent.core.state import State
+from pgregent.core.step import step
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.types.settings import Settings
+from tests.stories.story import Story
+from tests.stories.test_asynchronous import state_of
+from tests.stories.test_busy_and_refusing import N1, N2, OFFICE
+
+
+def test_an_asynchronous_primary_keeps_its_sessions_after_a_freeze_within_the_tolerance() -> None:
+    timing = timing_settings(Pgregent(), Dcs())
+    timers = {key: getattr(timing, key) for key in ("silence_timeout", "isolation_timeout")}
+    story = Story(clients=False, synchronous=False, standby_grace=1.0, **timers)
+    server = story["n1"].server
+    story["n3"].freeze()
+    story.until("n1 drops n3", lambda: len(story.register.rules) > 1, 5.0)
+    story["n1"].freeze()
+    story.dcs.away = True
+    story.run(12.0)
+    # The agent applies the new synchronous standby set before a reply has renewed the lease.
+    story.isolate("n1", "peers")
+    story["n1"].thaw()
+    story.run(0.1)
+    assert story.is_suspended("n1")
+    assert state_of(story, "n1").why.code == "suspended"
+    story.run(6.0)
+    story.heal()
+    story.run(2.0)
+    story["n3"].thaw()
+    story.well()
+
+    assert story["n1"].server is server, story.transcript()
+
+
+def test_an_asynchronous_primary_that_restarts_during_its_failover_runs_as_a_standby() -> None:
+    story = Story(2, clients=False, synchronous=False)
+    story["n1"].kill(silently=True)
+    # Otherwise n1 wins the election itself.
+    story["n1"].settings = replace(story["n1"].settings, nofailover=True)
+    # n2 grants the new agent a heartbeat while the beginning of its election is on its way.
+    story.dcs.lands_in = 0.015
+    story.until("n2 begins an election", lambda: story.dcs.in_flight > 0, 3.0)
+    story["n1"].start_agent()
+    state = state_of(story, "n1")
+    story.until("n1 starts as a standby", lambda: isinstance(state.pg, Start), 1.0)
+    story.isolate("n1", "dcs")  # A write of n1 would prevent the election.
+    story.until("the election", lambda: story.register.electing, 1.0)
+    story.heal()
+    story.primary_is("n2", 10.0)
+    story.well()
+    assert story["n1"].server.state is PgState.STANDBY
+
+    assert story["n1"].guard.suspend_at is story["n1"].guard.deadline is None
+    story.silent("suspended", "fenced")
+
+
+def test_a_new_agent_reports_the_suspension_that_it_finds() -> None:
+    story = Story(2, clients=False, synchronous=False)
+    story["n1"].kill_agent()
+    story.until("n1 is suspended", lambda: story.is_suspended("n1"), 2.0)
+    story.isolate("n1", "peers", "dcs")
+    story["n1"].start_agent()
+    story.run(0.3)
+    assert state_of(story, "n1").why.code == "suspended"
+    story.heal()
+    story.well()
+    assert state_of(story, "n1").why.code == "primary"
+
+
+def test_a_standby_that_an_older_agent_left_suspended_streams_again() -> None:
+    story = Story(2, clients=False, synchronous=False)
+    story["n2"].kill_agent()
+    story["n2"].guard.set_suspend_at(story["n2"].clock())
+    story.run(0.1)
+    story["n2"].start_agent()
+    story.until("n2 streams", lambda: state_of(story, "n2").postgres.streaming, 10.0)
+    assert not story.is_suspended("n2")
+
+
+@pytest.mark.parametrize(
+    ("durable", "seen", "is_lifted"),
+    [
+        (Durable(N1, OFFICE, promoted=1), Postgres(PgState.STANDBY), True),
+        (Durable(N1, OFFICE, promoted=1), Postgres(PgState.STARTING, starts_as_standby=True), True),
+        (Durable(N1, OFFICE, promoted=1), Postgres(PgState.STARTING), False),
+        (Durable(N1, OFFICE, promoting=1), Postgres(PgState.STANDBY), False),
+        (Durable(N2, OFFICE), Postgres(PgState.UNKNOWN), False),
+    ],
+    ids=["standby", "starting-standby", "starting-primary", "promoting", "unknown"],
+)
+def test_only_a_certain_standby_runs_without_a_deadline(
+    durable: Durable, seen: Postgres, is_lifted: bool
+) -> None:
+    state = State.at_start(Settings(durable.incarnation.name), durable, 100.0, 1e9)
+    effects = step(state, RegisterRead(OFFICE, 100.0), 100.0)
+    effects += step(state, Observed(seen, 0), 100.1)
+    assert (Deadline(None) in effects) == is_lifted
