@@ -66,6 +66,7 @@ from pgregent.core.events import (
     Tick,
     UpgradeEnded,
 )
+from pgregent.core.failover.suspicion import wants_probe
 from pgregent.core.heartbeat import serving
 from pgregent.core.state import State
 from pgregent.core.step import step
@@ -227,6 +228,8 @@ class SimAgent:
                 self._spawn(self.port.find_losses(effect), lambda r, e: self.post(r))
             case Probe(name):
                 self._spawn(self._probe(name), lambda r, e: self.post(r))
+                if self.state.postgres.streaming:
+                    self._look_soon()
             case Deadline(at, grace):
                 number = self.node.starts
                 asked_at = self.node.clock()
@@ -512,6 +515,8 @@ class SimAgent:
             silent = any(self.node.clock() - at > SILENT_AFTER for at in heard)
             return serving(state) and len(register.rules) == 1 and not silent
         if not state.postgres.streaming or register is None:
+            return False
+        if state.suspicion is None and wants_probe(state, register):
             return False
         primary = state.peer(register.primary.name).record
         return primary is not None and primary.serving

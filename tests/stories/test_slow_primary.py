@@ -15,13 +15,19 @@ from pgregent.core.types.problem_kinds import CPU_THROTTLED
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Position
 from pgregent.core.types.settings import Settings
+from tests.sim.cluster import Cluster
+from tests.sim.sick_port import SickPort
+from tests.stories.story import Story
+from tests.stories.test_asynchronous import state_of
 from tests.stories.test_busy_and_refusing import N1, N2, OFFICE, PRIMARY, STANDBY
 
 THROTTLED = (Problem(CPU_THROTTLED, "the limit is used up"),)
 NEVER = float("inf")
 
 
-def suspected_after(heartbeat: Callable[[float], Record | None], wal_until: float) -> float:
+def suspected_after(
+    heartbeat: Callable[[float], Record | None], wal_until: float, polls_until: float = NEVER
+) -> float:
     """When a standby suspects its primary, in seconds after the last timely heartbeat."""
     state = State.at_start(Settings("n2"), Durable(N2, OFFICE), 90.0, 1e9)
     seen = Postgres(PgState.STANDBY, Position(1, 9000), 9000, streaming=True, system_id="1")
@@ -31,7 +37,8 @@ def suspected_after(heartbeat: Callable[[float], Record | None], wal_until: floa
         if (record := heartbeat(late) if late > 0 else PRIMARY) is not None:
             step(state, PeerHeard(replace(record, beat=tick + 101)), now)
         seen = replace(seen, answered_at=now, wal_received_at=100.0 + min(late, wal_until))
-        step(state, Observed(seen, state.process.effects_done), now)
+        if late <= polls_until:
+            step(state, Observed(seen, state.process.effects_done), now)
         if isinstance(state.pg, Follow):
             step(state, Done(state.pg), now)
         if state.suspicion is not None:
@@ -87,3 +94,37 @@ def test_when_an_agent_stops_a_silent_server(
         if any(isinstance(e, Stop) for event in events for e in step(state, event, now)):
             break
     assert state.now - 100.0 == pytest.approx(expected, abs=0.15)
+
+
+def test_a_late_poll_delays_a_suspicion_by_at_most_half_a_second() -> None:
+    assert suspected_after(lambda late: None, 0.0, polls_until=0.0) == pytest.approx(1.5, abs=0.05)
+
+
+def await_poll(story: Story, name: str) -> None:
+    """Run until this member's agent has polled its server."""
+    state = state_of(story, name)
+    last = state.postgres
+    story.until(f"{name} polls its server", lambda: state.postgres is not last, 1.0)
+
+
+def test_a_primary_at_its_cpu_limit_stays_while_its_wal_arrives(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(Cluster, "port_class", SickPort)
+    story = Story(2, clients=False, suspect_after=0.7)
+    story["n1"].throttled_since = story.now
+    story.run(3.0)
+    await_poll(story, "n2")
+    story.run(0.2)
+    stalled = story["n1"].agent.proc
+    stalled.frozen += 1
+    # The clients commit from just after a poll; the next routine one is due after suspect_after.
+    await_poll(story, "n2")
+    for _ in range(20):
+        story.cluster.write("n1", lambda: None)
+        story.run(0.05)
+    assert story.checker.acked
+    story.world.thaw(stalled)
+    story.well()
+
+    assert story.register.term == 1, story.transcript()

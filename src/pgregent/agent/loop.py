@@ -25,6 +25,7 @@ from pgregent.core.effects import (
     Detach,
     Effect,
     Exit,
+    Probe,
     Publish,
     PutMember,
     RemoveMember,
@@ -169,6 +170,8 @@ class Agent:
             self._persist()
         for effect in effects:
             await self._perform(effect)
+            if isinstance(effect, Probe) and self.state.postgres.streaming:
+                self._poller.poll_soon()
         if self.state.agent.settled:
             self.unsettled.clear()
         else:

@@ -9,6 +9,7 @@ from pgregent.core.events import (
     Event,
     Observed,
 )
+from pgregent.core.failover.suspicion import wants_probe
 from pgregent.core.heartbeat import serving
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
@@ -102,5 +103,7 @@ class ServerPoller:
             return False
         if register.follows:
             return True
+        if state.suspicion is None and wants_probe(state, register):
+            return False  # WAL that still arrives shows that a silent primary is only busy.
         primary = state.peer(register.primary.name).record
         return primary is not None and primary.serving

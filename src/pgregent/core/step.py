@@ -333,7 +333,7 @@ def _apply_observation(state: State, postgres: Postgres, effects_done: int) -> N
     if postgres.login_error and not state.postgres.login_error:
         state.announce("refused", f"the agent cannot log in to PostgreSQL: {postgres.login_error}")
     state.server.streaming_steadily = postgres.streaming and state.postgres.streaming
-    state.postgres = postgres
+    state.postgres, state.server.observed_at = postgres, state.now
     note_walsenders(state)
     check_standby_names(state)
     note_problems(state)

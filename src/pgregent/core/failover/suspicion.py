@@ -5,6 +5,7 @@ from pgregent.core.failover.damping import is_damped
 from pgregent.core.health import last_wal_from_primary, slow_limit
 from pgregent.core.state import State
 from pgregent.core.timing import (
+    HEARD_WITHIN,
     HEARTBEAT,
     NEWS_WITHIN,
     RESPONSE_GAP,
@@ -48,7 +49,9 @@ def suspicion(state: State, register: Register) -> Suspicion | None:
     if is_damped(state) and not register.sync_set.asynchronous:
         answer_limit = max(answer_limit, state.settings.damped_timeout)
         heartbeat_limit = max(heartbeat_limit, state.settings.damped_timeout)
-    if silent >= answer_limit:
+    # More WAL may have come since the last poll. A poll that hangs is not waited for.
+    unseen = state.now - state.server.observed_at - HEARTBEAT if wal_at > float("-inf") else 0.0
+    if silent >= answer_limit + min(max(0.0, unseen), HEARD_WITHIN):
         return Suspicion(term, False, f"no response from primary {name} for {silent:.1f} s")
     if state.now - heard >= heartbeat_limit:
         why = f"no heartbeat from the agent of primary {name} for {state.now - heard:.1f} s"

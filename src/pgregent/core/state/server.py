@@ -72,6 +72,8 @@ class ServerRun:
     suspended_at: float = float("inf")
     resumed_at: float = float("-inf")
     """When the guard reported the present suspension, and the end of the last one."""
+    observed_at: float = float("-inf")
+    """When the last poll of the server ended."""
     silent_since: float = float("-inf")
     """The time of its last response, plus the seconds for which this agent was frozen since."""
 
