@@ -252,7 +252,8 @@ def test_a_vote_counts_in_one_election_only() -> None:
     story.block("sql", "n1", "n2")
     story.run(0.2)
     _begin_election(story, "another one")
-    story.until("n2 votes", lambda: _all(story, ("n2",), lambda s: s.server.vote is not None), 1.0)
+    # A read that n2 began while the DCS was away may have to time out first.
+    story.until("n2 votes", lambda: _all(story, ("n2",), lambda s: s.server.vote is not None), 3.0)
     story.acknowledges("n1", within=3.0)
     story.run(3.0)
     assert not story.serves("n2")
