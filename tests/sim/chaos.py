@@ -7,8 +7,10 @@ from pgregent.core.events import RestoreDcs
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.register import Incarnation, Position, Register
 from pgregent.core.types.settings import CrossSite
+from tests.sim.agent import SimAgent
 from tests.sim.cluster import Cluster
 from tests.sim.fake_link import FAST
+from tests.sim.ledger import Permit
 from tests.sim.node import Node
 from tests.sim.tape import Tape
 from tests.sim.world import Rates
@@ -30,6 +32,8 @@ class Chaos:
         self.on = False
         self.lost: list[Node] = []
         """The members that only the operator can bring back."""
+        self.emptied: dict[Incarnation, SimAgent] = {}
+        """Winners that lost their data before their promotion, each with the agent that saw it."""
         self._cut_for_good: set[tuple[str, str, str]] = set()
 
     # --- choosing ------------------------------------------------------------------------------
@@ -123,18 +127,25 @@ class Chaos:
             return {}
         return {n.store.incarnation: n.disk.position for n in nodes if self.whole(n)}
 
+    def _doubts(self, nodes: Collection[Node]) -> list[Permit]:
+        """An agent that has run since before its election knows if its server was never promoted.
+        A later one does not, since its state may be from a snapshot."""
+        ledger, agents = self.cluster.checker.ledger, [node.agent for node in nodes]
+        unused = {winner for winner, agent in self.emptied.items() if agent in agents}
+        doubts = ledger.doubts(self._ends(nodes))
+        return [p for p in doubts if p.writer not in unused or p not in ledger.current]
+
     def holds_all(self, nodes: Collection[Node]) -> bool:
         """Whether these have every acknowledged commit on their disks, and can prove it."""
         checker, ends = self.cluster.checker, self._ends(nodes)
         disks = (node.disk for node in nodes if node.store.incarnation in ends)
         have = any(all(map(disk.has_intact, checker.newest_acked.values())) for disk in disks)
-        return have and not checker.ledger.doubts(ends)
+        return have and not self._doubts(nodes)
 
     def can_have_primary(self, nodes: Collection[Node]) -> bool:
         """Whether these must get a primary without any others. In asynchronous mode it may lack
         commits."""
-        ends = self._ends(nodes)
-        doubts = self.cluster.checker.ledger.doubts(ends)
+        ends, doubts = self._ends(nodes), self._doubts(nodes)
         return all(p.allows_loss(ends) for p in doubts) if doubts else self.holds_all(nodes)
 
     def can_go_on(self, nodes: Collection[Node]) -> bool:

@@ -24,7 +24,7 @@ from tests.sim.chaos import Chaos
 from tests.sim.cluster import Cluster
 from tests.sim.faults import AMBIENT, COUNTED
 from tests.sim.node import Node
-from tests.sim.outages import OutageWatch
+from tests.sim.outages import REMEDIES, OutageWatch
 from tests.sim.phases import phases_of
 from tests.sim.snapshot import restore
 from tests.sim.tape import Strike, Tape
@@ -46,7 +46,7 @@ _OF_ONE_THEME = {
     **without_dcs.FAULTS,
 }
 _OUTCOMES = {**sickness.OUTCOMES, **sites.OUTCOMES, **without_dcs.OUTCOMES}
-FAULTS: tuple[str, ...] = (*faults.FAULTS, *_OF_ONE_THEME, *COUNTED)
+FAULTS: tuple[str, ...] = (*faults.FAULTS, *_OF_ONE_THEME, *COUNTED, *REMEDIES, successors.EMPTIED)
 """The names of all that can strike."""
 
 _CRASHES = ("kill server", "kill node", "kill two nodes", "double strike")
@@ -428,6 +428,8 @@ class Schedule:
             lengths = (6.0, 8.0, 12.0)
         if self.theme in (LOSSES, STANDBY_CLUSTER):
             lengths = (15.0, 20.0, 30.0)
+        if self.theme not in (STANDBY_CLUSTER, SICK):
+            OutageWatch(chaos, accepts_loss=tape.choose("operator accepts a loss", False, True))
         self._trouble(tape.choose("seconds", *lengths))
         if cluster.checker.violations:
             return cluster.checker.violations[0]
@@ -439,8 +441,6 @@ class Schedule:
         self._apart("heal", lambda: chaos.heal(core or whole))
         if self.theme == SICK:
             return sickness.settle(chaos, HEAL_LIMIT)
-        if self.theme != STANDBY_CLUSTER:
-            OutageWatch(chaos)
         return cluster.settle(HEAL_LIMIT)
 
     def _one_fault(self) -> str:
@@ -486,9 +486,14 @@ class Schedule:
         return self.world.apart(f"{self.tape.seed} {what}", do)
 
     def _core(self) -> Mapping[str, Node] | None:
-        """A few nodes that can go on without the others; None if it takes them all."""
+        """A few nodes that can go on without the others; None if it takes them all. In some runs
+        they are instead as many as possible that cannot have a primary."""
         nodes = self.chaos.nodes()
         self.chaos.random.shuffle(nodes)
+        if self.tape.choose("too few", *[False] * 4, True) and self.chaos.can_go_on(nodes):
+            for count in range(len(nodes) - 1, 0, -1):
+                if not self.chaos.can_have_primary(nodes[:count]):
+                    return {n.name: n for n in nodes[:count]}
         for count in range(1, len(nodes)):
             core = {n.name: n for n in sorted(nodes[:count], key=lambda n: n.name)}
             if self.chaos.can_go_on(core.values()):

@@ -7,6 +7,7 @@ from tests.sim.node import Node
 from tests.sim.operators import leave_and_return
 
 WINNER, TARGET = "lose the winner", "lose the target of a handover"
+EMPTIED = "a successor loses its data before its promotion"
 
 
 def lose_winner(chaos: Chaos) -> bool:
@@ -35,6 +36,7 @@ def _await_successor(chaos: Chaos, fault: str) -> Node | None:
     if before is None or not before.term or len(chaos.nodes()) < 2:
         return None
     primary, random = cluster.primary, chaos.random
+    informed = [n.agent for n in chaos.nodes() if n.agent and n.agent.state.dcs.ok]
 
     def watch() -> None:
         if chaos.register is not None and chaos.register.term > before.term:
@@ -46,12 +48,29 @@ def _await_successor(chaos: Chaos, fault: str) -> Node | None:
         if not chaos.on or term in cluster.checker.opened_at or len(chaos.nodes()) < 2:
             return
         chaos.world.hit(fault)
-        chaos.lose_for_good(successor, random.choice(("dies", "dies silently", "shuts down")))
+        agent = successor.agent
+        if (
+            agent
+            and agent in informed
+            and _can_lose_data(chaos, successor)
+            and random.random() < 0.3
+        ):
+            chaos.world.hit(EMPTIED)
+            chaos.emptied[successor.store.incarnation] = agent
+            successor.lose_data(state_too=False)
+        elif successor.expected:
+            chaos.lose_for_good(successor, random.choice(("dies", "dies silently", "shuts down")))
         if len(chaos.nodes()) > 1 and primary.expected and random.random() < 0.8:
             chaos.lose_for_good(primary, "dies")
 
     cluster.dcs.watchers["successor"] = watch
     return primary
+
+
+def _can_lose_data(chaos: Chaos, node: Node) -> bool:
+    """Whether it has never been a primary, and all other members have their data."""
+    wrote = (node.name, node.store.incarnation) in chaos.cluster.checker.writers.values()
+    return not wrote and all(map(chaos.whole, chaos.cluster.nodes.values()))
 
 
 FAULTS: dict[str, Fault] = {WINNER: lose_winner, TARGET: lose_target}

@@ -1,0 +1,47 @@
+"""Compares what `pgregent why` says during an outage with what is so."""
+
+import re
+from collections.abc import Iterator
+
+from pgregent.core.heartbeat import record_of
+from pgregent.core.verdict import Condition, Verdict, verdict
+from tests.sim.agent import SimAgent
+from tests.sim.chaos import Chaos
+
+
+def ask_why(agent: SimAgent) -> Verdict:
+    return verdict(agent.state, record_of(agent.state))
+
+
+def candidate_for_loss(said: Verdict) -> str:
+    """The member on which the operator is told to accept a loss; empty if there is none."""
+    found = re.search(r"--candidate (\w+) --accept-loss", said.remedy)
+    return found[1] if found else ""
+
+
+def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
+    """What this agent says wrongly, given that no commit is being acknowledged. While faults are
+    injected it may not reach the others, so it only has to admit the outage."""
+    said, nodes = ask_why(agent), chaos.nodes()
+    if said.condition is Condition.WRITABLE:
+        yield "a primary accepts writes"
+        return
+    if chaos.on or chaos.cluster.checker.forgotten is not None or not said.primary:
+        return
+    servers = {node.name: node.server for node in nodes if node.server is not None}
+    primary = servers.get(said.primary)
+    if said.condition is Condition.UNKNOWN:
+        yield "it cannot tell, although it reaches the DCS and all survivors"
+    if not said.reason:
+        yield "there is no reason"
+    if said.condition is Condition.COMMITS_BLOCKED:
+        if primary is None or not primary.is_promoted:
+            yield f"{said.primary} runs as the primary"
+        useful = [link.standby for link in primary.senders] if primary else []
+    else:
+        useful = [s for s in servers.values() if s.accepts_logins and chaos.whole(s.node)]
+    for server in useful:
+        if server.node.name in said.needed and server.node.expected:
+            yield f"{server.node.name} is missing"
+    if chaos.can_have_primary(nodes) and candidate_for_loss(said):
+        yield "a loss may have to be accepted"
