@@ -314,27 +314,25 @@ class Checker:
             state.why == "starting" and state.now - state.started_at > TOLD_WHY_AFTER
         ):
             self.broken(f"L3: {node.name} gives no reason for {state.postgres.state.value}")
-        if state.me != self._now.setdefault(node.name, state.me):
-            self._before[node.name], self._now[node.name] = self._now[node.name], state.me
+        me = state.me
+        if (last := self._now.setdefault(node.name, me)) is not me and last != me:
+            self._before[node.name], self._now[node.name] = last, me
         if state.server.vote is not None:
             self.voted[node.name] = state.server.vote.round
-        register = state.register
-        is_open = serving(state) or admits_clients(state)
-        term = register.term if register is not None and is_open else 0
-        server = node.server
-        if server is None or server.state is not PgState.PRIMARY:
-            # The agent does not know yet that its server exited; no client is served.
-            term = 0
+        server, term = node.server, 0
+        # An agent may not know yet that its server has exited; then no client is served.
+        if server is not None and server.state is PgState.PRIMARY and (register := state.register):
+            term = register.term if serving(state) or admits_clients(state) else 0
         if term and self._open.get(node.name) != term:
             self._opens(node, term)
         self._open[node.name] = term
-        if term and serving(state) and not self._is_stale(term):
+        if term and state.settings.cross_site.promises_two_sites and not self._is_stale(term):
             self._check_two_sites(node, state)
 
     def _check_two_sites(self, node: "Node", state: State) -> None:
         """Unless the primary reports otherwise. It learns of a member's new site only from that
         member's heartbeat."""
-        if not state.settings.cross_site.promises_two_sites or self.forgotten is not None:
+        if not serving(state) or self.forgotten is not None:
             return
         sites = {name: other.settings.site for name, other in self.nodes.items()}
         knows = all(configured_site(state, name) in (None, site) for name, site in sites.items())
