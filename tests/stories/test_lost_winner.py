@@ -105,16 +105,35 @@ def test_the_old_primary_succeeds_a_winner_whose_server_does_not_start() -> None
     story.well(60.0)
 
 
-@pytest.mark.parametrize("agent_restarts", [False, True])
-def test_a_winner_that_has_served_alone_does_not_resign(agent_restarts: bool) -> None:
+def test_the_next_agent_completes_a_resignation() -> None:
+    story = two_members_with_a_winner(damaged=True)
+    story.isolate("n2", "dcs")
+    story["n2"].kill_server()
+    winner = story.register.primary
+    story.until("n2 has lost WAL", lambda: story["n2"].store.incarnation != winner, 20.0)
+    story["n2"].kill_agent()
+    story.run(5.0)
+    story.heal()
+    story["n2"].start_agent()
+    story.primary_is("n1", 20.0)
+
+
+@pytest.mark.parametrize("state_is_restored", [False, True])
+def test_a_winner_that_has_served_alone_does_not_resign(state_is_restored: bool) -> None:
     story = Story(2, clients=False)
     story["n1"].kill()
-    story.primary_is("n2", 5.0)
+    server, old_state = story["n2"].server, story["n2"].store
+    assert server is not None
+    story.until("the promotion", lambda: server.state is PgState.PRIMARY, 5.0)
+    story.isolate("n2", "dcs")  # So the register does not show that n2 has served.
     commit(story, "n2")
     fail_starts(story["n2"])
-    if agent_restarts:
+    if state_is_restored:
         story["n2"].kill_agent()
+        story["n2"].store = old_state
     story["n2"].kill_server()
+    story.run(5.0)
+    story.heal()
     story["n2"].start_agent()
     story["n1"].start_agent()
     story.run(15.0)
@@ -129,7 +148,7 @@ def test_the_recorded_end_covers_only_retired_sets_of_its_own_term() -> None:
     register = Register(5, 1, 2, a, rules, False, "1", (term,))
     assert satisfies_all(register, {c: end})
     assert not satisfies_all(register, {c: Position(1, 99)})
-    assert not satisfies_all(register, {c: Position(2, 99)})
+    assert not satisfies_all(register, {c: end, d: Position(2, 99)})
     assert not satisfies_all(register, {d: end})
 
     by_older_release = replace(register, term=3, terms=(term, Term(3, a, 2, 200)))

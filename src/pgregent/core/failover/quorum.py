@@ -34,7 +34,7 @@ def unsatisfied(register: Register, ends: WalEnds) -> tuple[SyncSet, ...]:
     """The sync sets under which a commit may have been acknowledged that these members lack."""
     holders, proved = frozenset(ends), register.acknowledged_end
     lacking = [r for r in register.rules if not r.satisfied_by(holders)]
-    if proved is not None and any(_reaches(end, proved) for end in ends.values()):
+    if proved is not None and _reaches(max(filter(None, ends.values()), default=None), proved):
         lacking = [r for r in lacking if not _is_retired(register, r)]
     return tuple(lacking)
 

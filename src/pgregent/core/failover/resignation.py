@@ -3,14 +3,14 @@
 Only the winner knows that it has acknowledged no commit. It first becomes a new incarnation, which
 can never serve in this term. Then it retires its own sync sets, and begins an election.
 
-Changes: role.
+Changes: durable, role.
 """
 
 from dataclasses import replace
 
 from pgregent.core.failover.election import with_election
 from pgregent.core.primary.giving_way import others_could_take_over
-from pgregent.core.requests import renew_incarnation, write_register
+from pgregent.core.requests import renew_incarnation, why_dcs_unavailable, write_register
 from pgregent.core.retries import START
 from pgregent.core.state import State
 from pgregent.core.types.durable import Stage
@@ -19,19 +19,26 @@ from pgregent.core.types.register import Register
 
 
 def plan_resignation(state: State, register: Register) -> None:
-    if not _has_never_served(state, register) or register.sync_set.retired:
-        return
-    if state.settings.paused or state.operations.accepted_loss is not None or not state.dcs.ok:
-        return
     winner = register.primary
+    if register.rules and register.sync_set.retired:
+        if state.is_primary:  # A snapshot has brought back the incarnation that resigned.
+            renew_incarnation(state)
+            state.update_role()
+        return
+    if state.durable.resigned != winner and not _has_never_served(state, register):
+        return
+    if state.settings.paused or state.operations.accepted_loss is not None:
+        return
     rules = tuple(replace(r, retired=True) if r.writer == winner else r for r in register.rules)
     resigned = replace(register, rules=rules)
-    if state.is_primary and _cannot_vote(state):
+    if state.is_primary and _cannot_vote(state) and not why_dcs_unavailable(state):
         is_needed = not others_could_take_over(state, register)
         if is_needed and others_could_take_over(state, resigned):
             renew_incarnation(state)
             state.update_role()
     if not state.is_primary:
+        if state.durable.resigned != winner:
+            state.durable = replace(state.durable, resigned=winner)
         why = f"{winner.name} cannot become the primary, and has acknowledged no commit"
         write_register(state, with_election(resigned, why))
 
@@ -42,9 +49,9 @@ def _has_never_served(state: State, register: Register) -> bool:
     served, winner = state.process.may_have_served, register.primary
     if served is None or served >= register.term or register.acknowledged_end is None:
         return False
-    # The memory may be from a snapshot too. Then the standbys know of WAL on the new timeline.
+    # The memory may be from a snapshot too. Then the standbys or the register show the new term.
     reached = state.wal.high_water.get(winner.id)
-    is_unused = reached is None or reached.timeline < register.term
+    is_unused = len(register.rules) > 1 and (reached is None or reached.timeline < register.term)
     return is_unused and (winner.name, winner.base) == (state.me.name, state.me.base)
 
 

@@ -53,6 +53,8 @@ class Durable(Stored):
     """The cascading upstream from which this standby may have WAL that is not verified yet."""
     relayed_in: int = 0
     """The term in which this standby was configured to stream from `relayed`."""
+    resigned: Incarnation | None = None
+    """This member's former incarnation that won a term, and has acknowledged no commit in it."""
     upgrade: int = 0
     """The id of the upgrade whose files this member has yet to install or remove; 0: none."""
     upgraded: int = 0
