@@ -123,3 +123,21 @@ def test_only_a_standby_that_can_be_spared_is_kept(kept: str, settings: dict[str
     story.run(2.0)
     story.expect("n1 refused")
     assert story.register.upgrade is None
+
+
+def test_a_member_whose_agent_missed_an_upgrade_and_its_rollback_removes_its_new_cluster() -> None:
+    story = Story(clients=False)
+    begin(story)
+    story.until("the upgrade", lambda: story.register.committed_upgrade is not None, 30.0)
+    story["n3"].kill_agent()
+    server = story["n3"].server
+    assert story["n3"].files.complete and server is not None
+    story.run(2.0)
+    roll_back(story)
+    story.primary_is("n2", 15.0)
+    story.until("the rollback is complete", lambda: stored(story).phase == FINISHED, 10.0)
+    story["n3"].start_agent()
+    story.well()
+
+    assert not story["n3"].files.plan and not story["n3"].store.upgrade
+    assert story["n3"].server is server

@@ -56,7 +56,8 @@ def plan_install(state: State, register: Register, upgrade: Upgrade) -> bool:
     postgres = state.postgres
     mark(state, upgrade)
     if state.running and postgres.system_id == register.system_id:
-        state.durable = replace(state.durable, upgrade=0, upgraded=upgrade.id)
+        # The mark stays: it may have a new cluster from an upgrade that was rolled back.
+        state.durable = replace(state.durable, upgraded=upgrade.id)
         return False
     state.explain("upgrading", f"upgrade: changing to PostgreSQL {upgrade.major}")
     if postgres == Postgres() and state.now - state.started_at < state.settings.startup_grace:
