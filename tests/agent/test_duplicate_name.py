@@ -51,6 +51,12 @@ async def test_a_name_that_is_in_use_is_refused(url: str) -> None:
     assert refused.value.code == "name_in_use"
 
 
+async def test_a_copied_host_is_refused_without_the_dcs(url: str) -> None:
+    with pytest.raises(Refused) as refused:
+        await check_name_unused("n2", "demo", KEYS, {}, None, saved_url=url)
+    assert refused.value.code == "name_in_use"
+
+
 async def test_another_member_at_the_stored_address_is_not_a_duplicate(url: str) -> None:
     await check_name_unused("n3", "demo", KEYS, entries("n3", url), None)
     await check_name_unused("n2", "other", KEYS, entries("n2", url), None)

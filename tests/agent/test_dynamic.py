@@ -130,6 +130,18 @@ async def test_the_copy_is_used_while_the_dcs_is_unreachable(
     assert (await load(member(away, tmp_path, "n1"))).maximum_lag_on_failover == 222
 
 
+@pytest.mark.parametrize("copy", [None, "", "{", "[]"])
+async def test_the_spare_replaces_a_missing_or_damaged_copy(
+    away: MemoryDcs, tmp_path: Path, copy: str | None
+) -> None:
+    config, spare = member(away, tmp_path, "n1"), tmp_path / "spare.json"
+    if copy is not None:
+        (tmp_path / "n1" / COPY_FILE).write_text(copy)
+    for text in (THEIRS, OURS):  # The second time, the copy is intact again.
+        spare.write_text(text)
+        assert (await config.load(lambda warning: None, spare)).maximum_lag_on_failover == 222
+
+
 async def test_bootstrap_is_used_without_dcs_and_copy(away: MemoryDcs, tmp_path: Path) -> None:
     assert (await load(member(away, tmp_path, "n1"))).maximum_lag_on_failover == 111
 

@@ -30,3 +30,11 @@ def test_a_silent_members_new_address_is_used_at_once() -> None:
     addresses.choose({"n1": OLD}, (), 0.0)
     assert addresses.choose({"n1": OLD}, (), TRY_S) == {"n1": NAME}
     assert addresses.choose({"n1": NEW}, (), TRY_S + 0.1) == {"n1": NEW}
+
+
+def test_an_introduction_counts_briefly_and_only_for_a_silent_member() -> None:
+    addresses = PeerAddresses()
+    addresses.note_introduction("n1", NEW, 0.0)
+    assert addresses.choose({}, (), 0.1) == addresses.choose({"n1": OLD}, (), 0.1) == {"n1": NEW}
+    assert addresses.choose({"n1": OLD}, ["n1"], 0.2) == {"n1": OLD}
+    assert addresses.choose({}, (), TRY_S) == {}

@@ -570,8 +570,22 @@ class Channel:
             self.cluster.gates[target].heard(record)
             return
         agent = self.cluster.nodes[target].agent
-        if agent is not None:
+        if agent is not None and self._can_connect(source, target):
             self.world.call(0.0, agent.proc, agent.post, PeerHeard(record))
+
+    def _can_connect(self, one: str, other: str) -> bool:
+        """No file has `pgregent.peers`. So two agents need each other's address, unless both lack
+        the DCS and one introduces itself."""
+        knows = self._knows(one, other), self._knows(other, one)
+        return all(knows) or (any(knows) and not (self._has_dcs(one) or self._has_dcs(other)))
+
+    def _knows(self, one: str, other: str) -> bool:
+        if other in self.cluster.nodes[one].store.api_urls:
+            return True
+        return self._has_dcs(one) and (other in self.cluster.dcs.members or self._has_dcs(other))
+
+    def _has_dcs(self, name: str) -> bool:
+        return not self.cluster.dcs.away and self.world.net.both("dcs", name, "dcs")
 
     def _retry(self, source: str, target: str) -> None:
         self._retrying.discard((source, target))

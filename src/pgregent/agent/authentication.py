@@ -38,10 +38,7 @@ def read_key(load_config: Callable[[], Loaded]) -> bytes | None:
 
 def _member_hosts(agent: Agent, known: Iterable[str]) -> list[str]:
     """Return the PostgreSQL and agent hosts of all known members."""
-    hosts = [agent.state.settings.host, *known]
-    own = api_address(agent.state.settings.api_url)
-    for record in agent.records().values():
-        hosts.append(record.host)
-        if (address := api_address(record.api_url)) is not None:
-            hosts.append(address[0])
-    return hosts + ([own[0]] if own else [])
+    own = agent.state.settings
+    hosts = [own.host, *known, *(record.host for record in agent.records().values())]
+    urls = {**agent.state.durable.api_urls, agent.state.me.name: own.api_url}
+    return hosts + [address[0] for address in map(api_address, urls.values()) if address]

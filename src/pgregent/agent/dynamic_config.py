@@ -146,13 +146,12 @@ class DynamicConfig:
         await self._check(parsed.dcs)
         return parsed.dcs
 
-    async def load(self, on_warning: Callable[[str], None]) -> Dynamic:
+    async def load(self, on_warning: Callable[[str], None], spare: Path | None = None) -> Dynamic:
         """Load the configuration from the DCS, or from the local copy if the DCS is unreachable or
         its configuration is invalid. Without a copy, use `bootstrap.dcs` in the first case, and
-        raise Refused in the second."""
-        text, where, has_copy = self._text, "bootstrap.dcs", False
-        with suppress(FileNotFoundError):
-            text, where, has_copy = self._copy.read_text("utf-8", "replace"), str(self._copy), True
+        raise Refused in the second. The file `spare` stands in for a missing or damaged copy."""
+        copy = _read_copy(self._copy, spare)
+        text, where = copy or (self._text, "bootstrap.dcs")
         try:
             stored = await self._read_or_create(text, where)
             loaded = await run_in_parse_thread(parse_stored, stored, f"the DCS key {self._key}")
@@ -161,7 +160,7 @@ class DynamicConfig:
             log.info("DCS unreachable, using the dynamic configuration from %s: %s", where, error)
             loaded = await run_in_parse_thread(parse_stored, text, where)
         except Refused as error:
-            if not has_copy:
+            if copy is None:
                 raise
             loaded = await run_in_parse_thread(parse_stored, text, where)
             log.error(
@@ -226,6 +225,25 @@ class DynamicConfig:
                 log.warning("could not save the local copy of the dynamic configuration: %s", error)
             if self.on_saved is not None:
                 await self.on_saved()
+
+
+def _read_copy(*paths: Path | None) -> tuple[str, str] | None:
+    """Return the text and the name of the first file that has a JSON object, or else of the first
+    that exists, which then fails to parse."""
+    damaged = None
+    for path in filter(None, paths):
+        try:
+            text = path.read_text("utf-8", "replace")
+        except FileNotFoundError:
+            continue
+        except OSError as error:
+            log.warning("could not read file %s: %s", path, error.strerror)
+            text = ""
+        with suppress(ValueError):
+            if isinstance(parse_json(text.encode()), dict):
+                return text, str(path)
+        damaged = damaged or (text, str(path))
+    return damaged
 
 
 def merge_patch(before: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:

@@ -28,24 +28,25 @@ async def check_name_unused(
     tls: ssl.SSLContext | None,
     *,
     skip_dns: bool = False,
+    saved_url: str = "",
 ) -> None:
     """Raise Refused if an agent responds at the address in this member's key in the DCS.
 
     This agent is not listening yet, so that is another one, from a copied configuration file or
     host. If none responds, this is the same member again, or it replaces one whose host is dead.
-    With `skip_dns`, do not wait for a slow name service.
+    With `skip_dns`, do not wait for a slow name service. `saved_url` is the address in the state
+    file, which counts if there is no key: a copied host would otherwise dial the original's peers.
     """
-    entry = entries.get(dcs_keys.member(name))
-    if entry is None:
-        return
     try:
-        url = decode(Record, entry.value, dcs_keys.member(name)).api_url
-    except Refused:
+        url = decode(Record, entries[dcs_keys.member(name)].value, dcs_keys.member(name)).api_url
+    except (KeyError, Refused):
+        url = saved_url
+    if not url:
         return
     if not skip_dns and (address := api_address(url)) is not None:
         await dns.resolve_first([address[0]])
     async with http.session(tls, TIMEOUT_S) as session:
-        other: Any = (await get_json(session, url)).get("patroni") if url else None
+        other: Any = (await get_json(session, url)).get("patroni")
     if isinstance(other, dict) and {"scope": scope, "name": name}.items() <= other.items():
         raise Refused(
             f"there is already a node named {name!r} running, at {url}; give this member another "

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from functools import lru_cache
 from itertools import zip_longest
 
+from pgregent.adapters.peers.introductions import Introducer, Introduction
 from pgregent.agent.dcs_link import DcsLink
 from pgregent.agent.duplicate_address import DuplicateAddressCheck
 from pgregent.agent.execute import Executor, spawn
@@ -80,6 +81,7 @@ class Agent:
         self._announce = announce
         self._before_step = before_step
         self.peers: Peers | None = None
+        self.introducer: Introducer | None = None
         self.unsettled = asyncio.Event()
         """Set while the member is not settled: only then can its role change."""
         self.unsettled.set()
@@ -126,8 +128,15 @@ class Agent:
             case channel.SubscriberMessage(name, payload):
                 with contextlib.suppress(Refused):
                     self.post(PoolerHeard(decode(PoolerReport, payload, f"a report from {name}")))
+                with contextlib.suppress(Refused):
+                    self._on_introduction(decode(Introduction, payload, f"a message from {name}"))
             case channel.PeerConnected():
                 pass
+
+    def _on_introduction(self, other: Introduction) -> None:
+        """While the DCS answers, it alone says who is a member."""
+        if not self.state.dcs.reads and (address := _address_of(other.api_url)) is not None:
+            self._peer_addresses.note_introduction(other.member, address, self._clock.now())
 
     def _on_postgres_exit(self, why: str, *, data_at_fault: bool = True) -> None:
         self.post(PostgresExited(why, data_at_fault))
@@ -233,14 +242,21 @@ class Agent:
         if self.peers is None:
             return
         self.peers.publish(self._encoder.encode(effect.record), effect.skipped)
+        self._connect_peers(self.peers)
+
+    def _connect_peers(self, peers: Peers) -> None:
+        state, now = self.state, self.state.now
         recorded = {
             name: address
-            for name, r in self.records().items()
-            if (address := _address_of(r.api_url)) is not None
+            for name, url in state.durable.api_urls.items()
+            if name != state.me.name and (address := _address_of(url)) is not None
         }
-        now = self.state.now
-        heard = [n for n, peer in self.state.peers.items() if now - peer.heard_at < HEARD_WITHIN]
+        heard = [n for n, peer in state.peers.items() if now - peer.heard_at < HEARD_WITHIN]
         addresses = self._peer_addresses.choose(recorded, heard, now)
         if addresses != self._addresses:
             self._addresses = addresses
-            self.peers.set_peers(addresses)
+            peers.set_peers(addresses)
+        if self.introducer is not None:
+            is_needed = not state.dcs.reads and now - state.started_at > HEARD_WITHIN
+            silent = addresses.keys() - heard if is_needed else ()
+            self.introducer.send_to({name: addresses[name] for name in silent})

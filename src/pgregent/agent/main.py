@@ -12,6 +12,7 @@ import uvloop
 from pgregent.adapters.clock import BoottimeClock
 from pgregent.adapters.postgres import tablespaces
 from pgregent.adapters.postgres.conf.saved_passwords import with_saved_passwords
+from pgregent.adapters.postgres.datadir import dynamic_copy
 from pgregent.adapters.postgres.preflight import check_configuration
 from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.process.guard_client import is_guard_running
@@ -115,7 +116,9 @@ async def _run(
             initial_dynamic_config(config) if known is None else config.bootstrap.dcs,
             lambda dynamic: check_configuration(in_use(dynamic), in_use(dynamic_config.current)),
         )
-        dynamic = await dynamic_config.load(log.warning)
+        # The data directory of a server that is not running may be another cluster's backup.
+        spare = config.postgresql.data_dir / dynamic_copy.COPY_FILE if guarded else None
+        dynamic = await dynamic_config.load(log.warning, spare)
         adopted = known is not None and is_untouched(known) and known.primary.name == config.name
         if adopted and dynamic.pause:
             # `pgregent adopt` keeps Patroni's pause: until the primary's agent runs, a Patroni that

@@ -23,14 +23,22 @@ class PeerAddresses:
     def __init__(self) -> None:
         self.configured: Mapping[str, Address] = {}
         self._choices: dict[str, _Choice] = {}
+        self._introduced: dict[str, tuple[Address, float]] = {}
+
+    def note_introduction(self, name: str, address: Address, now: float) -> None:
+        """For TRY_S, take this as the member's recorded address, unless it is heard at another."""
+        self._introduced[name] = address, now + TRY_S
 
     def choose(
         self, recorded: Mapping[str, Address], heard: Collection[str], now: float
     ) -> dict[str, Address]:
         """Return all members' addresses. `heard` are the members whose heartbeats arrive."""
         chosen = dict(recorded)
+        for name, (address, until) in self._introduced.items():
+            if now < until and name not in heard:
+                chosen[name] = address
         for name, configured in self.configured.items():
-            latest = recorded.get(name)
+            latest = chosen.get(name)
             choice = self._choices.setdefault(name, _Choice(latest, latest is None, now))
             if name in heard:
                 choice.since = now

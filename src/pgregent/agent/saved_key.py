@@ -60,7 +60,9 @@ async def keep_key_saved(
 
 async def _all_accept(client: SignedClient, state: State) -> bool:
     urls = {name: peer.record.api_url for name, peer in state.peers.items() if peer.record}
-    if state.register is None or {m.name for m in state.register.named} - {*urls, state.me.name}:
+    if state.register is None:
+        return False
+    if {*state.durable.api_urls, *(m.name for m in state.register.named)} - {*urls, state.me.name}:
         return False
     with contextlib.suppress(Unavailable):
         replies = [await client.post(url, SHOW_CONFIG, {}) for url in urls.values()]

@@ -54,7 +54,10 @@ async def check_dcs(
     place = keys(config)
     entries = await check_no_patroni(dcs, place, config.name, guarded=guarded)
     tls = client_context(config.restapi, config.ctl)
-    await check_name_unused(config.name, config.scope, place, entries, tls, skip_dns=guarded)
+    saved_url = "" if guarded else durable.api_urls.get(config.name, "")
+    await check_name_unused(
+        config.name, config.scope, place, entries, tls, skip_dns=guarded, saved_url=saved_url
+    )
     register = _stored_register(entries, place, durable)
     known = register or durable.register
     patroni = read_patroni_state(entries, config.dcs_path, leader_counts=False)

@@ -14,6 +14,7 @@ from aiohttp import web
 from pgregent.adapters import dns
 from pgregent.adapters.clock import BoottimeClock
 from pgregent.adapters.peers.channel import PeerChannel
+from pgregent.adapters.peers.introductions import Introducer, Introduction
 from pgregent.adapters.postgres.probes.start import find_obstacle
 from pgregent.adapters.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.adapters.postgres.server import LocalServer
@@ -96,10 +97,10 @@ async def serve(
         before_step=events.observe,
     )
     channel = PeerChannel(config.name, key, agent.on_peer, tls=tls)
-    configured_peers = {
-        n: (a.host, a.port) for n, a in config.pgregent.peers.items() if n != config.name
-    }
-    agent.set_configured_peers(configured_peers)
+    agent.introducer = Introducer(Introduction(config.name, state.settings.api_url), key, tls)
+    agent.set_configured_peers(
+        {n: (a.host, a.port) for n, a in config.pgregent.peers.items() if n != config.name}
+    )
     node = Node(
         state,
         config.scope,
@@ -109,7 +110,7 @@ async def serve(
         lambda: server.upgrade.step,
         dcs_hosts=config.dcs_hosts,
     )
-    access = build_access(config, agent, key, [host for host, _ in configured_peers.values()])
+    access = build_access(config, agent, key, [a.host for a in config.pgregent.peers.values()])
     port_tls = server_context(config.restapi)
     callbacks = Callbacks(state, config.scope, config.postgresql.callbacks)
     member = RunningMember(node, access, key, (port_tls, tls), server, callbacks)
@@ -160,6 +161,7 @@ async def serve(
         _start_task(work)
         for work in (
             dynamic_config.watch(reload.apply_dynamic),
+            agent.introducer.run(),
             reload.run(),
             callbacks.run(agent.unsettled),
             restarts.run(),

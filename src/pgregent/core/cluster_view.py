@@ -109,6 +109,17 @@ def handle_register_read(
     for record in members:
         _handle_dcs_record(state, record)
     forget_removed(state, {record.incarnation.name for record in members})
+    _save_addresses(state)
+
+
+def _save_addresses(state: State) -> None:
+    """Only an intact DCS can show that a member has been removed since this agent's last run."""
+    knows_all = state.dcs.read_at >= state.started_at and not state.dcs.lost
+    urls = {} if knows_all else dict(state.durable.api_urls)
+    urls |= {name: peer.record.api_url for name, peer in state.peers.items() if peer.record}
+    urls[state.me.name] = state.settings.api_url
+    if urls != state.durable.api_urls:
+        state.durable = replace(state.durable, api_urls=urls)
 
 
 def handle_member_put(state: State, failure: str) -> None:
@@ -247,6 +258,8 @@ def handle_peer_record(state: State, record: Record) -> None:
     peer.update(record, state.now)
     peer.heard_at, peer.closed = state.now, False
     peer.agent_restarts = record.agent_restarts
+    if record.api_url != state.durable.api_urls.get(record.incarnation.name):
+        _save_addresses(state)
     if record.register is not None:
         accept_register(state, record.register)
     note_high_water(state, record)

@@ -5,6 +5,7 @@ Changes: role.
 
 from pgregent.core.effects import ApplySyncSet, Slots
 from pgregent.core.state import State
+from pgregent.core.state.peer import Peer
 from pgregent.core.state.roles import Primary, SlotsRequest, Standby
 from pgregent.core.timing import OPENING_TIME, PUT_EVERY
 
@@ -18,9 +19,11 @@ def maintain_slots(state: State, role: Primary | Standby) -> None:
     if promoted and (is_early or isinstance(state.pg, ApplySyncSet)):
         return  # The first commits would wait for the syncs of further slots.
     kept = state.register.kept_member if state.register is not None else ""
+    # Without the DCS, a new agent has no record of a member that is down.
+    saved = dict.fromkeys(state.durable.api_urls if state.is_primary else (), Peer())
     heard = {
         name: peer.record
-        for name, peer in sorted(state.peers.items())
+        for name, peer in sorted((saved | state.peers).items())
         if state.now - max(peer.heard_at, state.started_at) < state.settings.slot_ttl
         and name not in (kept, state.me.name)
     }

@@ -1,7 +1,8 @@
 """The peer channel: one authenticated WebSocket per pair of agents, on the agent's HTTP port.
 
 The agent whose name sorts first connects (dials). A gate or watcher joins as a subscriber: it
-dials every agent, and does not count as a peer. Only a pooler's watcher sends anything.
+dials every agent, and does not count as a peer. Subscribers send only poolers' reports and
+agents' introductions.
 
 After a network fault, TCP retransmits only after a pause that is as long as the fault was. So the
 dialer keeps opening new connections while its own is stuck, and the first that works replaces it.
@@ -158,7 +159,8 @@ class PeerChannel:
             self._why.pop(name, None)
             self._hellos.pop(name, None)
             self._delivered.pop(name, None)
-            round_trips.forget(name)
+            if self._role is Role.PEER:
+                round_trips.forget(name)
         for name in before.keys() & self._peers.keys():
             if self._dials(name) and before[name] != self._peers[name]:
                 self._drop(name, f"the address of {name} changed")

@@ -23,6 +23,7 @@ from pgregent.core.synchronous_standbys import (
     with_old_sets_dropped,
     with_set_appended,
 )
+from pgregent.core.timelines import fork_is_final
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.register import ANALYZING, Register
 
@@ -62,7 +63,7 @@ def serve(state: State, role: Primary, register: Register) -> None:
         commit_barrier(state, sync_set, register.term)
     elif len(register.rules) > 1 and not is_deadline_confirmed(state, sync_set):
         state.why = _AWAITS_GUARD
-    elif len(register.rules) > 1:
+    elif len(register.rules) > 1 and not _resumes_without_dcs(state, register):
         state.explain(
             "changing_sync_set",
             f"the change of synchronous standbys is complete: {sync_set.effect}",
@@ -85,6 +86,12 @@ def serve(state: State, role: Primary, register: Register) -> None:
     _update_sync_set(state, role, register)
     release_stranded_voters(state, register)
     maintain_slots(state, role)
+
+
+def _resumes_without_dcs(state: State, register: Register) -> bool:
+    """Whether a new agent serves on, as the last one did, before it can drop its own older sets."""
+    takes_over = not state.process.is_own and not state.server.opened
+    return takes_over and not state.dcs.ok and fork_is_final(register)
 
 
 def _cannot_open(state: State, register: Register) -> bool:

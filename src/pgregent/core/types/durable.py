@@ -1,6 +1,7 @@
 """What a member keeps in its state directory. Other releases read the fields by these names."""
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from enum import Enum
 
 from pgregent.core.types.register import NOBODY, Incarnation, Register, Stored
@@ -61,3 +62,5 @@ class Durable(Stored):
     """The id of the last committed upgrade whose version this member has changed to."""
     restored: int = 0
     """The id of the last restore from before which this member has no data in use."""
+    api_urls: Mapping[str, str] = field(default_factory=dict[str, str])
+    """The address of each member's agent, by name, for a start without the DCS."""

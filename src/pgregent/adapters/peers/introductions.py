@@ -1,0 +1,45 @@
+"""Tells silent members this agent's address while the DCS cannot.
+
+Only one agent of a pair dials, and the other accepts only members that it knows. If one of them
+has moved or has no saved addresses, they would not meet. So an agent also connects as a subscriber,
+which needs nothing but the cluster's key. Older releases ignore its message.
+"""
+
+import asyncio
+import ssl
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from pgregent.adapters.peers.channel import PeerChannel
+from pgregent.core.codec import encode
+from pgregent.ports.keyring import Key
+
+
+@dataclass(frozen=True, slots=True)
+class Introduction:
+    """It has no field `name`, so that no release takes it for a pooler's report."""
+
+    member: str
+    api_url: str
+
+
+class Introducer:
+    """It sends only while `run` runs."""
+
+    def __init__(self, own: Introduction, key: Key, tls: ssl.SSLContext | None) -> None:
+        self._payload = encode(own)
+        name = f"agent {own.member}"
+        self._channel = PeerChannel(name, key, lambda _: None, subscriber=True, tls=tls)
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        await self._channel.start()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await self._channel.close()
+
+    def send_to(self, members: Mapping[str, tuple[str, int]]) -> None:
+        """Connect to exactly these agents, and send the introduction to those that answer."""
+        self._channel.set_peers(members)
+        self._channel.report(self._payload, members)
