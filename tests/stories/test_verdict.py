@@ -82,7 +82,18 @@ def test_every_member_knows_that_commits_are_blocked() -> None:
     story.isolate("n1", "sql")
     story.never_acknowledges("n1", 5.0)
     for name in ("n1", "n2"):
-        assert said(story, name)[:2] == ("commits_blocked", "waiting_for_standby")
+        assert said(story, name) == ("commits_blocked", "waiting_for_standby", "n2", "n3")
     story.heal()
     story.well()
     assert said(story, "n2") == ("writable", "")
+
+
+@pytest.mark.parametrize("state_too", [True, False])
+def test_a_primary_that_has_lost_its_data_is_not_needed(state_too: bool) -> None:
+    story = Story()
+    story["n3"].kill(silently=True)
+    story["n1"].lose_data(state_too)
+    if state_too:
+        story["n1"].start_agent()
+    story.run(8.0)
+    assert said(story, "n2") == ("no_primary", "waiting_for_votes", "n3")

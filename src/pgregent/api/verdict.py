@@ -37,7 +37,7 @@ def verdict_fields(node: Node, own: Record) -> dict[str, Any]:
         },
         "serving": has_primary,
         "why": _first_line(node, found),
-        "tolerance": explain_tolerance(state),
+        "tolerance": explain_tolerance(state) if has_primary else "",
         "candidates": explain.failover_candidates(state, own, frozenset()),
     }
     if found.reason is None:

@@ -128,9 +128,10 @@ def _with_primary(state: State, register: Register, heard: Records) -> Verdict:
     if not (record.blocked_for or sync_set.strict):
         return Verdict(Condition.WRITABLE, name, f"{summary}; {sync_set.effect}")
     streaming = {n for n, r in heard.items() if r.streaming}
-    needed = tuple(m.name for m in sync_set.members if m.name not in streaming)
+    members = tuple(m.name for m in sync_set.members)
+    needed = tuple(n for n in members if n not in streaming) or members
     remedy = f"bring back {' or '.join(needed) or 'a standby that may be synchronous'}"
-    if not record.dcs_ok:
+    if not record.dcs_ok or record.dcs_lost:
         remedy += ", or the DCS"
     elif state.settings.minimum_k:
         remedy += ", or run `pgregent edit-config --set synchronous_mode_strict=false`"
@@ -155,7 +156,11 @@ def _with_obstacle(state: State, register: Register, heard: Records, outage: Ver
         reason = Reason("primary_unknown", f"PostgreSQL on {name} still responds")
         remedy = f"start the agent of {name}, or repair the network to it"
         return replace(outage, reason=reason, needed=(name,), remedy=remedy)
-    voters = [r for r in heard.values() if r.state in running or r.vote or r.down]
+    voters = [
+        r
+        for r in heard.values()
+        if r.state in running or r.vote or (r.down and not register.electing)
+    ]
     shortfall = missing_voters(register, wal_ends(voters))
     general = _general_obstacle(state, register, heard)
     reason = general or (shortfall.reason if shortfall else _refusal(state, register, voters))
@@ -163,12 +168,17 @@ def _with_obstacle(state: State, register: Register, heard: Records, outage: Ver
     if general and shortfall:
         reason += f"; also, {shortfall.reason}"
     if shortfall or code_of(reason) == "lag_blocks_failover":
-        # A member that has come back with other data cannot help.
-        renewed = {n for n, r in heard.items() if r.incarnation not in register.named}
-        needed = tuple(n for n in (shortfall.names if shortfall else (name,)) if n not in renewed)
+        names = shortfall.names if shortfall else (name,)
+        if lost := [n for n in names if n in heard and _has_lost_data(register, heard[n])]:
+            reason += f"; that data is gone from {', '.join(lost)}"
+        needed = tuple(n for n in names if n not in lost)
         remedies.append(_how_to_get_votes(needed, heard))
     remedy = "; ".join(filter(None, remedies))
     return replace(outage, reason=reason, needed=needed, remedy=remedy)
+
+
+def _has_lost_data(register: Register, record: Record) -> bool:
+    return record.incarnation not in register.named or record.state is PgState.ABSENT
 
 
 def _refusal(state: State, register: Register, voters: list[Record]) -> Reason:
