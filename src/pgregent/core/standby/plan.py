@@ -53,8 +53,9 @@ def run_standby(state: State, role: Standby, register: Register) -> None:
         return
     if _restart_brings_wal(state, register) and restart_if_stuck(state, STEP_TIMEOUT):
         return
-    match state.postgres.state:
-        case running if running is PgState.PRIMARY or (state.is_suspended and not state.running):
+    # A suspended server cannot say what it is, but only a primary gets suspended.
+    match PgState.PRIMARY if state.is_suspended and not state.running else state.postgres.state:
+        case PgState.PRIMARY:
             state.explain(
                 "fenced",
                 f"{register.primary.name} is the primary of term {register.term}; stopping this "
