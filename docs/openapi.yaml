@@ -964,7 +964,7 @@ paths:
   /pgregent/wal:
     post:
       tags: [signed]
-      summary: read part of a WAL segment while PostgreSQL is stopped; standbys fetch missing WAL this way
+      summary: read part of a WAL segment while PostgreSQL is stopped or sealed; standbys fetch missing WAL this way
       security: [{signature: []}]
       requestBody:
         required: true

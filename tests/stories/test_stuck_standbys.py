@@ -42,6 +42,7 @@ def replace_agent(story: Story, name: str) -> None:
 
 def ends_well(story: Story) -> None:
     story.until("a new primary", lambda: story.serves(story.register.primary.name), 30.0)
+    story.heal()
     story["n1"].start_agent()
     story.well()
 
@@ -79,7 +80,6 @@ def test_a_locked_voter_that_may_not_be_promoted_passes_its_wal_on() -> None:
     story.block("sql", "n1", "n2")
     commit(story)
     story["n1"].kill()
-    story.heal()
     replace_agent(story, "n3")
     assert story["n2"].disk.end < story["n3"].disk.end
     ends_well(story)

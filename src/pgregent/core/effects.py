@@ -88,7 +88,7 @@ class ReadWalEnd:
 @dataclass(frozen=True, slots=True)
 class CompleteWal:
     """Take the WAL that this standby lacks from the disk of `source`, a voter whose server is
-    stopped, until the WAL comes to `until`, and seal again. Answer: Sealed."""
+    stopped or locked, until the WAL comes to `until`, and seal again. Answer: Sealed."""
 
     round: int
     source: Incarnation

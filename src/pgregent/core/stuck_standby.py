@@ -4,7 +4,7 @@ Its startup process is stopped, or a replayed lock keeps the agent out. The next
 lock again. But if it has no upstream, it is sealed from its start, so the agent needs no session to
 vote for it or to promote it.
 
-Changes: process, wal.
+Changes: process.
 """
 
 from pgregent.core.effects import Follow, Stop

@@ -17,6 +17,7 @@ import psycopg
 from psycopg import pq
 from psycopg.conninfo import make_conninfo
 from psycopg.pq.abc import PGconn
+from psycopg.rows import dict_row
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor.probe import OF_DATABASE, is_fault
@@ -69,7 +70,7 @@ class Login:
         except BaseException:
             pgconn.finish()
             raise
-        return sql.Connection(pgconn)
+        return sql.Connection(pgconn, dict_row)
 
 
 async def _complete(pgconn: PGconn) -> bool:
