@@ -166,7 +166,8 @@ def build_settings(config: AgentConfig, dynamic: Dcs) -> Settings:
         sync_priority=config.tags.sync_priority if dynamic.synchronous_mode == "on" else 1,
         noloadbalance=config.tags.noloadbalance,
         read_only_max_lag=dynamic.read_only_max_lag,
-        replicate_from=config.tags.replicatefrom or "",
+        # Only the primary can tell a nostream standby which of the archived WAL is the cluster's.
+        replicate_from="" if config.tags.nostream else config.tags.replicatefrom or "",
         clone_source=config.tags.clonefrom,
         can_restore_without_primary=any(
             method.no_leader for method in config.replica_methods(dynamic)

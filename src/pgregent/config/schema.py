@@ -323,7 +323,8 @@ class Tags(Section):
     nosync: Flag = Field(default=False, description="never make this member a synchronous standby")
     nostream: Flag = Field(
         default=False,
-        description="do not stream: fetch WAL only from the archive, with `restore_command`",
+        description="do not stream: fetch WAL only from the archive, with `restore_command`; "
+        "`replicatefrom` then has no effect",
     )
     failover_priority: Annotated[int, integer(0, 1000)] = Field(
         default=1,
