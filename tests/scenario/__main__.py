@@ -10,7 +10,7 @@ from pathlib import Path
 from pgregent.adapters.postgres.process.installation import postgres_version
 from tests import places, releases
 from tests.scenario import versions
-from tests.scenario.operations import OPERATIONS, WITH_SITES
+from tests.scenario.operations import NOT_IN_RELEASES, OPERATIONS, WITH_SITES
 from tests.scenario.run import Plan, draw, run
 from tests.scenario.stores import STORES
 from tests.suites.needs import why_unmet
@@ -59,7 +59,7 @@ def main() -> int:
     if unmet := [reason for reason in map(why_unmet, needs) if reason]:
         parser.error("; ".join(unmet))
 
-    names = [n for n in given.only if not (given.release and n.startswith(("upgrade", "minor")))]
+    names = [n for n in given.only if not (given.release and n.startswith(NOT_IN_RELEASES))]
     names = [name for name in names if store.has_patroni or name != "patroni"]
     logs = given.logs or Path(tempfile.gettempdir()) / f"pgregent-scenario-logs-{os.getpid()}"
     options = given.inline_environment, given.unchecked_slots, not given.release, store

@@ -4,6 +4,7 @@ wait for the recovery."""
 import itertools
 import random
 import re
+import signal
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -13,12 +14,13 @@ from pgregent.adapters import faults
 from pgregent.drill.writers import Writers
 from tests import patience
 from tests.cluster import sickness
-from tests.cluster.processes import belonging_to, working_in
+from tests.cluster.processes import belonging_to, send, working_in
 from tests.scenario.backups import PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.contents import stored_keys
 from tests.scenario.system import CLUSTER_SLOT, TAGS, Cluster, System, say, wait_through_errors
 from tests.scenario.upgrades import Upgrades
+from tests.waiting import until
 
 _ARCHIVE_TIMEOUT_S = 10.0
 _FAILOVER_S = 25.0
@@ -108,6 +110,60 @@ class Operations:
         say(f"    {name}")
         cluster.stop(name)
         cluster.start(name)
+
+    def lose_successor(self) -> None:
+        """The primary's agent is stopped, and its successor's as soon as that is chosen. The third
+        member has to take over before they return."""
+        self._start_absent()
+        cluster = self._system.active
+        if len(self._candidates(cluster)) < 2:
+            say("    this cluster has no third member")
+            return
+        primary = TAGS["a3"]["replicatefrom"]  # Under this primary, no standby cascades.
+        self._switch_to(primary)
+        standbys = self._candidates(cluster)
+        self._wait_until_redundant(standbys)
+
+        def chosen() -> str | None:
+            name = cluster.status(standbys[0]).get("primary")
+            return name if name in standbys else None
+
+        self._signal_agent(primary, signal.SIGTERM)
+        successor = until(f"{primary} hands over", chosen, every=0.01)
+        has_opened = cluster.get(successor, "/primary")[0] == 200
+        cluster.stop(successor)
+        say(f"    {primary}, then {successor} {'after' if has_opened else 'before'} it has opened")
+        self._wait_for_commit(f"{primary} and {successor}")
+        cluster.restart_agent(primary)
+        cluster.start(successor)
+
+    def agent_without_dcs(self) -> None:
+        """The primary's agent restarts while the DCS hangs. The same server has to go on."""
+        self._start_absent()
+        system, started = self._system, "SELECT pg_postmaster_start_time()"
+        cluster, name, before = system.active, system.primary(), system.execute(started)
+        with system.dcs.frozen():
+            wait_through_errors(
+                f"{name} misses the DCS",
+                lambda: cluster.status(name).get("dcs", {}).get("ok") is False,
+            )
+            self._signal_agent(name, signal.SIGUSR1)
+            cluster.restart_agent(name)
+            cluster.wait_passing("/primary", name)  # Only the standbys can give it a lease.
+            self._wait_for_commit("the DCS")
+        assert system.execute(started) == before, f"{name} was replaced or restarted"
+
+    def _signal_agent(self, name: str, number: signal.Signals) -> None:
+        agent = self._system.cluster_of(name).node(name).agent
+        assert agent is not None, f"the agent of {name} has ended"
+        send([agent], number)
+
+    def _wait_for_commit(self, without: str) -> None:
+        began = time.monotonic()
+        wait_through_errors(
+            f"a commit without {without}", lambda: self._writers.acknowledged_since(began)
+        )
+        say(f"    {self._system.primary()} commits after {time.monotonic() - began:.1f} s")
 
     def kill(self) -> None:
         cluster, name = self._victim()
@@ -213,10 +269,8 @@ class Operations:
 
         wait_through_errors(f"a switchover to {name}", leads)
 
-    def _diverge(self, source: str) -> None:
-        """Have the primary die with WAL of its own, and rejoin when `source` is the primary."""
+    def _wait_until_redundant(self, standbys: list[str]) -> None:
         system, cluster = self._system, self._system.active
-        standbys = self._candidates(cluster)
         system.wait_replayed(*standbys)
 
         def is_redundant() -> bool:
@@ -228,6 +282,11 @@ class Operations:
 
         wait_through_errors("the standbys could take over, with all slots", is_redundant)
         system.note_warnings()
+
+    def _diverge(self, source: str) -> None:
+        """Have the primary die with WAL of its own, and rejoin when `source` is the primary."""
+        system, cluster = self._system, self._system.active
+        self._wait_until_redundant(self._candidates(cluster))
         name = system.primary()
         say(f"    {name} dies with WAL of its own, and rejoins {source}")
         senders = [pid for (pid,) in cluster.sql(name, "SELECT pid FROM pg_stat_replication")]
@@ -360,12 +419,8 @@ class Operations:
         system.note_warnings()
         say(f"    {site}: {', '.join(names)}")
         self._kill(cluster, *names)
-        began = time.monotonic()
         if goes_on:
-            wait_through_errors(
-                f"a commit without {site}", lambda: self._writers.acknowledged_since(began)
-            )
-            say(f"    {system.primary()} commits after {time.monotonic() - began:.1f} s")
+            self._wait_for_commit(site)
         elif cluster is system.passive and of_leader:
             self._wait_for_successor(cluster, leader)
         else:
@@ -543,6 +598,8 @@ class Operations:
 OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "switchover": (Operations.switchover, 5),
     "stop": (Operations.stop, 2),
+    "lose-successor": (Operations.lose_successor, 1),
+    "agent-without-dcs": (Operations.agent_without_dcs, 1),
     "kill": (Operations.kill, 5),
     "freeze": (Operations.freeze, 2),
     "stall": (Operations.stall, 2),
@@ -580,6 +637,8 @@ WITH_SITES = frozenset(
     {"cross-site", "site-switchover", "lose-primary-site", "lose-other-site", "failback"}
 )
 """The operations that need a release with sites."""
+NOT_IN_RELEASES = ("upgrade", "minor", "lose-successor", "agent-without-dcs")
+"""Operations whose names begin like this are not drawn for an earlier release."""
 MAJOR_UPGRADES = (
     "upgrade",
     *["upgrade-back"] * 3,

@@ -86,7 +86,7 @@ def run(plan: Plan) -> None:
         machine, version = Machine(base, oldest, location), installation.postgres_version(oldest)
         tool = PgBackRest if version.major <= LAST_FOR_PGBACKREST else BaseBackup
         backups = tool(machine, plan.inline_environment)
-        store = stack.enter_context(plan.store.running())
+        dcs, store = stack.enter_context(plan.store.running())
         first, second = (
             Cluster(names, machine, backups, store)
             for names in (("a1", "a2", "a3", "a4"), ("b1", "b2"))
@@ -94,7 +94,7 @@ def run(plan: Plan) -> None:
         first.sites = SITES if plan.sites else {}
         stack.enter_context(first)
         stack.enter_context(second)
-        system = System(first, second, plan.seed % 2 == 0, backups)
+        system = System(first, second, plan.seed % 2 == 0, backups, dcs)
         consumers = Consumers(machine, system.conninfo)
         stack.callback(consumers.stop)
         pooled = stack.enter_context(PooledEntry(system))

@@ -6,32 +6,33 @@ from dataclasses import dataclass
 from typing import Any
 
 from tests.conformance import consul_servers, etcd_servers, kubernetes_servers
+from tests.conformance.server_process import ServerProcess
 
-Section = Mapping[str, Any]
+Running = tuple[ServerProcess, Mapping[str, Any]]
+"""The server, and its section in the members' files."""
 
 
 @contextmanager
-def _etcd() -> Iterator[Section]:
+def _etcd() -> Iterator[Running]:
     with etcd_servers.running() as server:
-        yield {"etcd3": {"host": server.host}}
+        yield server, {"etcd3": {"host": server.host}}
 
 
 @contextmanager
-def _consul() -> Iterator[Section]:
+def _consul() -> Iterator[Running]:
     with consul_servers.running() as servers:
-        yield {"consul": {"host": servers[0].host}}
+        yield servers[0], {"consul": {"host": servers[0].host}}
 
 
 @contextmanager
-def _kubernetes() -> Iterator[Section]:
+def _kubernetes() -> Iterator[Running]:
     with kubernetes_servers.running() as server:
-        yield {"kubernetes": dict(server.new_namespace().settings)}
+        yield server, {"kubernetes": dict(server.new_namespace().settings)}
 
 
 @dataclass(frozen=True, slots=True)
 class Store:
-    running: Callable[[], AbstractContextManager[Section]]
-    """Runs its servers, and gives the section of the members' files."""
+    running: Callable[[], AbstractContextManager[Running]]
     needs: tuple[str, ...]
     has_patroni: bool = True
     """Whether a cluster on it can be adopted from Patroni."""

@@ -13,6 +13,7 @@ import psycopg
 
 from tests.cluster.command import Finished
 from tests.cluster.configured import HOST, PASSWORD, ConfiguredCluster
+from tests.conformance.server_process import ServerProcess
 from tests.scenario.backups import Backups
 from tests.scenario.hosts import Machine
 from tests.waiting import until
@@ -166,10 +167,17 @@ class Cluster(ConfiguredCluster):
 class System:
     """Both clusters, and what the operator knows of them."""
 
-    def __init__(self, first: Cluster, second: Cluster, by_archive: bool, backups: Backups) -> None:
+    def __init__(
+        self,
+        first: Cluster,
+        second: Cluster,
+        by_archive: bool,
+        backups: Backups,
+        dcs: ServerProcess,
+    ) -> None:
         self.active, self.passive = first, second
         """The cluster that has the primary, and the standby cluster."""
-        self.first = first
+        self.first, self.dcs = first, dcs
         self.by_archive, self.backups, self.machine = by_archive, backups, first.machine
         self.backups_replaced = 0
         """How often a new backup has replaced the oldest one."""
