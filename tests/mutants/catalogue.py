@@ -71,7 +71,7 @@ MUTANTS: tuple[Mutant, ...] = (
     # The recorded end of acknowledged WAL
     Mutant(
         name="acknowledged WAL ends at the lowest vote",
-        file="core/failover/quorum.py",
+        file="core/quorum.py",
         old="min(enough, default=max(ends.values()))",
         new="min(ends.values())",
         why="A member that lacks commits succeeds the winner.",

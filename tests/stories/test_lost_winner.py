@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core.failover.quorum import satisfies_all
+from pgregent.core.quorum import satisfies_all
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
 from tests.sim.fake_postgres import Server

@@ -13,7 +13,7 @@ from pgregent.client.restored_primary import PrimarySearch, describe_refusals, r
 from pgregent.client.succession import Succession, longest_lease
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.failover.quorum import satisfies_all
+from pgregent.core.quorum import satisfies_all
 
 if TYPE_CHECKING:
     from pgregent.hosts.step import Step

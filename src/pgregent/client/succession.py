@@ -8,7 +8,7 @@ from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.api.client import Status, Statuses
 from pgregent.client.members import find_member, state_message
 from pgregent.core.codec import VERSION, decode
-from pgregent.core.failover.quorum import WalEnds, can_elect
+from pgregent.core.quorum import WalEnds, can_elect
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Position, Register
 

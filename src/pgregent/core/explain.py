@@ -1,8 +1,8 @@
 """The forecasts of `pgregent why`: what the failure of a member would do now."""
 
 from pgregent.core.failover.pre_vote import NO_CANDIDATE
-from pgregent.core.failover.quorum import missing_voters, wal_ends
 from pgregent.core.failover.replay_lag import BACKLOG, backlog
+from pgregent.core.quorum import missing_voters, wal_ends
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_sync_set, may_count
 from pgregent.core.timing import NEWS_WITHIN

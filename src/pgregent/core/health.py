@@ -5,8 +5,8 @@ a primary steps down if a healthy standby can take over. If all members have the
 storage, the primary stays.
 """
 
-from pgregent.core.failover.quorum import can_elect, wal_ends
 from pgregent.core.locale_preference import unfit_for_locale
+from pgregent.core.quorum import can_elect, wal_ends
 from pgregent.core.scripts import pre_promote_failure
 from pgregent.core.state import State
 from pgregent.core.timing import (

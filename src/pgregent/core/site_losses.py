@@ -10,7 +10,7 @@ from pgregent.core.explain import (
     next_sync_set,
     running_members,
 )
-from pgregent.core.failover.quorum import satisfies_all
+from pgregent.core.quorum import satisfies_all
 from pgregent.core.sites import members_by_site, spans_two_sites
 from pgregent.core.state import State
 from pgregent.core.types.record import Record

@@ -78,7 +78,6 @@ from pgregent.core.events import (
     UpgradeEnded,
 )
 from pgregent.core.failover.damping import note_failovers, reset_damping
-from pgregent.core.failover.resignation import plan_resignation
 from pgregent.core.guard import explain_suspension, handle_suspension, instruct_guard
 from pgregent.core.health import is_silence_explained, silent_since
 from pgregent.core.heartbeat import is_beat_due, publish
@@ -96,6 +95,7 @@ from pgregent.core.operations.switchover import begin_switchover, plan_switchove
 from pgregent.core.pace import can_share_decision, is_decision_due, is_routine, is_settled
 from pgregent.core.poolers import forget_silent_poolers, handle_pooler_report
 from pgregent.core.primary.plan import plan_primary
+from pgregent.core.primary.resignation import plan_resignation
 from pgregent.core.problems import note_problems
 from pgregent.core.read_only_lag import measure_replay_lag
 from pgregent.core.retries import explain_retries, review_retries

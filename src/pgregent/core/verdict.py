@@ -9,7 +9,7 @@ from enum import StrEnum
 
 from pgregent.core.damaged_wal import replayable_end
 from pgregent.core.failover.pre_vote import NO_CANDIDATE, pre_vote
-from pgregent.core.failover.quorum import missing_voters, wal_ends
+from pgregent.core.quorum import missing_voters, wal_ends
 from pgregent.core.reasons import Reason, code_of
 from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.state import State

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from pgregent.core.failover.damping import earliest_replacement
-from pgregent.core.failover.quorum import unsatisfied
+from pgregent.core.quorum import unsatisfied
 from pgregent.core.reasons import Reason
 from pgregent.core.requests import probe
 from pgregent.core.short_lease import promised_suspension

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from pgregent.core.failover.damping import was_only_silent
-from pgregent.core.failover.quorum import retire_sync_sets, satisfies_all
 from pgregent.core.health import why_unfit
+from pgregent.core.quorum import retire_sync_sets, satisfies_all
 from pgregent.core.scripts import pre_promote_failure
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_sync_set, may_count, with_sync_set

@@ -1,8 +1,8 @@
 """Whether enough members agree that the primary has failed, so that an election may begin."""
 
-from pgregent.core.failover.quorum import missing_voters
 from pgregent.core.failover.suspicion import asks_for_failover
 from pgregent.core.isolation import explains_silence
+from pgregent.core.quorum import missing_voters
 from pgregent.core.reasons import Reason
 from pgregent.core.sites import is_local, is_remote
 from pgregent.core.state import State

@@ -24,10 +24,10 @@ from pgregent.core.failover.election import (
     votes,
     with_winner,
 )
-from pgregent.core.failover.quorum import missing_voters
 from pgregent.core.failover.replay_lag import prefer_replayed
 from pgregent.core.failover.site_preference import lacks_remote_vote, prefer_site
 from pgregent.core.failover.slot_preference import prefer_slots
+from pgregent.core.quorum import missing_voters
 from pgregent.core.reasons import Reason
 from pgregent.core.requests import request, write_register
 from pgregent.core.state import State

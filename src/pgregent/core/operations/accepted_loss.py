@@ -39,7 +39,7 @@ from pgregent.core.failover.election import (
     with_election,
     with_winner,
 )
-from pgregent.core.failover.quorum import unsatisfied, wal_ends
+from pgregent.core.quorum import unsatisfied, wal_ends
 from pgregent.core.reasons import NO_CLUSTER, Reason
 from pgregent.core.requests import why_dcs_unavailable, write_register
 from pgregent.core.state import State

@@ -7,11 +7,11 @@ from dataclasses import replace
 
 from pgregent.core.effects import Checkpoint, Stop
 from pgregent.core.events import Switchover
-from pgregent.core.failover.quorum import retire_sync_sets
 from pgregent.core.failover.replay_lag import is_behind
 from pgregent.core.failover.slot_preference import missing_slots
 from pgregent.core.heartbeat import record_of, serving
 from pgregent.core.poolers import ensure_paused
+from pgregent.core.quorum import retire_sync_sets
 from pgregent.core.reasons import Reason
 from pgregent.core.requests import request, write_new_term
 from pgregent.core.scripts import ensure_before_stop

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 from pgregent.core.effects import ReadWalEnd, Start, Stop
 from pgregent.core.failover.election import vote_is_eligible, with_election
-from pgregent.core.failover.quorum import satisfies_all
 from pgregent.core.lease import lease_end
 from pgregent.core.primary.giving_way import others_could_take_over, request_failover
+from pgregent.core.quorum import satisfies_all
 from pgregent.core.requests import request, write_register
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
