@@ -4,7 +4,7 @@ from pgregent.core.verdict import Condition
 from tests.sim.agent import SimAgent
 from tests.sim.chaos import Chaos
 from tests.sim.operators import ask_to_accept_loss
-from tests.sim.truth import ask_why, candidate_for_loss, falsehoods
+from tests.sim.truth import agents_to_stop, ask_why, candidate_for_loss, falsehoods
 
 LOOK_EVERY = 0.5
 PRIMARY_WITHIN = 60.0
@@ -91,4 +91,6 @@ class OutageWatch:
         self.world.hit(self.remedy)
         chaos.bring_back([] if accepts else named)
         if accepts:
+            for name in agents_to_stop(said):
+                chaos.lose_for_good(self.cluster[name], "dies")
             ask_to_accept_loss(chaos, self.cluster[candidate], 20)

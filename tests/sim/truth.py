@@ -2,7 +2,10 @@
 
 import re
 from collections.abc import Iterator
+from types import SimpleNamespace
+from typing import Any
 
+from pgregent.api.verdict import verdict_fields
 from pgregent.core.heartbeat import record_of
 from pgregent.core.verdict import Condition, Verdict, verdict
 from tests.sim.agent import SimAgent
@@ -17,6 +20,17 @@ def candidate_for_loss(said: Verdict) -> str:
     """The member on which the operator is told to accept a loss; empty if there is none."""
     found = re.search(r"--candidate (\w+) --accept-loss", said.remedy)
     return found[1] if found else ""
+
+
+def agents_to_stop(said: Verdict) -> list[str]:
+    """The members whose agents the operator is told to stop before accepting a loss."""
+    return re.findall(r"stop the agent of (\w+)", said.remedy)
+
+
+def _gives_forecasts(agent: SimAgent) -> bool:
+    node: Any = SimpleNamespace(state=agent.state, to_epoch=float, dcs_hosts=())
+    fields = verdict_fields(node, record_of(agent.state))
+    return bool(fields["sites"]) or any("would" in text for text in fields["if_dies"].values())
 
 
 def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
@@ -34,6 +48,8 @@ def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
         yield "it cannot tell, although it reaches the DCS and all survivors"
     if not said.reason:
         yield "there is no reason"
+    if _gives_forecasts(agent):
+        yield "it can forecast further failures"
     if said.condition is Condition.COMMITS_BLOCKED:
         if primary is None or not primary.is_promoted:
             yield f"{said.primary} runs as the primary"

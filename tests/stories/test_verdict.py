@@ -5,8 +5,10 @@ from typing import Any
 import pytest
 
 from pgregent.core.heartbeat import record_of
+from pgregent.core.operations.accepted_loss import why_no_loss
 from pgregent.core.reasons import code_of
 from pgregent.core.verdict import Verdict, verdict
+from tests.sim.truth import agents_to_stop
 from tests.stories.story import Story
 from tests.stories.test_sites import configure, state_of
 
@@ -37,6 +39,17 @@ def test_the_primary_and_a_standby_are_lost() -> None:
     assert "`pgregent failover --candidate n2 --accept-loss`" in verdict_of(story, "n2").remedy
     story["n3"].start_agent()
     story.until("n2 knows a primary", lambda: said(story, "n2") == ("writable", ""), 15.0)
+
+
+def test_the_remedy_names_a_member_that_prevents_an_accepted_loss() -> None:
+    story = Story()
+    story["n3"].disk.usable = False
+    story["n3"].kill_server()
+    power_off(story, "n1")
+    assert code_of(why_no_loss(state_of(story, "n2"))) == "better_candidate"
+    assert agents_to_stop(verdict_of(story, "n2")) == ["n3"]
+    power_off(story, "n3")
+    assert not why_no_loss(state_of(story, "n2"))
 
 
 def test_a_new_agent_does_not_believe_an_old_record_in_the_dcs() -> None:

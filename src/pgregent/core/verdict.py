@@ -204,5 +204,8 @@ def _how_to_get_votes(needed: tuple[str, ...], heard: Records) -> str:
     if ends := {n: (end, r.eligible) for n, r in standbys.items() if (end := replayable_end(r))}:
         first = f"if that is impossible, make sure that PostgreSQL is stopped on {silent}, and "
         command = f"pgregent failover --candidate {max(ends, key=lambda n: ends[n])} --accept-loss"
-        steps.append(f"{first if silent else ''}run `{command}`, which can lose commits")
+        # The command refuses while it hears a member whose WAL it cannot compare.
+        unread = (n for n, r in heard.items() if r.state not in (PgState.STANDBY, PgState.ABSENT))
+        stops = "".join(f"stop the agent of {n}, and " for n in sorted(unread))
+        steps.append(f"{first if silent else ''}{stops}run `{command}`, which can lose commits")
     return "; ".join(steps)
