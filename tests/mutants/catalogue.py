@@ -272,6 +272,26 @@ MUTANTS: tuple[Mutant, ...] = (
         says="S1: ",
     ),
     Mutant(
+        name="a lost successor is waited for",
+        file="core/failover/quorum.py",
+        old="retired=r not in lacking",
+        new="retired=False",
+        why="There is no primary, although a member has every commit.",
+        caught_by="tests/sim/test_sim.py::test_a_lost_successor_breaks_no_invariant",
+        says="L12: ",
+        breaks_safety=False,
+    ),
+    Mutant(
+        name="an outage is judged by old records",
+        file="core/verdict.py",
+        old="peer.record if writes else state.recent_record(name, NEWS_WITHIN)",
+        new="peer.record",
+        why="`why` says that a dead primary accepts writes.",
+        caught_by="tests/sim/test_sim.py::test_the_remedy_of_why_ends_an_outage",
+        says="L12: ",
+        breaks_safety=False,
+    ),
+    Mutant(
         name="LSNs compared without their terms",
         file="core/types/register.py",
         old="""\

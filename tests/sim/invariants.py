@@ -119,7 +119,10 @@ class Checker:
                 self.broken(f"S7: term {new.term} was assigned twice")
             self.appointed[new.term] = new.primary
             end = self.nodes[new.primary.name].disk.position
-            self.ledger = self.ledger.with_successor(max(end, self.reached.get(new.primary, end)))
+            end = max(end, self.reached.get(new.primary, end))
+            self.ledger = self.ledger.with_successor(
+                end, lossy=any(t.lossy for t in new.terms[-1:])
+            )
         elif new.released:
             pass
         elif forgotten is None and old and old.term and new.primary != old.primary:

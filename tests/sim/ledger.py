@@ -10,6 +10,9 @@ from itertools import combinations
 
 from pgregent.core.types.register import Incarnation, Position, Register
 
+UNKNOWN = Position(2**32, 0)
+"""Beyond all WAL."""
+
 
 @dataclass(frozen=True)
 class Permit:
@@ -19,6 +22,10 @@ class Permit:
     k: int
     standbys: tuple[Incarnation, ...]
 
+    @property
+    def is_asynchronous(self) -> bool:
+        return self.k == 0 and bool(self.standbys)
+
     def works_without(self, survivors: Mapping[Incarnation, Position]) -> bool:
         """Whether a commit can have been acknowledged that none of the survivors has seen."""
         quorums = combinations(self.standbys, self.k)
@@ -26,7 +33,7 @@ class Permit:
 
     def allows_loss(self, survivors: Mapping[Incarnation, Position]) -> bool:
         """Whether replication is asynchronous, and one of its standbys has survived."""
-        return self.k == 0 and not survivors.keys().isdisjoint(self.standbys)
+        return self.is_asynchronous and not survivors.keys().isdisjoint(self.standbys)
 
 
 @dataclass(frozen=True)
@@ -37,10 +44,12 @@ class Ledger:
     current: frozenset[Permit] = frozenset()
     past: tuple[tuple[Permit, Position], ...] = ()
 
-    def with_successor(self, end: Position) -> "Ledger":
-        """A member whose WAL ends at `end` was found to have every commit that counts."""
-        past = [(permit, min(proved, end)) for permit, proved in self.past]
-        return Ledger(past=(*past, *((permit, end) for permit in self.current)))
+    def with_successor(self, end: Position, *, lossy: bool) -> "Ledger":
+        """A member whose WAL ends at `end` was chosen. If it may lack the commits of asynchronous
+        primaries, that does not show where these end."""
+        entries = (*self.past, *((permit, UNKNOWN) for permit in self.current))
+        past = ((p, old if lossy and p.is_asynchronous else min(old, end)) for p, old in entries)
+        return Ledger(past=tuple(past))
 
     def with_register(self, register: Register) -> "Ledger":
         """The DCS has stored this register of the newest term."""

@@ -9,6 +9,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
 RARE = {
     "a rewind fails in the middle": ("short leases", 66),
+    "a successor loses its data before its promotion": ("lost successors", 1),
     "a tablespace hangs": ("sick servers", 2),
     "cancel a commit": ("readers", 41),
     "clones fail": ("sick servers", 2),
