@@ -44,7 +44,9 @@ def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
         return
     servers = {node.name: node.server for node in nodes if node.server is not None}
     primary = servers.get(said.primary)
-    if said.condition is Condition.UNKNOWN:
+    # Within the tolerance for network faults, a silent primary may rightly be serving.
+    is_given_up = agent.state.suspicion is not None or agent.state.in_election
+    if said.condition is Condition.UNKNOWN and is_given_up:
         yield "it cannot tell, although it reaches the DCS and all survivors"
     if not said.reason:
         yield "there is no reason"
