@@ -7,8 +7,9 @@ import pytest
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import Pgregent
 from pgregent.config.timers import timing_settings
-from pgregent.core.effects import Deadline, Start
+from pgregent.core.effects import Deadline, Start, WriteRegister
 from pgregent.core.events import Observed, RegisterRead
+from pgregent.core.failover.election import with_election_cancelled
 from pgregent.core.state import State
 from pgregent.core.step import step
 from pgregent.core.types.durable import Durable
@@ -107,3 +108,15 @@ def test_only_a_certain_standby_runs_without_a_deadline(
     effects = step(state, RegisterRead(OFFICE, 100.0), 100.0)
     effects += step(state, Observed(seen, 0), 100.1)
     assert (Deadline(None) in effects) == is_lifted
+
+
+def test_a_write_of_an_asynchronous_primary_may_arrive_before_its_heartbeat() -> None:
+    """It cancels only one election, so a second one would replace it and lose commits."""
+    story = Story(2, clients=False, synchronous=False, silence_timeout=5.0)
+    story.isolate("n1", "peers", "dcs", "sql", "probes")
+    story.until("n2 votes", lambda: state_of(story, "n2").server.vote is not None, 4.0)
+    cancelled = with_election_cancelled(story.register, "n1 is back")
+    assert story.dcs.apply(WriteRegister(story.register.seq, cancelled))
+    story.run(0.7)
+    assert not story.register.electing
+    story.until("another election", lambda: story.register.electing, 1.0)

@@ -9,6 +9,7 @@ from pgregent.core.timing import (
     HEARTBEAT,
     NEWS_WITHIN,
     RESPONSE_GAP,
+    SETTLE_TIME,
     suspect_server_after,
 )
 from pgregent.core.types.observation import PgState
@@ -49,6 +50,10 @@ def suspicion(state: State, register: Register) -> Suspicion | None:
     if is_damped(state) and not register.sync_set.asynchronous:
         answer_limit = max(answer_limit, state.settings.damped_timeout)
         heartbeat_limit = max(heartbeat_limit, state.settings.damped_timeout)
+    # The write of a primary that is back may come before its heartbeat.
+    has_written = state.now - state.dcs.seq_seen_at < min(SETTLE_TIME, state.settings.suspect_after)
+    if has_written and register.sync_set.asynchronous:
+        answer_limit = heartbeat_limit = float("inf")
     # More WAL may have come since the last poll. A poll that hangs is not waited for.
     unseen = state.now - state.server.observed_at - HEARTBEAT if wal_at > float("-inf") else 0.0
     if silent >= answer_limit + min(max(0.0, unseen), HEARD_WITHIN):
