@@ -67,7 +67,8 @@ class OutageWatch:
                 self.checker.broken(f"L12: {agent.node.name} says that {claim}: {ask_why(agent)}")
 
     def _operate(self) -> None:
-        """One remedy has to yield a primary. Strict mode may then need more standbys."""
+        """One remedy has to yield a primary, unless data that an election needs exists nowhere.
+        Strict mode may then need more standbys."""
         chaos, now = self.chaos, self.world.now
         if not (agents := self._agents()):
             return
@@ -94,3 +95,5 @@ class OutageWatch:
             for name in agents_to_stop(said):
                 chaos.lose_for_good(self.cluster[name], "dies")
             ask_to_accept_loss(chaos, self.cluster[candidate], 20)
+        elif not chaos.can_have_primary([*chaos.nodes(), *chaos.lost]):
+            self.remedy, self.could_go_on_at = "", now

@@ -52,6 +52,13 @@ def test_the_remedy_names_a_member_that_prevents_an_accepted_loss() -> None:
     assert not why_no_loss(state_of(story, "n2"))
 
 
+def test_a_primary_without_data_names_the_standbys_that_are_needed() -> None:
+    story = Story()
+    story["n1"].lose_data(state_too=False)
+    power_off(story, "n2", "n3")
+    assert said(story, "n1") == ("no_primary", "waiting_for_votes", "n2", "n3")
+
+
 def test_a_new_agent_does_not_believe_an_old_record_in_the_dcs() -> None:
     story = Story()
     story.run(5.0)

@@ -160,6 +160,7 @@ def _with_obstacle(state: State, register: Register, heard: Records, outage: Ver
         r
         for r in heard.values()
         if r.state in running or r.vote or (r.down and not register.electing)
+        if r.state is not PgState.ABSENT
     ]
     shortfall = missing_voters(register, wal_ends(voters))
     general = _general_obstacle(state, register, heard)
