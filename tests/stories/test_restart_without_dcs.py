@@ -36,7 +36,8 @@ def test_the_primary_keeps_serving(names: str, synchronous: bool) -> None:
 def test_the_dcs_has_failed_during_a_change_of_the_sync_set(synchronous: bool) -> None:
     story = Story(clients=False, synchronous=synchronous)
     story["n3"].kill()
-    story.until("n1 drops n3", lambda: len(story["n1"].store.register.rules) > 1, 60.0)
+    story.until("n1 drops n3", lambda: len(story.register.rules) > 1, 60.0)
+    story.until("n1 has the reply", lambda: story["n1"].store.register == story.register, 1.0)
     story.dcs.away = True
     story.run(1.0)
     assert story.serves("n1") and len(story.register.rules) > 1

@@ -7,7 +7,6 @@ from collections.abc import Callable, Mapping
 from functools import lru_cache
 from itertools import zip_longest
 
-from pgregent.adapters.peers.introductions import Introducer, Introduction
 from pgregent.agent.dcs_link import DcsLink
 from pgregent.agent.duplicate_address import DuplicateAddressCheck
 from pgregent.agent.execute import Executor, spawn
@@ -50,7 +49,7 @@ from pgregent.core.types.record import PoolerReport, Record
 from pgregent.ports import peers as channel
 from pgregent.ports.clock import Clock
 from pgregent.ports.dcs import Dcs
-from pgregent.ports.peers import Peers
+from pgregent.ports.peers import Introduction, Introductions, Peers
 from pgregent.ports.postgres import PostgresServer
 
 log = logging.getLogger("pgregent")
@@ -81,7 +80,7 @@ class Agent:
         self._announce = announce
         self._before_step = before_step
         self.peers: Peers | None = None
-        self.introducer: Introducer | None = None
+        self.introducer: Introductions | None = None
         self.unsettled = asyncio.Event()
         """Set while the member is not settled: only then can its role change."""
         self.unsettled.set()

@@ -14,7 +14,7 @@ from aiohttp import web
 from pgregent.adapters import dns
 from pgregent.adapters.clock import BoottimeClock
 from pgregent.adapters.peers.channel import PeerChannel
-from pgregent.adapters.peers.introductions import Introducer, Introduction
+from pgregent.adapters.peers.introductions import Introducer
 from pgregent.adapters.postgres.probes.start import find_obstacle
 from pgregent.adapters.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.adapters.postgres.server import LocalServer
@@ -59,6 +59,7 @@ from pgregent.core.events import Leave, Restart, RestartAgent
 from pgregent.core.site_problems import settings_refusal
 from pgregent.core.state import State
 from pgregent.ports import dcs as port
+from pgregent.ports.peers import Introduction
 
 log = logging.getLogger("pgregent")
 

@@ -62,6 +62,23 @@ OnEvent = Callable[[PeerEvent], None]
 """Called on the event loop, also from within set_peers and close; returns at once, never raises."""
 
 
+@dataclass(frozen=True, slots=True)
+class Introduction:
+    """An agent's address, which it sends as a subscriber. It has no field `name`, so that no
+    release takes it for a pooler's report."""
+
+    member: str
+    api_url: str
+
+
+class Introductions(Protocol):
+    """Tells other agents this one's address."""
+
+    def send_to(self, members: Mapping[str, tuple[str, int]]) -> None:
+        """Connect to exactly these agents, and send the introduction to those that answer."""
+        ...
+
+
 class Peers(Protocol):
     """Latest-state broadcast. Nothing here blocks on a peer, and nothing queues for a slow one."""
 

@@ -8,23 +8,15 @@ which needs nothing but the cluster's key. Older releases ignore its message.
 import asyncio
 import ssl
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.core.codec import encode
 from pgregent.ports.keyring import Key
-
-
-@dataclass(frozen=True, slots=True)
-class Introduction:
-    """It has no field `name`, so that no release takes it for a pooler's report."""
-
-    member: str
-    api_url: str
+from pgregent.ports.peers import Introduction
 
 
 class Introducer:
-    """It sends only while `run` runs."""
+    """See ports.peers.Introductions. It sends only while `run` runs."""
 
     def __init__(self, own: Introduction, key: Key, tls: ssl.SSLContext | None) -> None:
         self._payload = encode(own)
@@ -40,6 +32,5 @@ class Introducer:
             await self._channel.close()
 
     def send_to(self, members: Mapping[str, tuple[str, int]]) -> None:
-        """Connect to exactly these agents, and send the introduction to those that answer."""
         self._channel.set_peers(members)
         self._channel.report(self._payload, members)
