@@ -273,7 +273,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="a lost successor is waited for",
-        file="core/failover/quorum.py",
+        file="core/quorum.py",
         old="retired=r not in lacking",
         new="retired=False",
         why="There is no primary, although a member has every commit.",
