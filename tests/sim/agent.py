@@ -529,6 +529,8 @@ class Channel:
         self.cluster, self.world = cluster, cluster.world
         self._latest: dict[tuple[str, str], Record] = {}
         self._arrives: dict[tuple[str, str], float] = {}
+        self.late_until = 0.0
+        """When the last delayed record arrives."""
         self._retrying: set[tuple[str, str]] = set()
 
     def publish(self, record: Record, skipped: frozenset[str]) -> None:
@@ -557,6 +559,7 @@ class Channel:
 
     def _late(self, source: str, target: str, record: Record) -> None:
         delay = self.world.between(0.01, 2.0)
+        self.late_until = max(self.late_until, self.world.now + delay)
         self.world.call(delay, None, self._arrive, source, target, record)
 
     def _arrive(self, source: str, target: str, record: Record) -> None:

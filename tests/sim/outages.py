@@ -1,5 +1,6 @@
 """Watches the times in which no commit is acknowledged: L11 and L12."""
 
+from pgregent.core.timing import NEWS_WITHIN
 from pgregent.core.verdict import Condition
 from tests.sim.agent import SimAgent
 from tests.sim.chaos import Chaos
@@ -70,7 +71,9 @@ class OutageWatch:
         """One remedy has to yield a primary, unless data that an election needs exists nowhere.
         Strict mode may then need more standbys."""
         chaos, now = self.chaos, self.world.now
-        if not (agents := self._agents()):
+        agents = self._agents()
+        # A record that was delayed during the faults makes a lost member seem alive.
+        if not agents or now <= self.cluster.channel.late_until + NEWS_WITHIN:
             return
         said = ask_why(chaos.random.choice(agents))
         if said.condition in (Condition.WRITABLE, Condition.COMMITS_BLOCKED):
