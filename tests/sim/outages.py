@@ -1,6 +1,5 @@
 """Watches the times in which no commit is acknowledged: L11 and L12."""
 
-from pgregent.core.timing import NEWS_WITHIN
 from pgregent.core.verdict import Condition
 from tests.sim.agent import SimAgent
 from tests.sim.chaos import Chaos
@@ -59,12 +58,16 @@ class OutageWatch:
     def _agents(self) -> list[SimAgent]:
         return [n.agent for n in self.chaos.nodes() if n.agent and not n.agent.proc.frozen]
 
+    def _is_noticed(self, since: float) -> bool:
+        """A delayed record makes a lost member seem alive, so the time begins again with it."""
+        return self.world.now - max(since, self.cluster.channel.late_until) >= NOTICED_WITHIN
+
     def _check_why(self) -> None:
         now = self.world.now
         wrong = ((a, claim) for a in self._agents() for claim in falsehoods(self.chaos, a))
         self.wrong_since = {key: self.wrong_since.get(key, now) for key in wrong}
         for (agent, claim), since in self.wrong_since.items():
-            if now - since >= NOTICED_WITHIN:
+            if self._is_noticed(since):
                 self.checker.broken(f"L12: {agent.node.name} says that {claim}: {ask_why(agent)}")
 
     def _operate(self) -> None:
@@ -72,8 +75,7 @@ class OutageWatch:
         Strict mode may then need more standbys."""
         chaos, now = self.chaos, self.world.now
         agents = self._agents()
-        # A record that was delayed during the faults makes a lost member seem alive.
-        if not agents or now <= self.cluster.channel.late_until + NEWS_WITHIN:
+        if not agents or not self._is_noticed(self.could_go_on_at):
             return
         said = ask_why(chaos.random.choice(agents))
         if said.condition in (Condition.WRITABLE, Condition.COMMITS_BLOCKED):

@@ -11,12 +11,12 @@ RARE = {
     "a rewind fails in the middle": ("short leases", 66),
     "a successor loses its data before its promotion": ("lost successors", 1),
     "a tablespace hangs": ("sick servers", 2),
-    "cancel a commit": ("readers", 41),
+    "cancel a commit": ("readers", 74),
     "clones fail": ("sick servers", 2),
     "damaged WAL": ("sick servers", 5),
-    "finish the upgrade": ("upgrade", 33),
+    "finish the upgrade": ("upgrade", 39),
     "restored from a snapshot": ("snapshots", 2),
-    "roll the upgrade back": ("upgrade", 24),
+    "roll the upgrade back": ("upgrade", 29),
 }
 """Faults that 200 seeds may miss, each with a theme and the seed at which its search begins."""
 BLOCK = 200
