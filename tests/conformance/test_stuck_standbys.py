@@ -95,6 +95,38 @@ async def test_a_locked_standby_votes_and_is_promoted_without_a_session(members:
     assert (await standby.observe()).standby_names == NOBODY
 
 
+async def test_a_lock_that_blocks_only_the_seal_makes_a_standby_stuck(members: Members) -> None:
+    server = await primary(members)
+    standby = await standby_of(members, server, "n2")
+    for _ in range(8):  # From then on, the status query needs no catalog.
+        await standby.observe()
+    holder = await lock(server, "pg_proc")
+    async with holder:
+        end = await sql.value(holder, "SELECT (pg_current_wal_flush_lsn() - '0/0')::int8")
+
+        async def has_lock() -> bool:
+            return (await standby.observe()).replay_lsn >= end
+
+        await pg.eventually("it has replayed the lock", has_lock)
+        await server.stop(immediate=True)
+        await sql.close(holder)
+    with pytest.raises(Unavailable):
+        await standby.seal(1, NOBODY)
+    stuck = (await when_stuck(standby)).stuck
+    assert stuck is not None
+
+    await standby.stop(immediate=True)
+    await standby.start("", NOBODY, None, True, members.deadline)
+
+    async def can_vote() -> bool:
+        seen = await standby.observe()
+        return seen.state is PgState.STANDBY and standby._observer.locked_wal_end is not None
+
+    await pg.eventually("it has found its end of WAL", can_vote)
+    assert (await standby.seal(1, NOBODY)).position >= stuck.received
+    assert (await standby.promote(2, NOBODY)).timeline == 2
+
+
 async def test_slow_replay_is_not_stuck(members: Members, monkeypatch: pytest.MonkeyPatch) -> None:
     """First the startup process runs only between the samples, then it is always found at work."""
     server = await primary(members)

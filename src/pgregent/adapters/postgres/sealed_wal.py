@@ -31,7 +31,7 @@ class SealedWal:
 
     async def check_after_replay(self, config: ServerConfig) -> None:
         """Wait for the seal, then look for a torn record behind the replayed WAL."""
-        async with self._observer.connection() as conn:
+        async with self._observer.connection(sealed=True) as conn:
             await self._wait_until_sealed(conn, config)
             await self._note_torn_record(config, (await status_queries.observe(conn)).replay_lsn)
 
@@ -42,7 +42,7 @@ class SealedWal:
             return end  # Its start has repaired the files.
         if self._observer.is_locked_out:
             raise Unavailable("postgres", "cannot seal: a system catalog is locked")
-        async with self._observer.connection() as conn:
+        async with self._observer.connection(sealed=True) as conn:
             await self._wait_until_sealed(conn, config)
             position = await self._wait_for(conn, expected, SEAL_TIMEOUT)
             if position is not None:

@@ -464,7 +464,7 @@ class LocalServer:
                 async with self._observer.connection() as conn:
                     await logical.drop_copies_after(conn, config, locked_at.lsn)
         else:
-            async with self._observer.connection() as conn:
+            async with self._observer.connection(sealed=True) as conn:
                 status = await promotion.finish_replay(conn, self._observer, self._replay)
                 if has_consumers:
                     await logical.drop_copies_beyond_wal(conn, config)
@@ -489,7 +489,7 @@ class LocalServer:
         """True if the seal has left the settings that a promotion needs, which spares a reload."""
         if self._live.role != RoleSettings(names=names):
             return False
-        async with self._observer.connection() as conn:
+        async with self._observer.connection(sealed=True) as conn:
             return await promotion_queries.has_promotion_settings(conn, names)
 
     # --- a running primary ---------------------------------------------------------------------

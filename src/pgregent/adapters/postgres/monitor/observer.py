@@ -295,8 +295,11 @@ class Observer:
         return not cannot_connect_now(reply)
 
     @contextlib.asynccontextmanager
-    async def connection(self) -> AsyncGenerator[sql.Connection]:
-        """Lend out the monitoring connection, to one task at a time. Raises Unavailable."""
+    async def connection(self, *, sealed: bool = False) -> AsyncGenerator[sql.Connection]:
+        """Lend out the monitoring connection, to one task at a time. Raises Unavailable.
+
+        No WAL comes to release a lock on a `sealed` standby. A session that meets one there is
+        closed, since its prepared status query would hide that the agent is locked out."""
         async with self._lock:
             self._conn_task = asyncio.current_task()
             if self._conn is None or self._conn.broken:
@@ -310,7 +313,7 @@ class Observer:
                 yield conn
             except (Unavailable, asyncio.CancelledError) as error:
                 # The server may still be answering a query: the next user would read that answer.
-                if self._conn is conn and not catalog_locks.is_lock_timeout(error):
+                if self._conn is conn and (sealed or not catalog_locks.is_lock_timeout(error)):
                     self._conn = None
                 raise
             finally:
