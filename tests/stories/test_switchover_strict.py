@@ -39,13 +39,20 @@ def commits_on(story: Story, name: str) -> None:
         ("ab", "any", {"n1": {"nostream": True}}, {"candidate": "n2"}),
         ("aab", "local_only", {}, {"site": "b"}),
         ("abb", "remote_only", {"n1": {"nosync": True}}, {}),
-        ("abb", "remote_only", {"n1": {"replicate_from": "n3"}}, {"candidate": "n2"}),
     ],
 )
 def test_a_switchover_is_refused(layout: str, mode: str, tags: Any, asked: Any) -> None:
     story = strict(layout, mode, **tags)
     switch_over(story, **asked)
     is_refused(story)
+
+
+def test_the_only_remote_standby_leaves_its_cascade() -> None:
+    story = strict("abb", "remote_only", n1={"replicate_from": "n3"})
+    switch_over(story, candidate="n2")
+    commits_on(story, "n2")
+    story.run(10.0)
+    story.acknowledges("n2")
 
 
 @pytest.mark.parametrize(

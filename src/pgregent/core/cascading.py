@@ -14,6 +14,7 @@ from dataclasses import replace
 
 from pgregent.core.effects import Seal
 from pgregent.core.requests import request
+from pgregent.core.sites import is_allowed
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
 from pgregent.core.timing import COPYING, RESTART_TIME, STEP_TIMEOUT
@@ -63,7 +64,9 @@ def _cascades_in_standby_cluster(state: State, cascade: Record) -> bool:
 
 def _is_needed_as_sync(state: State, register: Register) -> bool:
     """Whether commits would wait for ever if this standby did not stream from the primary."""
-    others = (state.recent_record_or_dcs(n) for n in state.peers if n != register.primary.name)
+    primary = register.primary.name
+    names = (n for n in state.peers if n != primary and is_allowed(state, primary, n))
+    others = map(state.recent_record_or_dcs, names)
     direct = sum(r is not None and r.sync and not (r.relay or r.nostream) for r in others)
     return direct < state.settings.minimum_k
 

@@ -15,7 +15,7 @@ from pgregent.core.quorum import retire_sync_sets
 from pgregent.core.reasons import Reason
 from pgregent.core.requests import request, write_new_term
 from pgregent.core.scripts import ensure_before_stop
-from pgregent.core.sites import is_local, site_of
+from pgregent.core.sites import is_allowed, is_local, site_of
 from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
 from pgregent.core.state.roles import Primary
@@ -93,7 +93,8 @@ def could_commit(state: State, primary: Incarnation) -> bool:
     others = [r for r in (record_of(state), *state.recent_records()) if r.incarnation != primary]
     streaming = {r.incarnation.name: r for r in others if _would_stream(state, r)}
     # A standby ignores its tag replicatefrom only if there is no such member; see cascading.py.
-    cascades = any(may_count(state, r) and not (r.relay or r.nostream) for r in others)
+    allowed = (r for r in others if is_allowed(state, primary.name, r.incarnation.name))
+    cascades = any(may_count(state, r) and not (r.relay or r.nostream) for r in allowed)
     direct = (r for r in streaming.values() if not (cascades and r.relay in streaming))
     standbys = tuple(r.incarnation for r in direct if may_count(state, r))
     return not make_sync_set(state, primary, standbys).strict
