@@ -32,6 +32,7 @@ def test_no_standby_fetches_a_history_file_that_has_yet_to_be_corrected() -> Non
     winner = story.cluster.primary.server
     assert winner is not None
     winner.promotion_takes = (1.0, 1.0)
+    story.run(0.1)  # A standby may still be turning to the first winner.
     story.chapter()
     story.until("it is promoted", lambda: winner.is_promoted, 3.0)
     story.silent("follow")

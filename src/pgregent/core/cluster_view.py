@@ -210,9 +210,9 @@ def _handle_dcs_record(state: State, record: Record) -> None:
     note_reported_wal_ends(state, record)
     if record.beat != peer.beat_seen:
         peer.beat_seen, peer.beat_changed_at = record.beat, state.now
-    if is_news:
-        if peer.record is not None:
+        if is_news and peer.record is not None:
             peer.wrote_at = state.now
+    if is_news:
         peer.update(record, state.now)
         # The DCS may show that the next agent is back before there is a channel to it. Until there
         # is, the restart counts as under way.
