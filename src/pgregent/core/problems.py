@@ -62,7 +62,7 @@ def note_problems(state: State) -> None:
     server.wal_end, server.replay_lsn = end, postgres.replay_lsn
     server.lags_since = min(server.lags_since, state.now) if _all_lag(state) else float("inf")
     server.lagged_for = max(0.0, state.now - server.lags_since)
-    is_blocked = server.opened and _lacks_confirmations(state)
+    is_blocked = server.opened and (postgres.commit_waits or _lacks_confirmations(state))
     server.blocked_since = min(server.blocked_since, state.now) if is_blocked else float("inf")
     known = {
         p: at for p, at in state.agent.problems_seen.items() if state.now - at < REMEMBERED_FOR

@@ -93,6 +93,8 @@ class Postgres:
     """Whether PostgreSQL has paused replay because this standby's settings are lower than its
     primary's. A restart raises them."""
     walsenders: tuple[Walsender, ...] = ()
+    commit_waits: bool = False
+    """Whether a commit has been waiting for a standby since the observation before."""
     standby_names: str = ""
     """synchronous_standby_names as a session sees it."""
     disk_timeline: int = 0

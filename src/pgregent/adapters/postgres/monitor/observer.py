@@ -86,6 +86,7 @@ class Observer:
         self._control_file = ControlFile()
         self._has_responded = False
         self._recovery: Progress | None = None
+        self._waiting_xid = 0
         self.primary_flush_lsn = 0
         """The last seen flush LSN of the most recent primary on this member."""
         self.starting_wal_end: Position | None = None
@@ -553,11 +554,13 @@ class Observer:
 
     def _primary(self, status: status_queries.PgStatus) -> Postgres:
         self.primary_flush_lsn = status.flush_lsn
+        waited, self._waiting_xid = self._waiting_xid, status.waiting_xid
         return Postgres(
             PgState.PRIMARY,
             position=Position(status.timeline, status.flush_lsn),
             replay_lsn=status.flush_lsn,
             walsenders=status.walsenders,
+            commit_waits=0 < waited == status.waiting_xid,
             standby_names=status.synchronous_standby_names,
             system_id=str(status.system_identifier),
             started_at=status.started_at,

@@ -54,6 +54,8 @@ class PgStatus:
     wal_segment_size: int
     loaded_at: float = 0.0
     """The Unix time of the last configuration reload."""
+    waiting_xid: int = 0
+    """The lowest ID of the transactions whose commits wait for a standby; 0: none."""
 
     @property
     def end_lsn(self) -> int:
@@ -95,7 +97,9 @@ SELECT r.in_recovery,
             SELECT pg_get_userbyid(a.usesysid) AS usename, a.application_name,
                    host(a.client_addr) AS client_addr, w.state, w.flush_lsn, w.replay_lsn
             FROM pg_stat_get_activity(NULL) a JOIN pg_stat_get_wal_senders() w USING (pid)) s)
-       AS walsenders
+       AS walsenders,
+       CASE WHEN NOT r.in_recovery THEN (SELECT min(backend_xid::text::bigint)
+            FROM pg_stat_get_activity(NULL) WHERE wait_event = 'SyncRep') END AS waiting_xid
 FROM (SELECT pg_is_in_recovery() AS in_recovery OFFSET 0) r
 """
 
@@ -127,6 +131,7 @@ def _status(row: Mapping[str, Any]) -> PgStatus:
         synchronous_standby_names=row["synchronous_standby_names"],
         walreceiver=walreceiver,
         walsenders=tuple(_walsender(sender) for sender in row["walsenders"]),
+        waiting_xid=row["waiting_xid"] or 0,
         replayed_at=row["replayed_at"] or 0.0,
         wal_segment_size=row["wal_segment_size"],
         loaded_at=row["loaded_at"],
