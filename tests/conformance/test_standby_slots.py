@@ -19,6 +19,7 @@ from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.conformance.test_clone import NOBODY, configure, follow, member, session
+from tests.conformance.test_sick_servers import lock
 from tests.conformance.trio import RealTrio, label
 from tests.ports import free_port
 from tests.waiting import LIMIT_S
@@ -352,6 +353,45 @@ async def test_a_copy_that_begins_after_the_standbys_wal_is_reported_lost(trio: 
     await n1.stop(False)
     await n2.seal(1, NOBODY)
     await n2.promote(2, "")
+    assert await confirmed(trio, "n2") == {}
+    assert SLOT_LOST in await problems(n2)
+
+
+@pytest.mark.slow
+async def test_such_a_copy_is_dropped_after_an_interrupted_promotion_by_signal(
+    trio: RealTrio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    n1, n2 = await with_a_consumers_slot(trio)
+    await follow(trio, "n2", "n1")
+    async with n1.config.local_session() as writer, n2.config.local_session() as reader:
+        holder = await lock(n1, "pg_authid")
+        await writer.execute("CHECKPOINT")
+        end = await sql.value(writer, "SELECT pg_current_wal_flush_lsn() - '0/0'")
+
+        async def has_lock() -> bool:
+            return await sql.value(reader, "SELECT pg_last_wal_replay_lsn() - '0/0'") >= end
+
+        await pg.eventually("it has replayed the lock", has_lock)
+        await reader.execute("CHECKPOINT")
+    await n2.stop(True)
+    await sql.close(holder)
+    for _ in range(3):
+        await n1.checkpoint()
+        await trio.write("n1")
+        await consume(trio, "n1")
+    await n2.slots.logical_copies.install(n2.config, publisher(trio, "n1"))
+    await n2.start(label("n2"), NOBODY, None, True, None)
+    await n1.stop(False)
+    assert (await n2.observe()).login_error
+    await n2.seal(1, NOBODY)
+
+    def end_agent(*_: object) -> None:
+        raise RuntimeError
+
+    with monkeypatch.context() as patch, pytest.raises(RuntimeError):
+        patch.setattr("pgregent.adapters.postgres.server.correct_fork", end_agent)
+        await n2.promote(2, "")
+    await n2.apply_names("", checkpoint=False)
     assert await confirmed(trio, "n2") == {}
     assert SLOT_LOST in await problems(n2)
 

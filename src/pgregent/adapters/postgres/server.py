@@ -448,10 +448,15 @@ class LocalServer:
             raise Refused(f"cannot promote to timeline {term}: timeline {newest} already exists")
         last_fork_lsn = await self._files(promotion.fill_history_below, config, term)
         has_consumers = await self._files(logical.are_in_use, config)
-        if has_consumers:
-            noted = slot_files.Promotion(term, max(sent, self._observer.upstream_lsn), accepts_loss)
-            await self._files(slot_files.save_promotion, config, noted)
         locked_at = self._observer.locked_wal_end
+        if has_consumers:
+            sent, unusable = max(sent, self._observer.upstream_lsn), ()
+            if locked_at is not None:
+                unusable = await self._files(
+                    slot_files.logical_slots_after, config.data_dir, locked_at.lsn
+                )
+            noted = slot_files.Promotion(term, sent, accepts_loss, unusable)
+            await self._files(slot_files.save_promotion, config, noted)
         if has_consumers or locked_at or not await self._has_promotion_settings(names):
             role = RoleSettings(names=names)
             await self._apply_role(role, no_apply_delay=True, read_only=has_consumers)
@@ -460,9 +465,6 @@ class LocalServer:
             await (await self._supervisor.connect()).signal("USR1")
             timeline, early = await promotion.await_end_of_recovery(self._observer), False
             fork = await self._files(correct_fork, config.data_dir, timeline, config.owner)
-            if has_consumers:
-                async with self._observer.connection() as conn:
-                    await logical.drop_copies_after(conn, config, locked_at.lsn)
         else:
             async with self._observer.connection(sealed=True) as conn:
                 status = await promotion.finish_replay(conn, self._observer, self._replay)

@@ -46,6 +46,8 @@ class Promotion:
     timeline: int
     sent: int
     accepts_loss: bool = False
+    unusable: tuple[str, ...] = ()
+    """The slot copies that start after the end of WAL, if no session could drop them before."""
 
 
 def restart_lsn(state: bytes) -> int:
@@ -56,6 +58,11 @@ def restart_lsn(state: bytes) -> int:
 def logical_slot_names(data_dir: Path) -> frozenset[str]:
     """Return the names of the logical slots in `data_dir`."""
     return frozenset(_logical_states(data_dir))
+
+
+def logical_slots_after(data_dir: Path, lsn: int) -> tuple[str, ...]:
+    """Return the names of the logical slots that start after `lsn`."""
+    return tuple(n for n, state in _logical_states(data_dir).items() if restart_lsn(state) > lsn)
 
 
 def usable_logical_slots(data_dir: Path) -> dict[str, int]:

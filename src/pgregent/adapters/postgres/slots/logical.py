@@ -156,6 +156,9 @@ class LogicalSlots:
             async with config.local_session() as conn:
                 if (await status_queries.observe(conn)).timeline == noted.timeline:
                     await self._skip_discarded_lsns(conn, config, noted)
+                    slots = slots_to_preserve(config, await slot_queries.logical_slots(conn))
+                    for name in slots.keys() & noted.unusable:
+                        await slot_queries.drop_slot(conn, name)
             # A prepared transaction can block a new slot for ever, and clients wait meanwhile.
             await self.maintain(config, timeout=1.0 / timeout_factor())
         except (Refused, Unavailable) as error:
@@ -206,12 +209,7 @@ async def drop_copies_beyond_wal(conn: sql.Connection, config: ServerConfig) -> 
         if ended or all(slot.restart_lsn <= end for slot in slots.values()):
             break
         await asyncio.sleep(0.01)
-    await drop_copies_after(conn, config, end)
-
-
-async def drop_copies_after(conn: sql.Connection, config: ServerConfig, end: int) -> None:
-    """Drop the slot copies that start after `end`. Raises Refused, Unavailable."""
-    for name, slot in slots_to_preserve(config, await slot_queries.logical_slots(conn)).items():
+    for name, slot in slots.items():
         if slot.restart_lsn > end:
             await slot_queries.drop_slot(conn, name)
 
