@@ -56,6 +56,10 @@ def _has_never_served(state: State, register: Register) -> bool:
 
 
 def _cannot_vote(state: State) -> bool:
-    """Whether the data directory is gone or unusable, or PostgreSQL fails to start."""
-    is_gone = state.postgres.state is PgState.ABSENT or state.durable.stage is not Stage.NONE
-    return is_gone or (state.stopped and START in state.retries.failed)
+    """Whether the data directory is gone or unusable, or PostgreSQL fails to start. Only a new
+    observation counts: just after the death of its guard, a server may complete its promotion."""
+    postgres = state.postgres
+    if postgres.state is PgState.ABSENT or postgres.control_error:
+        return True
+    fails = state.durable.stage is not Stage.NONE or START in state.retries.failed
+    return fails and state.stopped and postgres.disk_timeline > 0
