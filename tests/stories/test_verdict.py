@@ -102,7 +102,8 @@ def test_every_member_knows_that_commits_are_blocked() -> None:
     story.isolate("n1", "sql")
     story.never_acknowledges("n1", 5.0)
     for name in ("n1", "n2"):
-        assert said(story, name) == ("commits_blocked", "waiting_for_standby", "n2", "n3")
+        assert said(story, name) == ("commits_blocked", "waiting_for_standby")
+        assert "n2, n3" in verdict_of(story, name).remedy
     story.heal()
     story.well()
     assert said(story, "n2") == ("writable", "")

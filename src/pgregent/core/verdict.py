@@ -129,9 +129,11 @@ def _with_primary(state: State, register: Register, heard: Records) -> Verdict:
         return Verdict(Condition.WRITABLE, name, f"{summary}; {sync_set.effect}")
     streaming = {n for n, r in heard.items() if r.streaming}
     members = tuple(m.name for m in sync_set.members)
-    needed = tuple(n for n in members if n not in streaming) or members
+    needed = tuple(n for n in members if n not in streaming)
     remedy = f"bring back {' or '.join(needed) or 'a standby that may be synchronous'}"
-    if not record.dcs_ok or record.dcs_lost:
+    if members and not needed:
+        remedy = f"check the network, the disk and the WAL replay of {', '.join(members)}"
+    elif not record.dcs_ok or record.dcs_lost:
         remedy += ", or the DCS"
     elif state.settings.minimum_k:
         remedy += ", or run `pgregent edit-config --set synchronous_mode_strict=false`"
