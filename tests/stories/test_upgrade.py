@@ -358,3 +358,11 @@ def test_an_unanswered_commit_blocks_the_restore_of_the_dcs() -> None:
     assert story.dcs.register is None, f"restored without the commit\n{story.transcript()}"
     story.heal()
     ends_with(story, NEW)
+
+
+def test_the_stopped_primary_does_not_wait_for_a_standby_without_data() -> None:
+    story = Story(2)
+    begin(story, until="stopping")
+    story["n2"].lose_data(state_too=False)
+    story.until("the cancellation", lambda: stored(story).phase == CANCELLED, 20.0)
+    ends_with(story, OLD)

@@ -217,7 +217,7 @@ def _commit_when_ready(
     ready, working, failures = list[Incarnation](), dict[str, tuple[int, int]](), list[str]()
     for name in sorted(state.peers):
         record = state.recent_record(name)
-        if record is None or record.leaving:
+        if record is None or record.leaving or record.state is PgState.ABSENT:
             failures.append(f"{name} is unavailable")
         elif (report := record.upgrade) is None or report.id != upgrade.id:
             working[name] = record.replay_lsn, record.promotion_steps
