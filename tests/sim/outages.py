@@ -99,6 +99,7 @@ class OutageWatch:
         if accepts:
             for name in agents_to_stop(said):
                 chaos.lose_for_good(self.cluster[name], "dies")
-            ask_to_accept_loss(chaos, self.cluster[candidate], 20)
+            # After failed promotions, the candidate refuses for 30 s, and says so.
+            ask_to_accept_loss(chaos, self.cluster[candidate], 70)
         elif not chaos.can_have_primary([*chaos.nodes(), *chaos.lost]):
             self.remedy, self.could_go_on_at = "", now

@@ -183,7 +183,7 @@ def vote_is_eligible(state: State) -> tuple[bool, str]:
     if not state.dcs.ok:
         return False, "the member cannot reach the DCS"
     if cannot_be_promoted(state):
-        return False, "the promotion failed"
+        return False, f"its promotion failed less than {GONE_AFTER:.0f} s ago"
     if failure := pre_promote_failure(state):
         return False, failure
     return not why_unfit(state), why_unfit(state)
