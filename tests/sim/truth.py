@@ -61,5 +61,5 @@ def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
     for server in useful:
         if server.node.name in said.needed and server.node.expected:
             yield f"{server.node.name} is missing"
-    if chaos.can_have_primary(nodes) and candidate_for_loss(said):
+    if candidate_for_loss(said) and chaos.can_have_primary([n for n in nodes if n.agent]):
         yield "a loss may have to be accepted"
