@@ -41,7 +41,8 @@ class OutageWatch:
             self.acked, self.wrong_since = self.checker.acked, {}
         else:
             self._check_why()
-        if chaos.on:
+        # A simulated shutdown waits 30 s for a frozen standby, which is no time of the failover.
+        if chaos.on or any(n.server and n.server.stopping for n in chaos.nodes()):
             self.could_go_on_at = self.could_not_at = now
         elif chaos.can_go_on(chaos.nodes()):
             self.could_go_on_at = now
