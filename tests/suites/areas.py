@@ -50,6 +50,7 @@ IN_CI = (
     "mutants/test_mutants.py::test_a_broken_safety_rule_is_caught",
     # Failovers on real servers.
     "cluster/test_asynchronous.py",
+    "cluster/test_lost_winner.py",
     "cluster/test_primary.py",
     "cluster/test_services.py::test_everything_is_killed_at_once",
     "cluster/test_standby.py::test_the_primary_is_killed_while_a_standby_is_away",
