@@ -129,6 +129,23 @@ async def test_a_standby_that_voted(bin_dir: Path) -> None:
         await _confirms_what_it_has(trio, "n2", "n3")
 
 
+async def test_a_standby_whose_end_of_wal_was_read_from_its_files(bin_dir: Path) -> None:
+    """Every start begins that search, which can end after the standby has streamed and sealed."""
+    async with real_trio(bin_dir) as trio:
+        border, _, n2, n3 = await _load_and_die(trio)
+        await n3.seal(2, NOBODY)
+        n3._wal = SealedWal(n3._observer, n3._files)
+
+        async def has_read_end() -> bool:
+            n3._background.start_wal_end_search(n3.config)
+            return n3._observer.starting_wal_end is not None
+
+        await trio.eventually("the end of WAL is read", has_read_end)
+        await _promote(n2, 2, border)
+        await n3.follow(label("n3"), NOBODY, trio.upstream("n2"))
+        await _confirms_what_it_has(trio, "n2", "n3")
+
+
 async def test_a_standby_that_did_not_vote(bin_dir: Path) -> None:
     async with real_trio(bin_dir) as trio:
         border, _, n2, n3 = await _load_and_die(trio)

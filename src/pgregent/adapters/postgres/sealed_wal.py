@@ -33,7 +33,7 @@ class SealedWal:
         """Wait for the seal, then look for a torn record behind the replayed WAL."""
         async with self._observer.connection(sealed=True) as conn:
             await self._wait_until_sealed(conn, config)
-            await self._note_torn_record(config, (await status_queries.observe(conn)).replay_lsn)
+            await self.note_torn_record(config, (await status_queries.observe(conn)).replay_lsn)
 
     async def final_end(self, config: ServerConfig, expected: int = 0) -> Position:
         """Wait for the seal, repair the last segment, and return the end of WAL. If WAL up to
@@ -47,7 +47,7 @@ class SealedWal:
             position = await self._wait_for(conn, expected, SEAL_TIMEOUT)
             if position is not None:
                 await self._files(complete_first_segments, config.data_dir, position.lsn)
-                await self._note_torn_record(config, position.lsn)
+                await self.note_torn_record(config, position.lsn)
                 return position
         raise Unavailable("postgres", f"recovery is still reading WAL after {SEAL_TIMEOUT:.0f} s")
 
@@ -71,7 +71,7 @@ class SealedWal:
             end = end or Position(status.timeline, status.replay_lsn)
         await self._files(kept_segment.keep, config.data_dir, end.lsn, config.owner)
 
-    async def _note_torn_record(self, config: ServerConfig, valid_lsn: int) -> None:
+    async def note_torn_record(self, config: ServerConfig, valid_lsn: int) -> None:
         is_torn = await self._files(torn_record.exists, config.data_dir, valid_lsn)
         self.needs_restart, self.checked = is_torn or self.needs_restart, True
 

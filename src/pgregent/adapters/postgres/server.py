@@ -362,9 +362,10 @@ class LocalServer:
         await self._supervisor.reload()
 
     async def follow(self, label: str, names: str, upstream: Upstream) -> None:
-        # A server without an upstream had its WAL checked before it was started.
-        checked = self._wal.checked or self._observer.starting_wal_end is not None
-        if not checked and not await self._wal.streams_from(self.config, upstream):
+        if (end := self._observer.starting_wal_end) is not None:
+            # It receives no WAL and may accept no session, but it may have streamed earlier.
+            await self._wal.note_torn_record(self.config, end.lsn)
+        if not self._wal.checked and not await self._wal.streams_from(self.config, upstream):
             await self._apply_role(RoleSettings(names=names))
             await self._wal.check_after_replay(self.config)
         if self._wal.needs_restart:

@@ -62,7 +62,8 @@ async def record_end_of_wal(config: ServerConfig, observer: Observer, attempts: 
         attempts.note_failure(error)
         return
     attempts.reset()
-    if (postmaster, restored_at) == (observer.postmaster, observer.restored_at):
+    is_same = (postmaster, restored_at) == (observer.postmaster, observer.restored_at)
+    if is_same and not config.passfile.exists():
         observer.starting_wal_end = end
 
 
