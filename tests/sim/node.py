@@ -229,6 +229,8 @@ class Node:
                 self.world.call(
                     self.world.between(0.0005, REAPED), self.guard.proc, self._reaped, why
                 )
+            elif self.agent is not None and self.agent.port.knows_suspension:
+                self.guard.report()  # The last session has ended, after its postmaster.
 
     def postmaster_ended(self, server: Server) -> None:
         """The guard tells the agent first, and then ends what the postmaster left."""
