@@ -7,8 +7,9 @@ import socket
 import tempfile
 from functools import cache
 
-SERVERS = range(12_000, 32_000)
-"""Below the ports that Linux gives to clients: a client could take one before its server does."""
+SERVERS = (*range(11_000, 20_000), *range(61_000, 65_000))
+"""Outside the ports that Linux gives to clients, and those from which `pgregent up` picks its own.
+Neither knows the reservations, so either could take a port before its server does."""
 _taken: set[int] = set()
 
 
