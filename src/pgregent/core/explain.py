@@ -46,11 +46,11 @@ def _successors(
     running = running_members(state, own).items()
     alive = [r for m, r in running if m != register.primary and m.name not in without]
     if shortfall := missing_voters(register, wal_ends(alive)):
-        return [], shortfall.reason
-    able = sorted(r.incarnation.name for r in alive if r.eligible and r.dcs_ok)
-    return able, "no eligible one reaches the DCS" if any(
-        r.eligible for r in alive
-    ) else NO_CANDIDATE
+        is_alone = shortfall.names == (register.primary.name,)
+        return [], "none is known to have all commits" if is_alone else shortfall.reason
+    eligible = [r for r in alive if r.eligible]
+    able = sorted(r.incarnation.name for r in eligible if r.dcs_ok)
+    return able, "no eligible one reaches the DCS" if eligible else NO_CANDIDATE
 
 
 def _all_lag(state: State, own: Record, register: Register) -> bool:
