@@ -11,7 +11,6 @@ from dataclasses import replace
 from pgregent.core.failover.election import with_election
 from pgregent.core.primary.giving_way import others_could_take_over
 from pgregent.core.requests import renew_incarnation, why_dcs_unavailable, write_register
-from pgregent.core.retries import START
 from pgregent.core.state import State
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
@@ -56,10 +55,10 @@ def _has_never_served(state: State, register: Register) -> bool:
 
 
 def _cannot_vote(state: State) -> bool:
-    """Whether the data directory is gone or unusable, or PostgreSQL fails to start. Only a new
-    observation counts: just after the death of its guard, a server may complete its promotion."""
+    """Whether the data directory is gone or unusable, or PostgreSQL fails to start. A crash is
+    not enough: the next start may work, and the remaining processes may complete the promotion."""
     postgres = state.postgres
     if postgres.state is PgState.ABSENT or postgres.control_error:
         return True
-    fails = state.durable.stage is not Stage.NONE or START in state.retries.failed
+    fails = state.durable.stage is not Stage.NONE or bool(state.process.start_error)
     return fails and state.stopped and postgres.disk_timeline > 0
