@@ -4,6 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from pgregent.core.effects import WriteRegister
+from pgregent.core.events import AcceptLoss
+from pgregent.core.failover.election import with_election
 from pgregent.core.quorum import satisfies_all
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
@@ -103,6 +106,36 @@ def test_the_old_primary_succeeds_a_winner_whose_server_does_not_start() -> None
     story.primary_is("n1", 20.0)
     del story["n2"].run_server
     story.well(60.0)
+
+
+def test_a_winner_that_crashes_once_is_started_again() -> None:
+    story = two_members_with_a_winner(damaged=False)
+    winner, agent = story.register.primary, story["n2"].agent
+    assert agent is not None
+    story["n2"].freeze()
+    story.run(3.0)  # n1 becomes a standby that could take over.
+    story["n2"].thaw()
+    agent.state.process.started_at = story["n2"].clock()  # The crash counts as a failed start.
+    story["n2"].kill_server()
+    story.well()
+    assert story["n2"].store.incarnation == winner
+
+
+def test_the_vote_of_a_dead_member_does_not_prevent_an_accepted_loss() -> None:
+    story = Story(4, clients=False)
+    story.isolate("n3", "sql")
+    commit(story)
+    story["n1"].kill()
+    story["n4"].kill()
+    register = story.register
+    assert story.dcs.apply(WriteRegister(register.seq, with_election(register, "n1 is gone")))
+    story.run(2.0)
+    story["n2"].kill()
+    story.run(10.0)
+    agent = story["n3"].agent
+    assert agent is not None
+    agent.post(AcceptLoss(story.register.seq, ("n1", "n2", "n4")))
+    story.primary_is("n3", 10.0)
 
 
 def test_the_next_agent_completes_a_resignation() -> None:

@@ -294,10 +294,11 @@ def _elect_self(state: State, register: Register, operation: AcceptingLoss) -> N
 
 
 def _why_not_best(state: State, register: Register) -> str:
-    """Why this member should not be the primary, by the WAL of all voters; empty if it should."""
+    """Why another voter that still answers should be the primary; empty if none should."""
     assert state.server.vote is not None
     only_mine = replace(register, rules=(make_sync_set(state, state.me, ()),))
-    cast = votes(state, register)
+    missing = {member.name for member in missing_members(state, register)}
+    cast = {m: vote for m, vote in votes(state, register).items() if m.name not in missing}
     best = choose_winner(only_mine, cast)
     if best is None:
         unknown = "this member's WAL is on a timeline that no known primary wrote"
