@@ -60,7 +60,7 @@ BUGS: dict[Bug, dict[str, Any]] = {
     Bug.RESIGNS_AFTER_ITS_PROMOTION: {"resigns": True},
 }
 DEEP = {Bug.ADMITS_AFTER_AN_UNFINISHED_TERM}
-"""Found only after about 280,000 states."""
+"""Found only after about 365,000 states."""
 HARMLESS = {Bug.START_WITHOUT_CAS}
 
 
@@ -82,7 +82,7 @@ def test_the_protocol_holds(bounds: dict[str, Any]) -> None:
 )
 def test_an_injected_bug_is_found(bug: Bug) -> None:
     model = Election(bug, **BUGS[bug])
-    result = search([model.initial], model.actions, broken, max_states=300_000)
+    result = search([model.initial], model.actions, broken, max_states=400_000)
     print(bug.name, result)
     assert result.broken, result
     assert result.path
