@@ -472,7 +472,6 @@ class Schedule:
     def _short_faults(self) -> str:
         """S10: no failover loses commits. L4: the primary keeps its server, and so its sessions."""
         cluster, chaos = self.cluster, self.chaos
-        cluster.run(0.3)  # After a write of the register, the next heartbeat has the short lease.
         term, server = max(cluster.checker.appointed), cluster.primary.server
         self._trouble(self.tape.choose("seconds", 3.0, 9.0, 15.0, TOLERANCE))
         self._apart("heal", lambda: chaos.heal({n.name: n for n in chaos.nodes()}))

@@ -120,3 +120,13 @@ def test_a_write_of_an_asynchronous_primary_may_arrive_before_its_heartbeat() ->
     story.run(0.7)
     assert not story.register.electing
     story.until("another election", lambda: story.register.electing, 1.0)
+
+
+def test_a_fault_just_after_a_change_of_standbys_begins_no_early_election() -> None:
+    story = Story(clients=False, synchronous=False, silence_timeout=20.7, isolation_timeout=10.0)
+    story["n3"].leave()
+    story.until("n1 drops n3", lambda: story.rule() == "asynchronous replication to n2", 5.0)
+    story.run(0.04)
+    story["n1"].freeze()
+    story.run(5.0)
+    assert not story.register.electing

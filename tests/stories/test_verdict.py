@@ -118,3 +118,13 @@ def test_a_primary_that_has_lost_its_data_is_not_needed(state_too: bool) -> None
         story["n1"].start_agent()
     story.run(8.0)
     assert said(story, "n2") == ("no_primary", "waiting_for_votes", "n3")
+
+
+def test_a_primary_in_a_long_shutdown_is_not_called_writable() -> None:
+    story = Story(2)
+    story["n2"].freeze()
+    story.run(5.0)
+    story["n1"].tablespace_hangs_since = story.now
+    story["n1"].leave()
+    story.run(3.0)
+    assert said(story, "n1")[0] == "no_primary"

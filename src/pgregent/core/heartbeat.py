@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from pgregent.core.agent_restart import awaited_term
 from pgregent.core.audience import accepts_slow_beats, distant_peers
-from pgregent.core.effects import Clone, Publish, PutMember, Rewind, Start
+from pgregent.core.effects import Clone, Publish, PutMember, Rewind, Start, Stop
 from pgregent.core.health import do_sessions_fail, is_eligible, is_stalled, unresponsive_for
 from pgregent.core.in_place_restore import is_restored
 from pgregent.core.lease import grant_for, has_lease
@@ -137,6 +137,7 @@ def record_of(state: State) -> Record:
         knows_early_votes=state.register is None or not is_restored(state, state.register),
         admits=admits_clients(state),
         site=settings.site,
+        stops=isinstance(state.pg, Stop) and serving(state),
         blocked_for=int(max(0.0, state.now - state.server.blocked_since)),
         copies=is_copying(state),
     )
@@ -341,6 +342,7 @@ def _has_changed(state: State, last: Record, serves: bool) -> bool:
         or last.admits != admits_clients(state)
         or last.state is not state.postgres.state
         or last.incarnation != state.me
+        or bool(state.server.short_lease.holders and not last.short_lease_for)
         or last.down != state.is_down
         or last.pause != pause_request(state)
         or last.upgrade != state.operations.upgrade_work.report

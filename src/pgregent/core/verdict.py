@@ -85,7 +85,7 @@ def verdict(state: State, own: Record) -> Verdict:
         summary += "sends no heartbeats"
     elif record.incarnation != register.primary:
         summary += "has lost data"
-    elif record.serving:
+    elif record.serving and not record.stops:
         return _with_primary(state, register, heard)
     else:
         summary += f"does not accept writes: {record.why}"

@@ -177,5 +177,7 @@ class Record:
     copies: bool = False
     """Whether it takes or sends a base backup, is rewound, or has a replication client that is
     catching up."""
+    stops: bool = False
+    """Whether its server is shutting down, although the entry point still routes clients to it."""
     blocked_for: int = 0
     """For how many whole seconds too few standbys have confirmed this primary's commits."""
