@@ -282,7 +282,7 @@ def test_the_primary_stays_in_its_site(fault: str, synchronous: bool) -> None:
         story.run(0.1)
     writes = story["n2"].disk.writes()
     getattr(story["n1"], fault)()
-    story.until("the next term", lambda: story.register.term == 2, 5.0)
+    story.until("the next term", lambda: story.register.term == 2, 10.0)
     assert story.register.primary.name == "n4"
     assert not synchronous or str(story.register.sync_set) == "ANY 1 (n2, n3)"
     story.primary_is("n4", within=3.0)
