@@ -470,17 +470,36 @@ class Schedule:
         return cluster.settle(HEAL_LIMIT)
 
     def _short_faults(self) -> str:
-        """S10: no failover loses commits. L4: the primary keeps its server, and so its sessions."""
+        """S10: no failover loses commits. L4: the primary keeps its server, and so its sessions,
+        unless it has to stop in order to save its commits."""
         cluster, chaos = self.cluster, self.chaos
         term, server = max(cluster.checker.appointed), cluster.primary.server
+        had_to_vote = False
+
+        def watch(primary: Node) -> None:
+            nonlocal had_to_vote
+            had_to_vote = had_to_vote or self._cannot_cancel_election(primary)
+            if chaos.on:
+                self.world.call(0.1, None, watch, primary)
+
+        self.world.call(0.1, None, watch, cluster.primary)
         self._trouble(self.tape.choose("seconds", 3.0, 9.0, 15.0, TOLERANCE))
         self._apart("heal", lambda: chaos.heal({n.name: n for n in chaos.nodes()}))
         problem = cluster.settle(HEAL_LIMIT)
         if chaos.register and any(t.lossy and t.term > term for t in chaos.register.terms):
             cluster.checker.broken("S10: a failover could lose commits, within the tolerance")
-        elif cluster.primary.server is not server and cluster.primary.settings.short_lease:
+        keeps_sessions = cluster.primary.settings.short_lease and not had_to_vote
+        if keeps_sessions and cluster.primary.server is not server:
             cluster.checker.broken("L4: the primary's sessions ended, within the tolerance")
         return problem
+
+    def _cannot_cancel_election(self, primary: Node) -> bool:
+        """Whether the primary has known of an election for almost 5 s, and still lacks the DCS."""
+        state = primary.agent.state if primary.agent else None
+        if state is None or state.register is None or not state.register.electing:
+            return False
+        has_dcs = not self.cluster.dcs.away and self.world.net.both("dcs", primary.name, "dcs")
+        return not has_dcs and state.now - state.dcs.register_seen_at > 4.5
 
     def _apart(self, what: str, do: Callable[[], T]) -> T:
         return self.world.apart(f"{self.tape.seed} {what}", do)

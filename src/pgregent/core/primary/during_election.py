@@ -28,7 +28,12 @@ from pgregent.core.wal_high_water import reset_if_wal_lost
 
 def _may_reclaim(state: State, role: Primary, register: Register) -> bool:
     """Whether this primary may cancel the election: once per acknowledged barrier, so that a
-    primary that gets no acknowledgements gives way."""
+    primary that gets no acknowledgements gives way.
+
+    A primary that cannot reach the DCS gives way after STEP_TIMEOUT, although that ends its
+    sessions. The sealed standbys receive none of its asynchronous commits, and they wait only
+    RECOVERY_LIMIT for the vote that saves those commits.
+    """
     if state.operations.leaving is not None or role.down:
         return False
     if state.now - state.dcs.register_seen_at > STEP_TIMEOUT:
