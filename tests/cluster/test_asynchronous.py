@@ -65,7 +65,9 @@ def test_the_last_commits_of_a_dead_host_are_lost_and_kept(cluster: Cluster) -> 
     assert any(kept.iterdir())
 
 
+@pytest.mark.timing
 def test_a_standby_takes_what_it_lacks_from_the_disk_of_a_dead_postgres(cluster: Cluster) -> None:
+    """The standby has 5 s for that. Then the old primary starts again, and may win instead."""
     primary = cluster.wait_healthy()
     direct = cluster.direct(primary)
     execute(direct, "CREATE TABLE taken (i int)")

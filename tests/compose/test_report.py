@@ -78,12 +78,13 @@ def test_the_entry_point_writes(report: Project) -> None:
 
 
 def _can_write() -> bool:
+    """Whether HAProxy uses only the primary. After its start and after a switchover, it takes
+    turns between both members until their checks have failed, so one write proves nothing."""
     try:
-        query(ENTRY_PORT, "INSERT INTO users (email) VALUES ('entry@gmail.com')")
-    except psycopg.OperationalError:
+        for _ in (MASTER, SLAVE):
+            query(ENTRY_PORT, "INSERT INTO users (email) VALUES ('entry@gmail.com')")
+    except (psycopg.OperationalError, psycopg.errors.ReadOnlySqlTransaction):
         return False
-    except psycopg.errors.ReadOnlySqlTransaction:
-        return False  # The report's HAProxy leaves a former primary only after three checks.
     return True
 
 
