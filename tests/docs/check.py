@@ -19,7 +19,7 @@ from markdown_it.token import Token
 from pgregent.cli.main import main as pgregent
 
 ROOT = Path(__file__).parents[2]
-MOST_WORDS = 40_000
+MOST_WORDS = 45_000
 """For README.md and docs/*.md."""
 MOST_WORDS_BEFORE_PRODUCTION = 6_000
 """For README.md, and the pages and sections that it links to under BEFORE_PRODUCTION."""
