@@ -1,14 +1,16 @@
 """Chooses new directories for a restored backup's tablespaces and WAL, on the disks of the present
 ones, and checks that they have room."""
 
+import asyncio
 import os
 import shutil
 import time
 import uuid
 from collections import Counter
-from collections.abc import Generator, Sequence
-from contextlib import contextmanager
+from collections.abc import Awaitable, Generator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import TypeVar
 
 from pgregent.adapters.postgres import tablespaces
 from pgregent.adapters.postgres.datadir.recovery import KEPT_SEGMENTS
@@ -18,6 +20,9 @@ from pgregent.core.errors import Refused
 
 _CLOCK_TICK_S = 0.02
 """How far the time of a file can be behind the clock."""
+_WATCH_EVERY_S = 0.1
+
+T = TypeVar("T")
 
 
 def location(config: ServerConfig, space: Tablespace) -> Path:
@@ -69,6 +74,34 @@ def check_space(
                 f"data, and {size_text(free)} are free: make room, or choose another member",
                 "no_space",
             )
+
+
+def spare_bytes(place: Path) -> int:
+    """Return how much a restore may still write to the disk of `place`. It leaves 5 % of the disk
+    to the running server, but at least 64 MB and at most 1 GB."""
+    usage = shutil.disk_usage(place)
+    return usage.free - min(max(usage.total // 20, 64 << 20), 1 << 30)
+
+
+async def watching_space(work: Awaitable[T], places: Sequence[Path]) -> T:
+    """Return the result of `work`. Cancel it and raise Refused before the disk of one of `places`
+    is full. A place is watched from the moment that it exists."""
+    task = asyncio.ensure_future(work)
+    try:
+        while not (await asyncio.wait({task}, timeout=_WATCH_EVERY_S))[0]:
+            for place in places:
+                with suppress(OSError):
+                    if spare_bytes(place) < 0:
+                        raise Refused(
+                            f"the restore was stopped because the disk of {place} had only "
+                            f"{size_text(shutil.disk_usage(place).free)} left: make room, or "
+                            "restore on another member",
+                            "no_space",
+                        )
+        return task.result()
+    finally:
+        task.cancel()
+        await asyncio.wait({task})
 
 
 @contextmanager
