@@ -1,0 +1,91 @@
+"""The pgBackRest stanza into which a member archives. Functions raise Refused, Unavailable."""
+
+import asyncio
+import json
+from dataclasses import dataclass
+from typing import Any
+
+from pgregent.adapters.postgres.restore.pgbackrest import call_in
+from pgregent.adapters.postgres.restore.repository import READ_TIMEOUT_S, run, scratch_dir
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused, Unavailable
+
+_QUIET = ("--log-level-console=off", "--log-level-stderr=error")
+_UNREADABLE = 99
+"""The status of a repository that pgBackRest could not read."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoredBackup:
+    """`type` is full, diff or incr. Times are Unix times, and `size` is that of the database."""
+
+    label: str
+    type: str
+    system_id: str
+    timeline: int
+    started_at: float
+    finished_at: float
+    size: int
+
+
+@dataclass(frozen=True, slots=True)
+class Stanza:
+    name: str
+    system_id: str
+    """That of the cluster which may archive here; empty if the stanza has not been created."""
+    backups: tuple[StoredBackup, ...]
+    """Oldest first, including those from before a major upgrade."""
+    is_locked: bool = False
+    """True while pgBackRest takes or expires a backup on this host."""
+
+    def backups_of(self, system_id: str) -> list[StoredBackup]:
+        return [backup for backup in self.backups if backup.system_id == system_id]
+
+
+def uses_pgbackrest(config: ServerConfig) -> bool:
+    return call_in(config.parameters.get("archive_command", "")) is not None
+
+
+def require_call(config: ServerConfig) -> list[str]:
+    """Return pgBackRest with the options of archive_command. The member's other commands do not
+    count, because they may read the stanza of another cluster."""
+    if (call := call_in(config.parameters.get("archive_command", ""))) is None:
+        raise Refused(
+            f"the archive_command of {config.name} is not a plain call of pgBackRest: set up "
+            "pgBackRest as docs/backup.md describes"
+        )
+    return ["env", *call, *_QUIET]
+
+
+async def read_stanza(config: ServerConfig, timeout: float = READ_TIMEOUT_S) -> Stanza:
+    """Run `pgbackrest info`. An unreadable repository is an error, not an empty stanza."""
+    argv = [*require_call(config), "--output=json", "info"]
+    async with scratch_dir(config) as scratch:
+        output = scratch / "info"
+        await run(config, argv, "`pgbackrest info` failed", output=output, timeout=timeout)
+        try:
+            return await asyncio.to_thread(lambda: _parse(*json.loads(output.read_bytes())))
+        except (ValueError, LookupError, TypeError) as error:
+            raise Refused(f"could not parse the output of `pgbackrest info`: {error!r}") from error
+
+
+def _parse(info: Any) -> Stanza:
+    errors = [r["status"]["message"] for r in info["repo"] if r["status"]["code"] == _UNREADABLE]
+    if errors and not info["db"]:
+        # The further lines of an object store's error are the headers of the request.
+        raise Unavailable("pgBackRest's repository", " ".join(errors[0].split("***")[0].split()))
+    clusters = {(db["id"], db["repo-key"]): str(db["system-id"]) for db in info["db"]}
+    backups = tuple(
+        StoredBackup(
+            found["label"],
+            found["type"],
+            clusters[found["database"]["id"], found["database"]["repo-key"]],
+            int((found["archive"]["stop"] or "0")[:8], 16),
+            found["timestamp"]["start"],
+            found["timestamp"]["stop"],
+            found["info"]["size"],
+        )
+        for found in info["backup"]
+    )
+    is_locked = info["status"].get("lock", {}).get("backup", {}).get("held", False)
+    return Stanza(info["name"], clusters[max(clusters)] if clusters else "", backups, is_locked)
