@@ -90,10 +90,29 @@ async def cluster(servers: pg.Servers) -> AsyncIterator[Cluster]:
     yield made
 
 
-@pytest.mark.parametrize("time", ["2026-12-18 16:52:00", "2026-12-18", "16:52 CET", "yesterday"])
-def test_a_time_without_an_offset_is_refused(time: str) -> None:
+@pytest.mark.parametrize(
+    "time",
+    [
+        *("2026-12-18 16:52:00", "2026-12-18", "16:52 CET", "yesterday", " "),
+        *("2026-12-18 07.49+01", "2026-12-18 07:49.30+01", "2026-12-18 16:52 UTC+02"),
+        *("2026-12-18 16:52 CST", "2026-07-18 16:52 CET", "2026-12-18 04:52 PM"),
+        *("2026-10-25 02:30 Europe/Berlin", "2026-03-29 02:30 Europe/Berlin"),
+    ],
+)
+def test_an_ambiguous_time_is_refused(time: str) -> None:
     with pytest.raises(Refused, match="offset from UTC"):
         RestoreRequest(time=time)
+
+
+@pytest.mark.parametrize(
+    "time", ["02:30:00.000 CET", "01:30Z", "07:00 asia/kolkata ", "04:30:00.000 +03", "01:30 UTC"]
+)
+def test_a_time_is_converted_to_utc(time: str) -> None:
+    assert RestoreRequest(time=f"2026-10-25 {time}").time == "2026-10-25 01:30:00+00"
+
+
+def test_an_lsn_can_be_a_number_of_bytes() -> None:
+    assert RestoreRequest(lsn="50331976") == RestoreRequest(lsn="00000000/03000148 ")
 
 
 @embedded

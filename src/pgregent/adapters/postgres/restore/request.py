@@ -1,12 +1,20 @@
 """What the operator asks for. `dataclasses.asdict` gives JSON, and `from_json` reads it."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timezone
 from typing import Any, cast
+from zoneinfo import ZoneInfo, available_timezones
 
-from pgregent.adapters.postgres.wal.segments import parse_lsn
+from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
 from pgregent.core.errors import Refused
+
+# Stricter than `fromisoformat`, which reads 07.49 as a fraction of a second after 07:00.
+_TIME = re.compile(
+    r"(\d{4}-?\d\d-?\d\d)(?:[ T_](\d\d(?::?\d\d(?::?\d\d(?:[.,]\d+)?)?)?))? ?"
+    r"(?:([+-]\d\d(?::?[0-5]\d){0,2})(?: ?[A-Z]{3,5})?|([A-Z][A-Z_/-]*))"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -15,8 +23,9 @@ class RestoreRequest:
     the one that the member's configuration names. Raises Refused if a value is invalid."""
 
     time: str = ""
-    """In ISO 8601, with a time zone."""
+    """With a time zone. It is converted to UTC."""
     lsn: str = ""
+    """A number of bytes, as `pgregent history` prints it, is converted to PostgreSQL's form."""
     name: str = ""
     stanza: str = ""
     backups: tuple[str, ...] = ()
@@ -25,16 +34,24 @@ class RestoreRequest:
     method: str = ""
     timeline: int = 0
     """The timeline to recover along; 0 means the one that was live at the target."""
+    label: str = ""
+    """The only backup to use: pgBackRest's label, or the name or path of a directory."""
+    ignored_databases: tuple[str, ...] = ()
+    """Those that need not accept a connection after the recovery."""
 
     def __post_init__(self) -> None:
         if sum(map(bool, (self.time, self.lsn, self.name))) > 1:
             raise Refused("give only one of --time, --lsn and --name")
         if sum(map(bool, (self.stanza, self.backups or self.archive, self.method))) > 1:
             raise Refused("give only one source: --stanza, --backup with --archive, or --method")
+        if self.label and self.method:
+            raise Refused("--set does not work with --method, whose command chooses the backup")
         if self.time:
-            parse_time(self.time)
+            object.__setattr__(self, "time", format_time(parse_time(self.time)))
         if self.lsn:
-            parse_lsn(self.lsn)
+            text = self.lsn.strip()
+            lsn = int(text) if re.fullmatch("[0-9]{1,19}", text) else parse_lsn(text)
+            object.__setattr__(self, "lsn", format_lsn(lsn))
         if not 0 <= self.timeline < 1 << 32:
             raise Refused(f"--timeline: found {self.timeline}, expected a timeline's number")
         for path in filter(None, (*self.backups, self.archive)):
@@ -46,7 +63,7 @@ class RestoreRequest:
         given: dict[str, Any] = {}
         for field in fields(RestoreRequest):
             value: object = found.get(field.name, field.default)
-            if field.name == "backups" and isinstance(value, list):
+            if field.default == () and isinstance(value, list):
                 value = tuple(map(str, cast(list[object], value)))
             elif not isinstance(value, type(field.default)):
                 raise Refused(f"{field.name}: found {value!r}, expected another type of value")
@@ -55,18 +72,37 @@ class RestoreRequest:
 
 
 def parse_time(text: str) -> datetime:
-    """Return the time that `text` names. Raises Refused, also if it has no time zone."""
-    example = "as in '2026-12-18 16:52:00+00'"
-    bare = text.strip().removesuffix("UTC").removesuffix("GMT")
+    """Return the time that `text` names. Raises Refused, also if it could mean several."""
     try:
-        found = datetime.fromisoformat(bare.strip())
-    except ValueError:
+        if (match := _TIME.fullmatch(" ".join(text.upper().split()))) is None:
+            raise ValueError(text)
+        found = datetime.fromisoformat(f"{match[1]} {match[2] or '00'}{match[3] or ''}")
+        readings = _in_zone(found, match[4]) if match[4] else [found]
+        if len(readings) == 1:
+            return readings[0].astimezone(UTC)
+    except (ValueError, OverflowError):
         raise Refused(
-            f"--time: found {text!r}, expected a time with its offset from UTC, {example}"
+            f"--time: found {text!r}, expected a date and a time with its zone or its offset from "
+            "UTC, as in '2026-12-18 16:52:00+00' or '2026-12-18 17:52:00 Europe/Berlin'"
         ) from None
-    if found.tzinfo is None and bare == text.strip():
-        raise Refused(f"--time: {text!r} has no time zone: add its offset from UTC, {example}")
-    return found if found.tzinfo else found.replace(tzinfo=UTC)
+    choices = " or ".join(f"'{reading}'" for reading in readings)
+    why = f"can mean {choices}" if readings else "names no time zone that is known for that date"
+    raise Refused(f"--time: {text!r} {why}: give the time with its offset from UTC")
+
+
+def _in_zone(local: datetime, zone: str) -> list[datetime]:
+    """Return what a local time can mean. Countries share abbreviations such as CST, and a change
+    of daylight saving time repeats or skips an hour."""
+    if zone in ("Z", "UTC", "GMT"):
+        return [local.replace(tzinfo=UTC)]
+    keys = (key for key in available_timezones() if "/" not in zone or key.upper() == zone)
+    times = [local.replace(tzinfo=at, fold=fold) for at in map(ZoneInfo, keys) for fold in (0, 1)]
+    abbreviated = [time for time in times if str(time.tzname()).upper() == zone]
+    named = [time for time in times if str(time.tzinfo).upper() == zone]
+    # CET is also the name of a zone, which has another offset in summer.
+    meant = abbreviated if any(t.tzname() == zone for t in named) else abbreviated + named
+    offsets = {offset for time in meant if (offset := time.utcoffset()) is not None}
+    return [local.replace(tzinfo=timezone(offset)) for offset in sorted(offsets)]
 
 
 def format_time(time: datetime) -> str:
