@@ -6,8 +6,7 @@ import os
 import shutil
 import time
 import uuid
-from collections import Counter
-from collections.abc import Awaitable, Generator, Sequence
+from collections.abc import Awaitable, Callable, Generator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TypeVar
@@ -15,6 +14,7 @@ from typing import TypeVar
 from pgregent.adapters.postgres import tablespaces
 from pgregent.adapters.postgres.datadir.recovery import KEPT_SEGMENTS
 from pgregent.adapters.postgres.restore.repository import Backup, Tablespace
+from pgregent.adapters.postgres.restore.workspace import leftovers
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 
@@ -52,28 +52,49 @@ def new_wal_dir(config: ServerConfig) -> Path | None:
 
 
 def check_space(
-    config: ServerConfig, backup: Backup, spaces: Sequence[Tablespace], segments: int
+    config: ServerConfig,
+    backup: Backup,
+    spaces: Sequence[Tablespace],
+    segments: int,
+    into: Path | None = None,
 ) -> None:
-    """Raise Refused unless the backup, and the WAL of a replay of `segments`, fit. A full disk
-    would also stop the member's running server."""
-    data, wal = tablespaces.real_data_dir(config).absolute().parent, new_wal_dir(config)
+    """Raise Refused unless the backup, and the WAL of a replay of `segments`, fit: beside the
+    member's data, or else all below `into`. A full disk would also stop the running server."""
     if str(config.parameters.get("max_prepared_transactions", "0")) == "0":
         segments = min(segments, 4 * KEPT_SEGMENTS)
+    wal_size = (segments + 3) * backup.segment_size
+    if into is not None:
+        place = next(path for path in (into, *into.absolute().parents) if path.exists())
+        _require_room([place], backup.size + wal_size, ())
+        return
+    data, wal = tablespaces.real_data_dir(config).absolute().parent, new_wal_dir(config)
     parts = [
         (data, backup.size - sum(space.size for space in spaces)),
-        (wal.parent if wal else data, (segments + 3) * backup.segment_size),
+        (wal.parent if wal else data, wal_size),
         *((location(config, space), space.size) for space in spaces),
     ]
-    needed = Counter[int]()
-    for place, size in parts:
-        needed[place.stat().st_dev] += size
-    for place, _ in parts:
-        if (free := shutil.disk_usage(place).free) < (size := needed[place.stat().st_dev]):
-            raise Refused(
-                f"the restore needs {size_text(size)} on the disk of {place}, next to the present "
-                f"data, and {size_text(free)} are free: make room, or choose another member",
-                "no_space",
-            )
+    for disk, place in {place.stat().st_dev: place for place, _ in parts}.items():
+        needed = sum(size for other, size in parts if other.stat().st_dev == disk)
+        _require_room([place], needed, leftovers(config))
+
+
+def check_space_for_clone(config: ServerConfig, size: int) -> None:
+    """Raise Refused unless the member's disks together have room for a clone of `size` bytes."""
+    data = tablespaces.real_data_dir(config).absolute()
+    spaces = (link.resolve() for link in data.glob("pg_tblspc/*") if link.exists())
+    _require_room([*spaces, data.parent], size, leftovers(config))
+
+
+def _require_room(places: Sequence[Path], size: int, removable: Sequence[Path]) -> None:
+    disks = {place.stat().st_dev: place for place in places}
+    freed = [path for path in removable if path.exists() and path.stat().st_dev in disks]
+    if (room := sum(map(spare_bytes, disks.values())) + size_on_disk(freed)) < size:
+        raise Refused(
+            f"the restore needs {size_text(size)} in {' and '.join(map(str, disks.values()))}, "
+            f"next to the present data, and only {size_text(max(0, room))} can be spared: make "
+            "room there",
+            "no_space",
+        )
 
 
 def spare_bytes(place: Path) -> int:
@@ -83,13 +104,15 @@ def spare_bytes(place: Path) -> int:
     return usage.free - min(max(usage.total // 20, 64 << 20), 1 << 30)
 
 
-async def watching_space(work: Awaitable[T], places: Sequence[Path]) -> T:
+async def watching_space(
+    work: Awaitable[T], places: Sequence[Path] | Callable[[], Sequence[Path]]
+) -> T:
     """Return the result of `work`. Cancel it and raise Refused before the disk of one of `places`
     is full. A place is watched from the moment that it exists."""
     task = asyncio.ensure_future(work)
     try:
         while not (await asyncio.wait({task}, timeout=_WATCH_EVERY_S))[0]:
-            for place in places:
+            for place in places() if callable(places) else places:
                 with suppress(OSError):
                     if spare_bytes(place) < 0:
                         raise Refused(
@@ -125,8 +148,10 @@ def size_on_disk(places: Sequence[Path]) -> int:
     total = 0
     for place in places:
         for folder, _, names in os.walk(place):
-            found = (os.lstat(os.path.join(folder, name)) for name in names)
-            total += sum(min(stat.st_size, stat.st_blocks * 512) for stat in found)
+            for name in names:
+                with suppress(FileNotFoundError):  # A running recovery removes files.
+                    stat = os.lstat(os.path.join(folder, name))
+                    total += min(stat.st_size, stat.st_blocks * 512)
     return total
 
 

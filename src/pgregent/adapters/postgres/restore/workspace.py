@@ -63,17 +63,22 @@ def discard(config: ServerConfig) -> None:
         with contextlib.suppress(OSError):
             if time.time() - scratch.stat().st_mtime > _SCRATCH_TTL_S:
                 shutil.rmtree(scratch)
+    for place in leftovers(config):
+        shutil.rmtree(place, ignore_errors=True)
+    remove_file(config.state_dir / PLACES_FILE)
+
+
+def leftovers(config: ServerConfig) -> list[Path]:
+    """Return the directories that the last restore created and no data directory uses."""
     try:
         work_dir, *others = (config.state_dir / PLACES_FILE).read_text().splitlines()
     except FileNotFoundError:
-        return
+        return []
     # Once it has been moved into place, the others hold its data, wherever it is now.
-    if os.path.isdir(work_dir):
-        used = {os.path.realpath(at) for at in links(config) if not at.is_relative_to(work_dir)}
-        for place in (*others, work_dir):
-            if os.path.realpath(place) not in used:
-                shutil.rmtree(place, ignore_errors=True)
-    remove_file(config.state_dir / PLACES_FILE)
+    if not os.path.isdir(work_dir):
+        return []
+    used = {os.path.realpath(at) for at in links(config) if not at.is_relative_to(work_dir)}
+    return [Path(place) for place in (*others, work_dir) if os.path.realpath(place) not in used]
 
 
 def links(config: ServerConfig) -> list[Path]:
