@@ -185,6 +185,39 @@ groups:
           summary: "{{ $labels.scope }}: {{ $labels.name }} reports a gap in the WAL archive; take a base backup"
           runbook: docs/troubleshooting.md#the-archive-has-a-gap
 
+      - alert: PgregentNoBackup
+        expr: max by (scope) (pgregent_last_backup_timestamp_seconds) == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: no backup is known"
+          runbook: docs/monitoring.md#backups
+
+      # Eight days allow for weekly backups. Lower the limit if yours are daily.
+      - alert: PgregentBackupOld
+        expr: time() - max by (scope) (pgregent_last_backup_timestamp_seconds > 0) > 691200
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: the last backup is {{ $value | humanizeDuration }} old"
+          runbook: docs/monitoring.md#backups
+
+      - alert: PgregentBackupTestFailed
+        expr: max by (scope) (pgregent_backup_test_failed) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: the last backup test failed; pgregent backup list shows the cause"
+          runbook: docs/monitoring.md#backups
+
+      - alert: PgregentRepositoryUnreadable
+        expr: pgregent_repository_unreadable == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: {{ $labels.name }} cannot read the backup repository"
+          runbook: docs/monitoring.md#backups
+
       - alert: PgregentSlotMissing
         expr: pgregent_slot_missing == 1
         for: 10m

@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from pgregent.api import metrics
+from pgregent.core.types.backup_status import BackupStatus
 from tests.api.members import PRIMARY, STANDBY, node, primary, standby
 
 ROOT = Path(__file__).parents[2]
@@ -22,6 +23,7 @@ def served() -> set[str]:
     follower.postgres = replace(STANDBY, replayed_at=1.0)
     members = [node(state, server_version=lambda: 150004) for state in (leader, follower)]
     members[0].certificate_expiry = {"restapi.certfile": 1.0}
+    members[0].backups = BackupStatus(1.0, True, 1.0, "", 1.0, 1.0, 1.0)
     texts = "".join(metrics.render(member) for member in members)
     return {line.split("{")[0] for line in texts.splitlines() if not line.startswith("#")}
 

@@ -32,7 +32,9 @@ ELSEWHERE = {
         *("pgregent restart --pending --force", "pgregent restart --pg-version 15.13 --force"),
         *("pgregent pause --wait", "pgregent resume --wait"),
     ),
-    "production/renewal.py": (". /etc/pgregent/env; psql -c SELECT && pgregent doctor",),
+    "production/renewal.py": (
+        ". /etc/pgregent/env; psql -c SELECT && pgregent doctor --ignore no_backup",
+    ),
     "test_operators.py": ("pgregent failover --candidate db2 --accept-loss",),
 }
 """Commands of operations.md that other tests run and compare with the page."""
@@ -142,7 +144,8 @@ def follow_the_pages(demo: Demo) -> None:
 def check_security(demo: Demo) -> None:
     """Nothing works without TLS, and nothing changes without a secret."""
     host = demo.primary()
-    doctor = host.sh("pgregent doctor")
+    assert "[no_backup]" in host.sh("! pgregent doctor")
+    doctor = host.sh("pgregent doctor --ignore no_backup")
     assert doctor.startswith("OK: main: 1 note") and "[no_archive]" in doctor, doctor
     plain = host.sh(". /etc/pgregent/env; ! PGSSLMODE=disable psql -c SELECT")
     assert "no encryption" in plain

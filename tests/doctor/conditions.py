@@ -27,7 +27,7 @@ def expect(
     target, seen = target or find_target(str(cluster.dir), None), list[Finding]()
 
     def matches() -> list[Finding] | None:
-        seen[:] = asyncio.run(examine(target.agents, target.key(), None, probe=probe))
+        seen[:], _ = asyncio.run(examine(target.agents, target.key(), None, probe=probe))
         found = [
             next((f for f in seen if (f.kind, f.member) == (kind, name) and text in f.text), None)
             for kind, name, text in wanted

@@ -20,11 +20,12 @@ from pgregent.api.metrics import PROBLEMS
 from pgregent.api.status import status
 from pgregent.cli.main import main
 from pgregent.config.load import check_config
-from pgregent.core.doctor import maintenance, redundancy, storage
+from pgregent.core.doctor import backups, maintenance, redundancy, storage
 from pgregent.core.doctor.facts import Cluster, Facts, OldestId, ServerFacts
 from pgregent.core.doctor.findings import KINDS, finding
 from pgregent.core.doctor.report import report, run_checks
 from pgregent.core.state import State
+from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.observation import PgState, Problem
 from pgregent.core.types.register import FINISHED, UPGRADED, SyncSet, Upgrade
 from pgregent.ports.keyring import Keyring
@@ -130,6 +131,23 @@ def test_a_public_key_and_an_open_dcs() -> None:
     assert kinds(primary(), Facts(access)) >= expected
 
 
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        ({}, None),
+        ({"at": 9 * 86400.0}, ("backup_old", None)),
+        ({"last_backup": 0.0}, ("no_backup", None)),
+        ({"last_backup": None}, ("not_checked", "n2")),
+        ({"last_backup": None, "error": "denied"}, ("repository_unreadable", "n2")),
+        ({"last_test": 3.0}, ("backup_test_failed", None)),
+        ({"last_test": 0.0, "last_successful_test": 0.0}, ("backup_untested", None)),
+    ],
+)
+def test_backups(changes: dict[str, Any], expected: tuple[str, str | None] | None) -> None:
+    found = replace(BackupStatus(7 * 86400.0, True, 1.0, "", 1.0, 2.0, 2.0), **changes)
+    assert kinds(primary(), Facts(backups=found)) - kinds(primary()) == {expected} - {None}
+
+
 def test_a_check_that_could_not_run_is_not_ok() -> None:
     found = [finding(kind, None, "") for kind in ("no_archive", "not_checked", "paused")]
     statuses = [report("demo", found[:count])["status"] for count in range(4)]
@@ -162,6 +180,7 @@ def test_the_alerts_have_the_same_thresholds_and_severities() -> None:
     alerts = {rule["alert"].removeprefix("Pgregent"): rule for rule in rules}
     assert float(alerts["StandbyBehind"]["expr"].split()[-1]) == redundancy.MAX_LAG
     assert float(alerts["DiskFillsUp"]["expr"].split()[-1]) == storage.MIN_FREE
+    assert float(alerts["BackupOld"]["expr"].split()[-1]) == backups.MAX_BACKUP_AGE
     assert alerts["ArchiveFailing"]["for"] == f"{storage.MAX_UNARCHIVED_FOR / 60:g}m"
     severities = {rule["expr"]: rule["labels"]["severity"] for rule in rules}
     for kind in PROBLEMS:

@@ -50,7 +50,7 @@ def expect_health(cluster: Cluster) -> None:
     target, seen = find_target(str(cluster.dir), None), list[Finding]()
 
     def is_healthy() -> bool:
-        found = asyncio.run(examine(target.agents, target.key(), None))
+        found, _ = asyncio.run(examine(target.agents, target.key(), None))
         seen[:] = [one for one in found if one.severity != "note" and one.kind != "disk_space"]
         return not seen
 

@@ -18,6 +18,7 @@ ALWAYS, NEVER = "1+0x400", "0+0x400"
 SEEN, AWAY = "0+15x400", "0+0x400"
 """When the DCS answered last: always just now, or only at the start."""
 EXPIRY = 'pgregent_certificate_expiry_timestamp_seconds{scope="main",name="n1",setting="ca"}'
+BACKUP = "pgregent_last_backup_timestamp_seconds"
 
 
 def of(metric: str, n1: str, n2: str, n3: str) -> dict[str, str]:
@@ -45,6 +46,7 @@ HEALTHY = {
     **of("pgregent_rule_k", ALWAYS, ALWAYS, ALWAYS),
     **of("pgregent_rule_members", "2+0x400", "2+0x400", "2+0x400"),
     **of("pgregent_commits_blocked", NEVER, NEVER, NEVER),
+    **of(BACKUP, ALWAYS, ALWAYS, ALWAYS),
     EXPIRY: f"{31 * 86400}+0x400",
     **{k: v for kind in PROBLEMS for k, v in of(f"pgregent_{kind}", *[NEVER] * 3).items()},
 }
@@ -124,6 +126,27 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
         of("pgregent_archive_gap", ALWAYS, NEVER, NEVER),
         "0m",
         {"ArchiveGap"},
+    ),
+    "no backup": (of(BACKUP, NEVER, NEVER, NEVER), "61m", {"NoBackup"}),
+    "one member has not seen the backup": (of(BACKUP, ALWAYS, NEVER, ALWAYS), "61m", set()),
+    "another backup tool": (of(BACKUP, *["_x400"] * 3), "61m", set()),
+    "the repository is unreadable": (
+        {**of(BACKUP, *["_x400"] * 3), **of("pgregent_repository_unreadable", *[ALWAYS] * 3)},
+        "61m",
+        {"RepositoryUnreadable"},
+    ),
+    "a backup is old": (
+        {
+            **of(BACKUP, *["1+0x3000"] * 3),
+            **of("patroni_primary", "1+0x3000", NEVER, NEVER),
+        },
+        "193h",
+        {"BackupOld"},
+    ),
+    "a backup test has failed": (
+        of("pgregent_backup_test_failed", NEVER, ALWAYS, NEVER),
+        "2m",
+        {"BackupTestFailed"},
     ),
     "a standby lacks a slot": (
         of("pgregent_slot_missing", NEVER, ALWAYS, NEVER),
@@ -206,7 +229,7 @@ def case(name: str) -> dict[str, Any]:
     samples = [{"labels": f'{{alertname="Pgregent{a}"}}', "value": 1} for a in sorted(alerts)]
     return {
         "name": name,
-        "interval": "4m" if at == "24h" else "15s",
+        "interval": "4m" if at in ("24h", "193h") else "15s",
         "input_series": [{"series": s, "values": v} for s, v in (HEALTHY | changed).items()],
         "promql_expr_test": [{"expr": firing, "eval_time": at, "exp_samples": samples}],
     }

@@ -60,6 +60,7 @@ def test_page_switches_to_another_agent_and_shows_the_failover(
     expect(link).to_have_text(f"Live from {old}")
     expect(page.get_by_text(f"v{__version__}")).to_have_count(len(cluster.members))
     expect(page.locator("#findings [data-kind=no_archive]")).to_contain_text("Remedy: see docs")
+    expect(page.locator("#backups")).to_contain_text("Last backup: unknown")
     agent = some(cluster.node(old).agent, "agent")
     with frozen({agent}):
         kill_postgres(cluster, old)

@@ -7,6 +7,7 @@ import os
 import signal
 import ssl
 from collections.abc import Callable, Coroutine, Mapping
+from dataclasses import replace
 from functools import partial
 
 from aiohttp import web
@@ -23,6 +24,7 @@ from pgregent.adapters.postgres.sql import Server
 from pgregent.agent.apply_config import RunningMember
 from pgregent.agent.authentication import build_access
 from pgregent.agent.backup_config import BackupConfig
+from pgregent.agent.backup_watch import BackupWatch
 from pgregent.agent.callbacks import Callbacks
 from pgregent.agent.certificates import watch_certificates
 from pgregent.agent.dynamic_config import DynamicConfig
@@ -135,6 +137,7 @@ async def serve(
     server.passwords.find_obstacle = partial(passwords.find_obstacle, node, forward)
     switchovers = SwitchoverService(state, agent.post, forward.switchover, failover)
     site = Site(node, Events(node, events.recent, tls), forward)
+    watch = BackupWatch(server, node, is_playground=config.local is not None)
     routes = app.routes(
         SignedOperations(node, key, agent.post, restarts, switchovers),
         SignedConfig(key, dynamic_config, reload.reload_file, reload.wait_for_pending_restart),
@@ -145,7 +148,9 @@ async def serve(
         processes=partial(_processes, server),
         reload=reload.request,
         read_wal=server.read_wal,
-        gather_facts=partial(_gather_facts, config, server, state, access, load_config),
+        gather_facts=partial(
+            _gather_facts, config, server, state, access, load_config, watch=watch
+        ),
         configured_passwords=lambda: {
             role.user: role.new_password or role.password for role in server.config.roles
         },
@@ -153,7 +158,6 @@ async def serve(
         run_probes=partial(_run_probes, reload, dynamic_config, server, agent, load_config),
     )
     runner = rest.runner(rest.application([*channel.routes(), *routes], access))
-    await runner.setup()
     await _listen(runner, config, port_tls)
     await channel.start()
     agent.peers, server.request_restart = channel, partial(_restart_standby, agent)
@@ -171,6 +175,7 @@ async def serve(
             site.run(),
             keep_key_saved(key, server_config.state_dir, state, tls),
             watch_certificates(config, server, node),
+            watch.run(),
             dns.prefetch_forever(access.members),
             *([keep_etcd_compact(config.etcd3)] if config.etcd3 and config.etcd3.compact else []),
             *([keeper.run(agent.unsettled)] if keeper is not None else []),
@@ -210,12 +215,16 @@ async def _gather_facts(
     state: State,
     access: Access,
     load_config: Callable[[], Loaded],
+    *,
+    watch: BackupWatch,
 ) -> object:
     # Not at the start: most agents never need it. Not on the loop: it reads a dozen files.
     await asyncio.to_thread(importlib.import_module, "pgregent.agent.facts")
     from pgregent.agent.facts import gather_facts
 
-    return await gather_facts(config, server.config, state, access, load_config)
+    gathering = gather_facts(config, server.config, state, access, load_config)
+    facts, backups = await asyncio.gather(gathering, watch.refresh())
+    return replace(facts, backups=backups)
 
 
 async def _run_probes(
@@ -251,6 +260,7 @@ def _report_end(task: asyncio.Task[None]) -> None:
 
 async def _listen(runner: web.AppRunner, config: AgentConfig, tls: ssl.SSLContext | None) -> None:
     listen = config.restapi.listen
+    await runner.setup()
     try:
         await rest.listen(runner, listen.host, listen.port, tls)
     except OSError as error:

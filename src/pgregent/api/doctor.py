@@ -69,6 +69,7 @@ async def _public_report(node: Node, key: Key, tls: ssl.SSLContext | None) -> di
 
     agents = {n: at for n, r in node.records.items() if (at := codec.api_address(r.api_url))}
     # Anyone may request this report, so it starts no server and tries no login.
-    findings = await examine(agents, key, tls, probe=False)
+    findings, backups = await examine(agents, key, tls, probe=False)
     private = (name for name, kind in KINDS.items() if kind.private)
-    return {**report(node.scope, findings, private), "at": round(node.state.epoch, 1)}
+    document = report(node.scope, findings, private)
+    return {**document, "backups": backups, "at": round(node.state.epoch, 1)}

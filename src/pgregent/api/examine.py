@@ -4,11 +4,12 @@ import asyncio
 import json
 import ssl
 from collections.abc import Mapping
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from pgregent.api.client import fetch_statuses, request
 from pgregent.api.signing import FACTS, HEADER, PROBES, sign
 from pgregent.core import codec
+from pgregent.core.doctor.backups import summarize
 from pgregent.core.doctor.facts import Cluster, Facts, has_facts
 from pgregent.core.doctor.findings import Finding, finding
 from pgregent.core.doctor.probes import Probes
@@ -40,13 +41,14 @@ async def examine(
     tls: ssl.SSLContext | None,
     *,
     probe: bool = True,
-) -> list[Finding]:
-    """Return the findings about the cluster of these agents. Raises Refused if its register is of
-    an unknown format."""
+) -> tuple[list[Finding], dict[str, Any]]:
+    """Return the findings about the cluster of these agents, and the summary of its backups. Raises
+    Refused if its register is of an unknown format."""
     statuses = await fetch_statuses(agents, tls)
     if (best := statuses.best) is None:
         names = ", ".join(f"{name} at {host}:{port}" for name, (host, port) in agents.items())
-        return [finding("no_agent", None, f"nothing was checked: no answer from {names}")]
+        text = f"nothing was checked: no answer from {names}"
+        return [finding("no_agent", None, text)], summarize(None)
     able = [name for name, one in sorted(statuses.by_node.items()) if one and has_facts(one)]
     answers = await asyncio.gather(*(_fetch(Facts, agents[name], key, tls) for name in able))
     register = None
@@ -58,9 +60,8 @@ async def examine(
     probed = [name for name in able if probe and facts[name].access is not None]
     results = await asyncio.gather(*(_fetch(Probes, agents[name], key, tls) for name in probed))
     probes = dict(zip(probed, results, strict=True))
-    return run_checks(
-        Cluster(statuses.judged, register, statuses.by_node, statuses.problems, facts, probes)
-    )
+    cluster = Cluster(statuses.judged, register, statuses.by_node, statuses.problems, facts, probes)
+    return run_checks(cluster), summarize(cluster)
 
 
 async def _fetch(cls: type[T], address: tuple[str, int], key: Key, tls: ssl.SSLContext | None) -> T:

@@ -57,8 +57,8 @@ def render(node: Node) -> str:
     """Return all metrics in Prometheus' text format. Metrics with an unknown value are omitted."""
     labels = f'{{scope="{node.scope}",name="{node.state.me.name}"}}'
     lines: list[str] = []
-    for metrics in (_patroni(node), _positions(node), _cluster(node), _own(node), _problems(node)):
-        for name, kind, help_text, value in metrics:
+    for metrics in (_patroni, _positions, _cluster, _own, _backups, _problems):
+        for name, kind, help_text, value in metrics(node):
             lines += [f"# HELP {name} {help_text}", f"# TYPE {name} {kind}"]
             lines.append(f"{name}{labels} {value if isinstance(value, str) else _number(value)}")
     lines += _certificates(node, labels)
@@ -183,6 +183,23 @@ def _own(node: Node) -> Iterator[Metric]:
         yield "pgregent_rule_k", "gauge", "How many standbys a commit waits for.", sync_set.k
         help_text = "Size of the synchronous standby set; if pgregent_rule_k is 0, the candidates."
         yield "pgregent_rule_members", "gauge", help_text, len(sync_set.members)
+
+
+def _backups(node: Node) -> Iterator[Metric]:
+    found = node.backups
+    for name, help_text, at in (
+        ("backup", "When the last backup ended; 0 if there is none.", found.last_backup),
+        ("archived", "When this server last archived a WAL file.", found.last_archived),
+        ("backup_test", "When a backup test last passed; 0 if never.", found.last_successful_test),
+    ):
+        if at is not None:
+            yield f"pgregent_last_{name}_timestamp_seconds", "gauge", help_text, at
+    if found.last_test is not None:
+        failed = found.last_test != found.last_successful_test
+        yield "pgregent_backup_test_failed", "gauge", "1 if the last backup test failed.", failed
+    if found.uses_pgbackrest:
+        help_text = "1 if this member could not read the backup repository."
+        yield "pgregent_repository_unreadable", "gauge", help_text, found.last_backup is None
 
 
 def _problems(node: Node) -> Iterator[Metric]:

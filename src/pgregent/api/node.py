@@ -9,6 +9,7 @@ from pgregent.core.effects import Clone, Initdb, Start, Stop
 from pgregent.core.heartbeat import record_of, serving
 from pgregent.core.lease import lease_end
 from pgregent.core.state import State
+from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import SyncSet
@@ -57,6 +58,7 @@ class Node:
     """For each setting that names certificates, the Unix time at which the next one expires."""
     trusted_cas: tuple[str, ...] = ()
     """The SHA-256 of each CA by which this agent verifies other agents."""
+    backups: BackupStatus = field(default_factory=BackupStatus)
     scheduled_restart: ScheduledRestart | None = None
     scheduled_switchover: ScheduledSwitchover | None = None
     schedules: int = 0

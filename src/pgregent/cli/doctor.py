@@ -51,9 +51,9 @@ class _Plugin(click.Command):
 def command(target: Target, form: str, ignore: tuple[str, ...]) -> None:
     """Check whether the cluster would survive the night.
 
-    Checks redundancy, lag, the archive, slots, disks, certificates, the DCS, versions, pending
-    restarts, settings, access, databases and poolers, and tries whether each member could start
-    again and log in to the others. Gives a remedy for each finding. Changes nothing.
+    Checks redundancy, lag, the archive, backups, slots, disks, certificates, the DCS, versions,
+    pending restarts, settings, access, databases and poolers, and tries whether each member could
+    start again and log in to the others. Gives a remedy for each finding. Changes nothing.
 
     The exit code is that of a monitoring plugin: 0 OK, 1 warning, 2 critical, 3 unknown (a check
     could not run, or the command's input is invalid).
@@ -64,8 +64,8 @@ def command(target: Target, form: str, ignore: tuple[str, ...]) -> None:
                 f"--ignore: unknown kind {kind!r}{did_you_mean(kind, KINDS)}; a finding's kind is "
                 "shown in brackets"
             )
-    findings = asyncio.run(examine(target.agents, target.key(), target.tls))
-    document = report(target.scope, findings, ignore)
+    findings, backups = asyncio.run(examine(target.agents, target.key(), target.tls))
+    document = report(target.scope, findings, ignore) | {"backups": backups}
     document["tolerance"] = (poll_agents(target).best or {}).get("tolerance") or None
     if form == "json":
         print_json(document)
@@ -88,6 +88,7 @@ def _lines(document: dict[str, Any]) -> Iterator[str]:
     yield f"{document['status'].upper()}: {document['scope']}: {summary or 'no findings'}"
     if document["tolerance"]:
         yield document["tolerance"]
+    yield document["backups"]["text"]
     for (severity, kind, text, remedy), names in members.items():
         where = f"{', '.join(names)}: " if names else ""
         yield f"\n{severity}: {where}{text} [{kind}]\n  remedy: {remedy}"

@@ -97,7 +97,7 @@ def package_is_removed(demo: Demo, applications: Applications) -> None:
     server = postmaster(host)
     with HeldSession(applications.dsn) as session:
         assert "DOES NOT START AT BOOT" in host.sh("apt-get purge -y pgregent")
-        assert "OK: main" in demo.standby().sh("pgregent doctor")
+        assert "OK: main" in demo.standby().sh("pgregent doctor --ignore no_backup")
         host.sh("pgregent wal-archive push --help; test ! -e /usr/lib/pgregent/99-later")
         _restart_agent(demo, host)
         assert session.intact() and postmaster(host) == server

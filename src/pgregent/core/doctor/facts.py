@@ -9,6 +9,7 @@ from typing import Any
 
 from pgregent.core.doctor.probes import Probes
 from pgregent.core.doctor.unchecked import Unchecked
+from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.register import Register
 from pgregent.core.wraparound import OldestId
 
@@ -136,6 +137,7 @@ class Facts:
     short_lease_allowed: bool = True
     short_lease_standbys: int = 0
     failover_without_short_lease: float = 0.0
+    backups: BackupStatus = field(default_factory=BackupStatus)
     unchecked: tuple[Unchecked, ...] = ()
 
 

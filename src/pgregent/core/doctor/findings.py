@@ -65,6 +65,14 @@ KINDS = {
     ),
     kinds.ARCHIVE_FAILING: Kind(WARNING, _see("archiving-fails")),
     kinds.ARCHIVE_GAP: Kind(CRITICAL, f"take a base backup; {_see('the-archive-has-a-gap')}"),
+    "no_backup": Kind(WARNING, "run `pgregent backup run`"),
+    "backup_old": Kind(WARNING, "run `pgregent backup run`, and check the schedule"),
+    "backup_test_failed": Kind(
+        WARNING, "`pgregent backup list` shows the cause; remove it, and test again"
+    ),
+    "repository_unreadable": Kind(WARNING, "run `pgbackrest info` on this member's host"),
+    "backup_untested": Kind(NOTE, "run `pgregent backup test`"),
+    "backup_unknown": Kind(NOTE, "monitor the backups with the tool that takes them"),
     "slot_retains_wal": Kind(
         WARNING, f"start its consumer, or drop the slot; {_see('wal-fills-the-disk')}"
     ),
@@ -191,8 +199,14 @@ def format_size(size: int) -> str:
     return f"{size / (1 << 30):.1f} GB" if size >= 1 << 30 else f"{size >> 20} MB"
 
 
+def format_duration(seconds: float) -> str:
+    if seconds < 3600:
+        return f"{seconds:.0f} s" if seconds < 60 else f"{seconds / 60:.0f} min"
+    return f"{seconds / DAY:.0f} days" if seconds >= 2 * DAY else f"{seconds / 3600:.0f} h"
+
+
 def format_expiry(left: float) -> str:
-    span = f"{abs(left) / DAY:.0f} days" if abs(left) >= 2 * DAY else f"{abs(left) / 3600:.0f} h"
+    span = format_duration(abs(left))
     return f"expires in {span}" if left > 0 else f"expired {span} ago"
 
 

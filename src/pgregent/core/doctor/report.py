@@ -10,6 +10,7 @@ from typing import Any
 
 from pgregent.core.doctor import (
     access,
+    backups,
     dcs,
     differences,
     maintenance,
@@ -42,6 +43,7 @@ CHECKS: dict[str, Callable[[Cluster], Iterable[Finding]]] = {
     "replication limits": redundancy.check_limits,
     "the agents' problems": _reported,
     "the archive": storage.check_archive,
+    "backups": backups.check_backups,
     "slots": storage.check_slots,
     "disks": storage.check_disks,
     "the DCS": dcs.check_dcs,

@@ -5,7 +5,7 @@ from typing import LiteralString
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries.status import lsn_of
-from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT
+from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
 from pgregent.adapters.postgres.wal.segment_files import extra_time
 from pgregent.adapters.postgres.wal.segments import segment_number
 
@@ -56,6 +56,11 @@ SELECT (SELECT system_identifier FROM pg_control_system()) AS system_id,
            - (SELECT count(*) FROM pg_replication_slots) AS free_slots
 FROM pg_stat_archiver, (SELECT pg_is_in_recovery() AS standby OFFSET 0) r
 """
+_LAST_ARCHIVED: LiteralString = """
+SELECT current_setting('archive_mode') <> 'off' AS archives,
+       extract(epoch FROM last_archived_time)::float8 AS at
+FROM pg_stat_archiver
+"""
 _UPSTREAM: LiteralString = """
 SELECT current_setting('archive_mode') <> 'off' AS archives,
        pg_size_bytes(current_setting('wal_segment_size')) AS segment_size,
@@ -66,6 +71,14 @@ _OLDEST_READY: LiteralString = """
 SELECT min(substr(name, 9, 16) COLLATE "C") AS number
 FROM pg_ls_dir('pg_wal/archive_status', true, false) name WHERE name ~ '^[0-9A-F]{24}[.]ready$'
 """
+
+
+async def last_archived_time(config: ServerConfig) -> tuple[bool, float | None]:
+    """Return whether archive_mode is on, and the Unix time of the archiver's last success, which a
+    crash resets. Raises Refused, Unavailable."""
+    async with config.local_session() as conn:
+        (row,) = await sql.fetch(conn, _LAST_ARCHIVED, timeout=TIMEOUT)
+    return row["archives"], row["at"]
 
 
 async def status(conn: sql.Connection) -> Status:

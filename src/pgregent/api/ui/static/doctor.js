@@ -1,7 +1,7 @@
 // Shows the findings of `pgregent doctor`, which it requests only while the page is visible.
 
 import { icon, make, show } from "./dom.js";
-import { clock } from "./format.js";
+import { clock, sentence } from "./format.js";
 
 const EVERY_MS = 15000;
 const TIMEOUT_MS = 12000;
@@ -16,14 +16,17 @@ export async function followDoctor() {
 
 async function refresh() {
   const summary = document.getElementById("doctor-summary");
+  const backups = document.getElementById("backups");
   try {
     const answer = await fetch("/pgregent/doctor", { cache: "no-store", signal: AbortSignal.timeout(TIMEOUT_MS) });
     const report = await answer.json();
     if (!answer.ok) throw new Error(report.error);
     show("findings", report.findings, (list) => grouped(list).map(item));
+    backups.textContent = sentence(report.backups?.text, []);
     const result = report.status === "ok" ? "Nothing needs attention. " : "";
     summary.textContent = `${result}Checked at ${clock(report.at)}. Only the command pgregent doctor also tries starts and logins, and checks the databases, the poolers and open access.`;
   } catch (error) {
+    backups.textContent = "";
     show("findings", [], () => []);
     summary.textContent = `The checks could not run: ${error.message}`;
   }
