@@ -9,7 +9,7 @@ from pgregent.cli.restore_report import print_plan
 
 @pytest.mark.parametrize(
     ("system_id", "timeline", "remedies"),
-    [("1", 3, []), ("2", 3, ["archive_command"]), ("1", 20, ["--timeline 3"])],
+    [("1", 3, []), ("2", 3, ["--original-is-gone"]), ("1", 20, ["--timeline 3"])],
 )
 def test_a_shared_archive_is_pointed_out(
     system_id: str, timeline: int, remedies: list[str], capsys: pytest.CaptureFixture[str]
@@ -20,4 +20,4 @@ def test_a_shared_archive_is_pointed_out(
         "n1", RestoreRequest(), {**plan, "system_id": system_id, "timeline": timeline}, statuses
     )
     shown = capsys.readouterr().out
-    assert [text for text in ("archive_command", "--timeline 3") if text in shown] == remedies
+    assert [text for text in ("--original-is-gone", "--timeline 3") if text in shown] == remedies

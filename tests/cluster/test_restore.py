@@ -56,6 +56,8 @@ def test_restores_an_undo_a_failover_and_new_hosts(bin_dir: Path) -> None:
         with Cluster(bin_dir, 2) as cluster:
             _run(cluster, "edit-config", "--pg", "archive_mode=on", "--pg", push)
             _run(cluster, "restart")
+            for name in cluster.members:  # A copy must not take this from the backup either.
+                _sql(cluster.superuser(name), "ALTER SYSTEM SET archive_mode = on")
             _sql(cluster.dsn, "CREATE TABLE t AS SELECT 1 AS i")
             password = (cluster.dir / "secrets" / "replication").read_text().strip()
             direct = cluster.direct(cluster.wait_healthy())
@@ -73,23 +75,42 @@ def test_restores_an_undo_a_failover_and_new_hosts(bin_dir: Path) -> None:
             _archive_all(cluster, archive)
 
         with Cluster(bin_dir, 1) as new:
-            _run(new, "restore", *source, "--archive", str(archive))
+            source = (*source, "--archive", str(archive))
+            _make_copy(new, source, push, archive)
+            _run(new, "restore", *source, "--original-is-gone")
             # The application's role has the backup's password.
             assert _rows(new, password=password_of_app) == [1, 2, 5, 7]
             _archive_all(new, archive, *new.members)
+
+
+def _make_copy(new: Cluster, source: tuple[str, ...], push: str, archive: Path) -> None:
+    before, (name,) = set(archive.glob("*/*")), new.members
+    _run(new, "edit-config", "--pg", "archive_mode=on", "--pg", push)
+    refused = new.cli("restore", *source, "--force", timeout=240.0)
+    assert refused.code == 2 and "--original-is-gone" in refused.err, refused.message
+    _run(new, "edit-config", "--pg", "archive_mode=off")
+    for _ in range(2):  # The second time, the copy has the original's system identifier.
+        done = new.cli("restore", *source, "--force", timeout=240.0)
+        assert done.code == 0, done.message
+        assert _sql(new.superuser(name), "SHOW archive_mode") == ["off"]
+    assert set(archive.glob("*/*")) == before
 
 
 def _restore_twice_and_undo(cluster: Cluster, source: tuple[str, ...], archive: Path) -> None:
     after_2, after_3 = _insert(cluster, 2), _insert(cluster, 3)
     _insert(cluster, 4)
     (standby,) = cluster.standbys()
-    _run(cluster, "restore", *source, "--time", after_2, "--member", standby)
-    assert _rows(cluster) == [1, 2]
+    _run(cluster, "restore", *source, "--time", after_2)
+    assert (_rows(cluster), cluster.primary()) == ([1, 2], standby)
+    _sql(cluster.dsn, "CREATE UNLOGGED TABLE cache AS SELECT 1")
     _insert(cluster, 5)
 
-    _run(cluster, "restore", *source, "--time", after_3)
+    _run(cluster, "restore", *source, "--time", after_3, "--member", standby)
     assert _rows(cluster) == [1, 2, 3]
     _insert(cluster, 6)
+
+    assert "UNLOGGED" in _run(cluster, "restore", "--undo", "--check")
+    assert cluster.cli("restore", *source, "--time", "", "--force").code == 2
 
     # Scripts must notice that the restored cluster does not archive.
     [folder] = archive.iterdir()

@@ -255,7 +255,7 @@ def test_new_releases_begin_from_the_backup_alone(pg: Release) -> None:
     # Under the same name, the stanza belongs to another cluster until the restore.
     copy.delete_all()
     copy.install(backup=BACKUP)
-    copy.pgregent("restore", "--force")
+    copy.pgregent("restore", "--original-is-gone", "--force")
     copy.uninstall()
     copy.install()
     assert copy.query(ROWS) == [-1, *expected]

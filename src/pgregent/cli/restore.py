@@ -9,9 +9,16 @@ from pgregent.adapters.postgres.restore.request import RestoreRequest
 from pgregent.cli import restore_report
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
-from pgregent.client.restore import Restore, choose_member
+from pgregent.client.restore import Restore, choose_member, standbys_to_prefer
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
+
+
+def _not_empty(context: click.Context, option: click.Parameter, value: str | None) -> str:
+    """An unset variable in a script must not turn into a restore with another meaning."""
+    if value is not None and not value.strip():
+        raise Refused(f"{option.opts[0]} is empty: give it a value, or leave the option out")
+    return value or ""
 
 
 @click.command("restore")
@@ -19,12 +26,16 @@ from pgregent.core.errors import Refused, Unavailable
 @click.option(
     "--time",
     metavar="TIME",
-    default="",
+    callback=_not_empty,
     help="Recover the commits up to this time, as in '2026-12-18 16:52:00+00'.",
 )
-@click.option("--lsn", metavar="LSN", default="", help="Recover up to this LSN.")
-@click.option("--name", metavar="POINT", default="", help="Recover up to this restore point.")
-@click.option("--stanza", metavar="NAME", default="", help="Restore this stanza of pgBackRest.")
+@click.option("--lsn", metavar="LSN", callback=_not_empty, help="Recover up to this LSN.")
+@click.option(
+    "--name", metavar="POINT", callback=_not_empty, help="Recover up to this restore point."
+)
+@click.option(
+    "--stanza", metavar="NAME", callback=_not_empty, help="Restore this stanza of pgBackRest."
+)
 @click.option(
     "--backup",
     "backups",
@@ -33,13 +44,23 @@ from pgregent.core.errors import Refused, Unavailable
     help="A directory of pg_basebackup on the member, or one that contains several. Repeatable.",
 )
 @click.option(
-    "--archive", metavar="DIR", default="", help="The directory of `wal-archive` on the member."
+    "--archive",
+    metavar="DIR",
+    callback=_not_empty,
+    help="The directory of `wal-archive` on the member.",
 )
 @click.option(
     "--method",
     metavar="NAME",
-    default="",
+    callback=_not_empty,
     help="Restore with this bootstrap method of the member's file.",
+)
+@click.option(
+    "--set",
+    "label",
+    metavar="LABEL",
+    callback=_not_empty,
+    help="Restore this backup [default: the newest one before the target].",
 )
 @click.option(
     "--timeline",
@@ -51,13 +72,31 @@ from pgregent.core.errors import Refused, Unavailable
 @click.option(
     "--member",
     metavar="NAME",
-    help="The member that restores, and becomes the primary [default: the primary].",
+    help="The member that restores, and becomes the primary [default: a standby, if one can].",
 )
 @click.option(
     "--stopped",
     metavar="NAME",
     multiple=True,
     help="Confirm that PostgreSQL is stopped on this unreachable member. Repeatable.",
+)
+@click.option(
+    "--copy",
+    metavar="DIR",
+    callback=_not_empty,
+    help="Leave the cluster as it is, and start a separate server for reading in this directory.",
+)
+@click.option(
+    "--original-is-gone",
+    is_flag=True,
+    help="Confirm that the backup's cluster will never run again, and take over its archive.",
+)
+@click.option(
+    "--ignore-database",
+    "ignored_databases",
+    metavar="NAME",
+    multiple=True,
+    help="Go on although this database accepts no connection after the recovery. Repeatable.",
 )
 @click.option("--check", is_flag=True, help="Only say which backup would be used.")
 @click.option("--undo", is_flag=True, help="Go back to the data that the last restore set aside.")
@@ -67,6 +106,8 @@ def command(
     *,
     member: str | None,
     stopped: tuple[str, ...],
+    copy: str,
+    original_is_gone: bool,
     check: bool,
     undo: bool,
     force: bool,
@@ -80,17 +121,33 @@ def command(
     One member recovers the backup beside its data directory, while the cluster keeps serving. Then
     all members stop and rename their data, that member becomes the primary, and the others clone
     it. Nothing is deleted.
+
+    The backups of another cluster are only read, unless you give --original-is-gone. To get a
+    single table back, use --copy.
     """
     request = RestoreRequest(**given)
     if undo and request != RestoreRequest():
         raise Refused("--undo takes neither a target nor a source")
+    if copy:
+        if undo or stopped or original_is_gone:
+            raise Refused(
+                "--copy changes no cluster: omit --undo, --stopped and --original-is-gone"
+            )
+        from pgregent.cli import restore_copy
+
+        restore_copy.run(target, request, copy, member=member, check=check)
+        return
     statuses = poll_agents_or_fail(target)
-    restore = Restore(target, statuses, request, stopped, undo)
+    restore = Restore(target, statuses, request, stopped, undo, original_is_gone=original_is_gone)
     name = choose_member(statuses, member, stopped, undo)
     restore.require_no_other()
     if not undo:
         restore.archive_old_wal()
-    restore_report.print_plan(name, request, restore.run(name, "plan"), statuses)
+    # Whether a method's command works on a standby is not known before it has run.
+    is_chosen = member or undo or request.method
+    name, plan = restore.plan(name, [] if is_chosen else standbys_to_prefer(statuses))
+    restore.check_members(name, plan)
+    restore_report.print_plan(name, request, plan, statuses, original_is_gone)
     if check:
         return
     confirm(f"{target.scope}: replace the data of all members?", force)

@@ -11,7 +11,11 @@ from pgregent.client.output import listed
 
 
 def print_plan(
-    name: str, request: RestoreRequest, plan: Mapping[str, Any], statuses: Statuses
+    name: str,
+    request: RestoreRequest,
+    plan: Mapping[str, Any],
+    statuses: Statuses,
+    original_is_gone: bool = False,
 ) -> None:
     """Say what would be restored, and what that means."""
     if "old_data" in plan:
@@ -32,21 +36,29 @@ def print_plan(
         "each member needs room for both its old and its new data",
         "all sessions end, and there is no standby until the first clone is complete",
         *plan.get("warnings", ()),
-        *_shared_archive_notes(plan, (statuses.best or {}).get("register") or {}),
+        *_archive_notes(plan, (statuses.best or {}).get("register") or {}, original_is_gone),
+        *([f"{name} becomes the primary"] if name != statuses.primary else []),
     ]
     if statuses.unreachable:
         notes.append(f"no answer from {', '.join(statuses.unreachable)}: cloned on its return")
     click.echo("\n".join(f"  - {note}" for note in notes))
 
 
-def _shared_archive_notes(plan: Mapping[str, Any], register: Mapping[str, Any]) -> list[str]:
+def _archive_notes(
+    plan: Mapping[str, Any], register: Mapping[str, Any], original_is_gone: bool
+) -> list[str]:
     """Two clusters that write to one archive restore each other's timelines."""
+    if original_is_gone:
+        return [
+            "THE ORIGINAL CLUSTER MUST NEVER RUN AGAIN: this one takes over its archive, unless "
+            "it has an archive_command for another place"
+        ]
     if "old_data" in plan:
         return []
     if plan["system_id"] != register.get("system_id"):
         return [
-            "with another cluster's backup, this one ARCHIVES WAL WHERE THAT ONE DID, unless it "
-            "has its own archive_command: if that cluster still runs, set one first"
+            "this cluster keeps its own archive settings, and only reads another cluster's "
+            "backups: to replace a lost cluster and take over its archive, add --original-is-gone"
         ]
     if plan["timeline"] > register["term"]:
         return [
@@ -84,7 +96,7 @@ def print_result(
     if is_other_cluster and prepared["has_dynamic_config"]:
         notes.append(
             "the dynamic configuration is the backup's, except for pg_hba, pg_ident, TLS, and "
-            "archive settings that this cluster had: check `pgregent show-config`"
+            "archiving: check `pgregent show-config`"
         )
     elif is_other_cluster:
         notes.append("the backup has no dynamic configuration: repeat your `pgregent edit-config`")

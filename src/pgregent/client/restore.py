@@ -11,7 +11,7 @@ from pgregent.adapters.postgres.restore.request import RestoreRequest
 from pgregent.api.client import Status, Statuses
 from pgregent.api.signing import RESTORE
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.follow import Operation, polls
+from pgregent.client.follow import Operation, leads_or_may_lead, polls
 from pgregent.client.members import find_member, require_member, require_status, state_message
 from pgregent.client.output import Steps, say, warn
 from pgregent.client.target import Target, poll_agents
@@ -58,6 +58,19 @@ def choose_member(
     return name
 
 
+def standbys_to_prefer(statuses: Statuses) -> list[str]:
+    """Return the standbys in the primary's site that may take its place."""
+    site = find_member(statuses.best or {}, statuses.primary or "").get("site")
+    own = (find_member(s, n) for n, s in statuses.by_node.items() if s and leads_or_may_lead(s))
+    return sorted(m["name"] for m in own if (m.get("state"), m.get("site")) == ("streaming", site))
+
+
+def _has_same_source(plan: Mapping[str, Any], earlier: Mapping[str, Any]) -> bool:
+    """A directory that the members do not share can have older backups or WAL on one of them."""
+    same = all(plan[key] == earlier[key] for key in ("system_id", "backup_time", "timeline"))
+    return same and plan["last_archived_commit"] >= earlier["last_archived_commit"]
+
+
 class Restore:
     """The requests of one command. Its methods raise Refused and Unavailable."""
 
@@ -68,7 +81,11 @@ class Restore:
         request: RestoreRequest,
         stopped: tuple[str, ...],
         undo: bool,
+        *,
+        original_is_gone: bool = False,
     ) -> None:
+        self._request, self._original_is_gone = request, original_is_gone
+        self._agents: dict[str, Mapping[str, Any]] = {}
         self._target, self._steps = target, Steps()
         self._members = sorted(name for name, status in statuses.by_node.items() if status)
         self.old_system_id = _register(statuses.best).get("system_id")
@@ -79,6 +96,7 @@ class Restore:
             "wanted": asdict(request),
             "stopped": stopped,
             "undo": undo,
+            "original_is_gone": original_is_gone,
         }
 
     def _call(self, name: str, action: str, **more: object) -> Mapping[str, Any]:
@@ -94,13 +112,56 @@ class Restore:
 
     def require_no_other(self) -> None:
         for name in self._members:
-            if self._call(name, "status")["busy"]:
+            self._agents[name] = self._call(name, "status")
+            if self._agents[name]["busy"]:
                 raise Refused(f"another restore is in progress on {name}", "restore_in_progress")
 
-    def archive(self, name: str, *, checkpoint: bool = False) -> str:
+    def plan(self, usual: str, standbys: list[str]) -> tuple[str, Mapping[str, Any]]:
+        """Return the member that restores, and its plan: the first of `standbys` that sees the
+        same backups as `usual`, or else that one. One with an earlier attempt comes first."""
+        planned = self._plan(usual)
+        order = [*(name for name in standbys if self._agents[name].get("checks")), usual]
+        for name in sorted(order, key=lambda name: not self._agents[name].get("has_leftovers")):
+            if name == usual:
+                break
+            try:
+                if _has_same_source(other := self._plan(name), planned):
+                    return name, other
+                self._steps.show(f"passing over {name}: it has other backups or WAL than {usual}")
+            except (Refused, Unavailable) as error:
+                self._steps.show(f"passing over {error}")
+        return usual, planned
+
+    def _plan(self, name: str) -> Mapping[str, Any]:
+        has_new_options = self._request.label or self._request.ignored_databases
+        if has_new_options and not self._agents[name].get("checks"):
+            raise Refused(
+                f"for --set and --ignore-database, first upgrade pgregent on {name}", "old_release"
+            )
+        return self.run(name, "plan")
+
+    def check_members(self, restoring: str, data: Mapping[str, Any]) -> None:
+        """Have each member check the planned or prepared data: all others will clone it, and any
+        of them may archive its WAL after a failover."""
+        system_id = data.get("system_id", "")
+        for name in self._members:
+            if self._agents[name].get("checks"):
+                size = 0 if name == restoring else data.get("size", 0)
+                self.run(
+                    name, "check", system_id=system_id, size=size, archiver=data.get("archiver")
+                )
+            elif system_id not in ("", self.old_system_id) and not self._original_is_gone:
+                # An older agent always acts as if the original were gone.
+                raise Refused(
+                    f"first upgrade pgregent on {name}, which could write to the archive of "
+                    "another cluster; if that cluster is gone for good, add --original-is-gone",
+                    "old_release",
+                )
+
+    def archive(self, name: str, *, checkpoint: bool = False, before: bool = False) -> str:
         """Have a primary archive its newest WAL. Return why it has not; empty if it has."""
         try:
-            return self.run(name, "archive", checkpoint=checkpoint)["failure"]
+            return self.run(name, "archive", checkpoint=checkpoint, before=before)["failure"]
         except (Refused, Unavailable) as error:
             return str(error)
 
@@ -108,7 +169,7 @@ class Restore:
         statuses = poll_agents(self._target)
         primary = statuses.by_node.get(statuses.primary or "")
         if primary is not None and primary["serving"]:
-            why = self.archive(primary["name"], checkpoint=checkpoint)
+            why = self.archive(primary["name"], checkpoint=checkpoint, before=True)
             if why and why != IS_OFF:
                 self._steps.show(f"the archive lacks the newest WAL of {primary['name']}: {why}")
 
@@ -116,10 +177,20 @@ class Restore:
         for other in self._members:
             if other != name:
                 self._call(other, "cancel")
+                if self._agents[other].get("has_leftovers"):
+                    self._steps.show(f"{other}: removing what an earlier attempt has left")
+                    self.run(other, "discard")
         try:
             if not self._has_target:
                 self.archive_old_wal()  # The operator may have taken long to confirm.
-            return self.run(name, "prepare")
+            prepared = self.run(name, "prepare")
+            self.check_members(name, prepared)
+            return prepared
+        except Refused:
+            with suppress(Refused, Unavailable):
+                if self._call(name, "status").get("has_leftovers"):
+                    warn(f"{name} keeps the recovered data, *.restoring-*, until the next restore.")
+            raise
         except KeyboardInterrupt:
             with suppress(Refused, Unavailable):
                 self._call(name, "cancel")

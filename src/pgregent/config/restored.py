@@ -9,17 +9,20 @@ _OWN_PARAMETERS = ("ssl", "listen_addresses", "port", "unix_socket_", "hba_file"
 """What always stays the new cluster's: its state, and its addresses and certificates. Parameters
 match by prefix."""
 _ARCHIVING = ("archive_mode", "archive_command", "archive_library", "restore_command")
-"""The parameters that stay the new cluster's if it has set them, as `recovery_conf` does."""
+"""The parameters that stay the new cluster's if it has set them, as `recovery_conf` does. A
+restore passes on the backup's only if its cluster is gone."""
 
 
 def with_backup(present: Mapping[str, Any], backup: Mapping[str, Any]) -> dict[str, Any]:
     """Return the backup's configuration, completed by the present one."""
     ours, theirs = _section(present, "postgresql"), _section(backup, "postgresql")
     parameters = _section(ours, "parameters")
+    is_off = str(parameters.get("archive_mode")).lower() in ("off", "false", "no", "0")
+    own = _without(parameters, "archive_mode") if is_off else parameters
     taken = {
         name: value
         for name, value in _section(theirs, "parameters").items()
-        if not name.startswith(_OWN_PARAMETERS) and not (name in _ARCHIVING and name in parameters)
+        if not name.startswith(_OWN_PARAMETERS) and not (name in _ARCHIVING and name in own)
     }
     if parameters.keys() & {"archive_command", "archive_library"}:
         taken = _without(taken, "archive_command", "archive_library")  # Only one may be set.

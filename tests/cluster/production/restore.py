@@ -39,7 +39,7 @@ def all_hosts_are_lost(demo: Demo, applications: Applications) -> None:
     demo.on_each(lambda host: host.sh(AS_NEW))
     demo.follow("2. Install")
     demo.wait_healthy()
-    demo.standby().sh("pgregent restore --force")
+    demo.standby().sh("pgregent restore --original-is-gone --force")
     applications.given_up = since, time.monotonic()
     assert backup.rows(demo) == rows
     assert demo.standby().sh(". /etc/pgregent/env; psql -XAtc 'SHOW work_mem'").strip() == "12MB"

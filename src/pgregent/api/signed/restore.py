@@ -7,7 +7,7 @@ command then continues to wait for it. Nothing is replaced before the request `c
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -19,14 +19,14 @@ from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.datadir.recovery import set_passwords
 from pgregent.adapters.postgres.datadir.swap import check_replaceable
 from pgregent.adapters.postgres.own_thread import in_own_loop
-from pgregent.adapters.postgres.restore.cut_over import old_data_dir
+from pgregent.adapters.postgres.restore import own_files, ownership, placement, workspace
+from pgregent.adapters.postgres.restore.cut_over import old_data_dir, undo_warnings
 from pgregent.adapters.postgres.restore.plan import plan
 from pgregent.adapters.postgres.restore.prepare import OUTPUT_FILE, prepare, prepare_undo
 from pgregent.adapters.postgres.restore.request import RestoreRequest
 from pgregent.adapters.postgres.restore.workspace import Prepared, prepared
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.upgrade.pgbackrest import upgrade_stanza
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.api import signing
 from pgregent.api.body import Body, invalid_value, is_set
@@ -34,7 +34,7 @@ from pgregent.api.node import Node
 from pgregent.api.signed.route import require_fields, signed_route
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import CutOver, Event
-from pgregent.core.operations.restore import cut_over_refusal, restore_refusal
+from pgregent.core.operations.restore import cut_over_refusal, is_cut_over_due, restore_refusal
 from pgregent.core.types.register import Restore
 from pgregent.ports.keyring import Key
 
@@ -74,6 +74,7 @@ class SignedRestore:
     async def _handle(self, body: Body) -> web.Response | None:
         run, stopped = body["run"], tuple(str(name) for name in body["stopped"])
         undo, register = is_set(body, "undo"), self._node.state.register
+        is_gone = is_set(body, "original_is_gone")
         if body["after"] != (register.restore.id if register and register.restore else 0):
             raise Refused(
                 "another restore has replaced the cluster in the meantime", "state_changed"
@@ -83,21 +84,26 @@ class SignedRestore:
                 return web.json_response(await self._status(run))
             case "cancel":
                 await self._cancel(run)
+            case "discard":
+                return await self._poll("prepare", run, "discard", self._discard)
             case "archive":
                 checkpoint = is_set(body, "checkpoint")
-                return await self._poll(
-                    "archive", run, checkpoint, lambda: self._archive(checkpoint)
-                )
+                work = partial(self._archive, checkpoint, is_set(body, "before"), is_gone)
+                return await self._poll("archive", run, checkpoint, work)
+            case "check":
+                require_fields(body, system_id=str, size=int)
+                work = partial(self._check_member, body, undo, is_gone)
+                return await self._poll("check", run, body, work)
             case "plan" | "prepare" as action:
                 require_fields(body, wanted=dict)
                 asked = None if undo else RestoreRequest.from_json(body["wanted"])
-                work = self._plan if action == "plan" else self._prepare
-                return await self._poll(action, run, asked, lambda: work(asked, stopped))
+                work = self._plan if action == "plan" else partial(self._prepare, is_gone=is_gone)
+                return await self._poll(action, run, (asked, is_gone), lambda: work(asked, stopped))
             case "cut-over":
                 require_fields(body, timeline=int)
                 await self._cut_over(body["after"], body["timeline"], stopped, undo)
             case other:
-                expected = "status, cancel, archive, plan, prepare or cut-over"
+                expected = "status, cancel, discard, archive, check, plan, prepare or cut-over"
                 raise invalid_value("action", other, expected)
         return None
 
@@ -106,12 +112,18 @@ class SignedRestore:
         register = self._node.state.register
         return register.restore if register is not None else None
 
+    @property
+    def _system_id(self) -> str:
+        register = self._node.state.register
+        return register.system_id if register is not None else ""
+
     async def _status(self, run: str) -> Answer:
         job, old = self._jobs.get("prepare"), ""
         busy = job is not None and job.run != run and self._is_watched(job)
         with suppress(Refused):
             old = str(await asyncio.to_thread(_old_data, self._server.config, self._last_restore))
-        return {"busy": busy, "old_data": old}
+        left = await asyncio.to_thread(workspace.leftovers, self._server.config)
+        return {"busy": busy, "old_data": old, "has_leftovers": bool(left), "checks": True}
 
     def _is_watched(self, job: _Job) -> bool:
         return self._node.state.now - job.polled_at < WATCHED_FOR_S and not job.task.done()
@@ -154,13 +166,33 @@ class SignedRestore:
     def _show(self, step: str) -> None:
         self._step = step
 
-    async def _archive(self, checkpoint: bool) -> Answer:
-        config, register = self._server.config, self._node.state.register
-        if register and register.restore and register.restore.old_system_id != register.system_id:
-            # pgBackRest's stanza may be that of the replaced cluster. If this fails, so does the
-            # archiving, which reports it.
+    async def _discard(self) -> Answer:
+        config, state = self._server.config, self._node.state
+        if state.operations.restore_work.request is None and not is_cut_over_due(state.durable):
+            await in_own_loop(config.data_dir, lambda: asyncio.to_thread(workspace.discard, config))
+        return {}
+
+    async def _check_member(self, data: Body, undo: bool, is_gone: bool) -> Answer:
+        """Raise Refused if this member has no room for the restored data, or would archive its WAL
+        into another cluster's archive."""
+        config, present, new = self._server.config, self._system_id, data["system_id"]
+
+        async def work() -> None:
+            if new and not is_gone:
+                await ownership.check(config, present, new, data.get("archiver"), undo=undo)
+            if data["size"]:
+                placement.check_space_for_clone(config, data["size"])
+
+        await in_own_loop(config.data_dir, work)
+        return {}
+
+    async def _archive(self, checkpoint: bool, is_before: bool, is_gone: bool) -> Answer:
+        config, last, system_id = self._server.config, self._last_restore, self._system_id
+        if last and not is_before and (is_gone or last.old_system_id != system_id):
+            # If this fails, so does the archiving, which reports it.
             with suppress(Refused, Unavailable):
-                await upgrade_stanza(config, config.parameters.get("archive_command", ""))
+                update = partial(ownership.update_stanza, config, last, system_id)
+                await in_own_loop(config.data_dir, partial(update, original_is_gone=is_gone))
         work = partial(archive_all, config, self._show, checkpoint=checkpoint)
         return {"failure": await in_own_loop(config.data_dir, work)}
 
@@ -172,27 +204,36 @@ class SignedRestore:
             if asked is not None:
                 return asdict(await plan(config, asked, self._show))
             check_replaceable(config)
-            return {"old_data": str(_old_data(config, last))}
+            old = _old_data(config, last)
+            return {
+                "old_data": str(old),
+                "system_id": last.old_system_id if last else "",
+                "size": placement.clone_size(old),
+                "archiver": ownership.former_archiver(old, None, is_set_aside=True),
+                "warnings": undo_warnings(old),
+            }
 
         return await in_own_loop(config.data_dir, work)
 
-    async def _prepare(self, asked: RestoreRequest | None, stopped: tuple[str, ...]) -> Answer:
+    async def _prepare(
+        self, asked: RestoreRequest | None, stopped: tuple[str, ...], *, is_gone: bool
+    ) -> Answer:
         config, last, above = self._server.config, self._last_restore, self._check(stopped)
 
         async def work() -> Prepared:
             if asked is not None:
-                planned = await plan(config, asked, self._show)
-                return await prepare(config, planned, above, self._show)
+                return await _restored(config, asked, above, self._show)
             check_replaceable(config)
             return await prepare_undo(config, _old_data(config, last), above, self._show)
 
-        new = await in_own_loop(config.data_dir, work)
-        # The passwords may have changed during hours of recovery, or since an earlier attempt.
-        if asked is None or self._server.config.roles != config.roles:
-            output_file = config.state_dir / OUTPUT_FILE
-            update = partial(set_passwords, self._server.config, new.path, output_file)
-            await in_own_loop(config.data_dir, update)
-        return _describe(new)
+        new = replace(await in_own_loop(config.data_dir, work), original_is_gone=is_gone)
+        # The configuration may have changed during hours of recovery, or since an earlier attempt.
+        has_its_files = self._node.state.postgres.system_id == new.system_id
+        finish = partial(_finish, self._server.config, new, asked is None, has_its_files)
+        answer = await in_own_loop(config.data_dir, finish)
+        # The command of an older release does not ask for this check.
+        await self._check_member({**answer, "size": 0}, asked is None, is_gone)
+        return answer
 
     def _check(self, stopped: tuple[str, ...]) -> int:
         """Return the cluster's highest timeline. Raises Refused."""
@@ -225,9 +266,38 @@ def _old_data(config: ServerConfig, restore: Restore | None) -> Path:
     return old
 
 
-def _describe(new: Prepared) -> Answer:
-    """Leave out the dynamic configuration, which may contain secrets."""
+async def _restored(
+    config: ServerConfig, asked: RestoreRequest, above: int, show: Callable[[str], None]
+) -> Prepared:
+    """Restore and recover a backup, unless an earlier attempt has left the same result."""
+    planned, earlier = await plan(config, asked, show), prepared(config)
+    is_fixed = planned.backup and planned.target
+    key = repr((asked, planned.backup, planned.timeline, planned.target)) if is_fixed else ""
+    newest = max(above, planned.newest_timeline)
+    if key and earlier and earlier.made_for == key and earlier.timeline > newest:
+        show(f"using {earlier.path}, which an earlier attempt has recovered")
+        return earlier
+    workspace.discard(config)
+    work = prepare(config, planned, above, show)
+    new = await placement.watching_space(work, partial(workspace.leftovers, config))
+    return replace(new, made_for=key)
+
+
+async def _finish(config: ServerConfig, new: Prepared, undo: bool, has_its_files: bool) -> Answer:
+    """Give `new` the member's present passwords and settings, and describe it without secrets.
+    `has_its_files`: the member's data directory is of the same cluster."""
+    await set_passwords(config, new.path, config.state_dir / OUTPUT_FILE)
+    lines = None
+    if has_its_files and not undo:
+        await own_files.carry_over(config, new.path, int(new.system_id))
+    elif not undo:
+        own = await ownership.own_settings(config)
+        if ownership.archiver(own) or not new.original_is_gone:
+            lines = ownership.own_lines(config, own)
+    workspace.save(config, replace(new, own_archive_lines=lines))
     return {
+        "size": placement.clone_size(new.path),
+        "archiver": ownership.former_archiver(new.path, new.dynamic_config, is_set_aside=undo),
         "system_id": new.system_id,
         "timeline": new.timeline,
         "end_lsn": format_lsn(new.end_lsn),

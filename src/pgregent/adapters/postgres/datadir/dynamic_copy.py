@@ -36,7 +36,7 @@ def report_ended_archiving(config: ServerConfig, restored: Path) -> None:
     if archived and "archive_mode" not in config.parameters:
         text = (
             "this cluster does not archive WAL, although the source of its backup did: set "
-            "archive_mode and archive_command, or use `pgregent restore`, which brings the "
-            "dynamic configuration back"
+            "archive_mode and archive_command, or, if that source is lost, use `pgregent restore "
+            "--original-is-gone`, which brings the dynamic configuration back"
         )
         incidents.add(config.state_dir, Problem(ARCHIVE_GAP, text))

@@ -11,6 +11,7 @@ from pgregent.adapters.postgres.archive import saved_state
 from pgregent.adapters.postgres.atomic_files import file_errors, fsync_dir, remove_file, write_file
 from pgregent.adapters.postgres.conf import access_files, tls_files
 from pgregent.adapters.postgres.datadir import dynamic_copy
+from pgregent.adapters.postgres.restore import ownership
 from pgregent.adapters.postgres.restore.prepare import record_cut_over
 from pgregent.adapters.postgres.restore.workspace import Prepared, prepared
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -22,6 +23,19 @@ def old_data_dir(config: ServerConfig, restore: Restore) -> Path:
     data = tablespaces.real_data_dir(config)
     at = datetime.fromtimestamp(restore.old_until, UTC)
     return data.with_name(f"{data.name}{tablespaces.BEFORE_RESTORE}{at:%Y%m%dT%H%M%SZ}")
+
+
+def undo_warnings(old: Path) -> list[str]:
+    """Warn if the recovery of the set-aside directory `old` would empty unlogged tables."""
+    forks = (*old.glob("base/*/*_init"), *old.glob("pg_tblspc/*/*/*/*_init"))
+    # The initialization fork of a table is empty, unlike that of an index or a sequence.
+    tables = (f.with_name(f.name.removesuffix("_init")) for f in forks if not f.stat().st_size)
+    if not any(table.exists() and table.stat().st_size for table in tables):
+        return []
+    return [
+        f"THE UNDO EMPTIES THE UNLOGGED TABLES in {old}, and no other member has their rows: to "
+        "keep them, first copy that directory with its tablespaces"
+    ]
 
 
 def set_aside(config: ServerConfig, restore: Restore, install: bool) -> Path | None:
@@ -49,8 +63,15 @@ def set_aside(config: ServerConfig, restore: Restore, install: bool) -> Path | N
 def _complete(config: ServerConfig, restore: Restore, new: Prepared) -> None:
     record_cut_over(config, restore.at)
     access_files.append_bootstrap_hba(config)
-    if new.dynamic_config is not None and new.system_id != restore.old_system_id:
-        write_file(new.path / dynamic_copy.DUE_FILE, new.dynamic_config, config.owner)
+    if new.own_archive_lines is not None:
+        with file_errors("could not access", name_file=True):
+            ownership.write_own_lines(config, new.path, new.own_archive_lines)
+    is_other = new.system_id != restore.old_system_id
+    if new.dynamic_config is not None and (is_other or new.original_is_gone):
+        text = ownership.inherited(
+            new.dynamic_config, archive=new.original_is_gone, others=is_other
+        )
+        write_file(new.path / dynamic_copy.DUE_FILE, text, config.owner)
 
 
 def _forget_old_cluster(config: ServerConfig, *, keeps_slots: bool) -> None:

@@ -155,5 +155,9 @@ def size_on_disk(places: Sequence[Path]) -> int:
     return total
 
 
+def clone_size(data_dir: Path) -> int:
+    return size_on_disk([data_dir / "base", data_dir / "global", *data_dir.glob("pg_tblspc/*")])
+
+
 def size_text(size: int) -> str:
     return f"{size / (1 << 30):.1f} GB" if size >= 1 << 30 else f"{size >> 20} MB"

@@ -35,6 +35,11 @@ class Prepared:
     """The time of the last recovered commit; None if no commit follows the backup's start."""
     dynamic_config: str | None
     warnings: tuple[str, ...] = ()
+    made_for: str = ""
+    """Identifies the backup and the target, if repeating the restore would give the same data."""
+    original_is_gone: bool = False
+    own_archive_lines: dict[str, str] | None = None
+    """See `ownership.own_lines`. None if the directory's files stay as they are."""
 
 
 def prepared(config: ServerConfig) -> Prepared | None:
