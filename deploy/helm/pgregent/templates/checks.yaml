@@ -73,7 +73,7 @@
 {{- fail "backup.restore.from: needs the repository; set backup.enabled" }}
 {{- end }}
 {{- if eq (toString .restore.from) $name }}
-{{- fail "backup.restore.from: this release would archive into the backups that it restores; give it another name, or remove this value and run `pgregent restore`" }}
+{{- fail "backup.restore.from: this release would archive into the backups that it restores; give it another name, or, if that cluster is lost, remove this value and run `pgregent restore --original-is-gone`" }}
 {{- end }}
 {{- range $key, $_ := .options }}
 {{- if regexMatch "-(cipher-pass|(s3|azure)-key|key-secret|s3-token|key-passphrase)$" $key }}

@@ -81,7 +81,9 @@ async def effective_values(config: ServerConfig, names: Iterable[str]) -> Mappin
     async with _temporary_data_dir(config) as folder:
         trial = await asyncio.to_thread(_configure, folder, config)
         for name in names:
-            if (value := await _setting(trial, name)) is not None:
+            # A line of the log would be taken for a value that is empty.
+            quiet = () if name == "log_min_messages" else ("--log_min_messages=fatal",)
+            if (value := await _setting(trial, name, *quiet)) is not None:
                 found[name] = value
     return found
 
