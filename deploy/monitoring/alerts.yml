@@ -195,7 +195,7 @@ groups:
 
       # Eight days allow for weekly backups. Lower the limit if yours are daily.
       - alert: PgregentBackupOld
-        expr: time() - max by (scope) (pgregent_last_backup_timestamp_seconds > 0) > 691200
+        expr: time() - max by (scope) (pgregent_last_backup_timestamp_seconds != 0) > 691200
         for: 10m
         labels: {severity: warning}
         annotations:

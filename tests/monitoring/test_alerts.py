@@ -46,7 +46,7 @@ HEALTHY = {
     **of("pgregent_rule_k", ALWAYS, ALWAYS, ALWAYS),
     **of("pgregent_rule_members", "2+0x400", "2+0x400", "2+0x400"),
     **of("pgregent_commits_blocked", NEVER, NEVER, NEVER),
-    **of(BACKUP, ALWAYS, ALWAYS, ALWAYS),
+    **of(BACKUP, *[f"{-6 * 86400}+0x400"] * 3),
     EXPIRY: f"{31 * 86400}+0x400",
     **{k: v for kind in PROBLEMS for k, v in of(f"pgregent_{kind}", *[NEVER] * 3).items()},
 }
@@ -135,14 +135,7 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
         "61m",
         {"RepositoryUnreadable"},
     ),
-    "a backup is old": (
-        {
-            **of(BACKUP, *["1+0x3000"] * 3),
-            **of("patroni_primary", "1+0x3000", NEVER, NEVER),
-        },
-        "193h",
-        {"BackupOld"},
-    ),
+    "a backup is old": (of(BACKUP, *[f"{-9 * 86400}+0x400"] * 3), "11m", {"BackupOld"}),
     "a backup test has failed": (
         of("pgregent_backup_test_failed", NEVER, ALWAYS, NEVER),
         "2m",
@@ -229,7 +222,7 @@ def case(name: str) -> dict[str, Any]:
     samples = [{"labels": f'{{alertname="Pgregent{a}"}}', "value": 1} for a in sorted(alerts)]
     return {
         "name": name,
-        "interval": "4m" if at in ("24h", "193h") else "15s",
+        "interval": "4m" if at == "24h" else "15s",
         "input_series": [{"series": s, "values": v} for s, v in (HEALTHY | changed).items()],
         "promql_expr_test": [{"expr": firing, "eval_time": at, "exp_samples": samples}],
     }
