@@ -29,6 +29,10 @@ class Backups(ABC):
     def variables(self, data_dir: Path | str) -> dict[str, str]:
         """The environment of a host with this data directory."""
 
+    def server_variables(self, host: Path, port: int) -> dict[str, str]:
+        """The further environment with which the tool connects to this host's server."""
+        return {}
+
     @abstractmethod
     def take(self, host: Path, port: int) -> None:
         """Back up the primary, which runs on this host. This backup is restored from now on."""
@@ -52,6 +56,9 @@ class Backups(ABC):
     def has(self, segment: str) -> bool:
         found = self._archive.rglob(f"{segment}*")
         return any(path.suffix in ("", ".lz4") for path in found)
+
+    def newest_timeline(self) -> int:
+        return max((int(path.stem, 16) for path in self._archive.rglob("*.history")), default=1)
 
     def restored(self, query: str, target_time: str = "") -> set[int]:
         """Recover to the end of the archive or to a time, and return the query's first column."""
@@ -88,6 +95,7 @@ class Backups(ABC):
 class PgBackRest(Backups):
     _push = "pgbackrest archive-push %p"
     _get = 'pgbackrest archive-get %f "%p"'
+    _label = ""
 
     def variables(self, data_dir: Path | str) -> dict[str, str]:
         options = {
@@ -96,22 +104,27 @@ class PgBackRest(Backups):
             "PG1_PATH": data_dir,
             "LOCK_PATH": self._host,
             "LOG_LEVEL_FILE": "off",
+            "START_FAST": "y",
             "COMPRESS_TYPE": "lz4",
         }
         return {f"PGBACKREST_{name}": str(value) for name, value in options.items()}
 
+    def server_variables(self, host: Path, port: int) -> dict[str, str]:
+        options = {"PG1_PORT": port, "PG1_SOCKET_PATH": host, "PG1_USER": "postgres"}
+        return {f"PGBACKREST_{name}": str(value) for name, value in options.items()}
+
     def take(self, host: Path, port: int) -> None:
-        server = [f"--pg1-port={port}", f"--pg1-socket-path={host}", "--pg1-user=postgres"]
+        variables = self.variables(host / "data") | self.server_variables(host, port)
         for words in (
             ["stanza-create"],
-            ["backup", "--type=full", "--start-fast", "--archive-timeout=30"],
+            ["backup", "--type=full", "--archive-timeout=30"],
         ):
-            self._machine.run(host, ["pgbackrest", *server, *words], self.variables(host / "data"))
+            self._machine.run(host, ["pgbackrest", *words], variables)
+        self._label = max(path.name for path in self._archive.glob("backup/main/*F"))
 
     def _unpack(self, host: Path) -> None:
         # Without --set, pgBackRest refuses a backup from before an upgrade.
-        label = max(path.name for path in self._archive.glob("backup/main/*F"))
-        words = ["pgbackrest", "restore", f"--set={label}"]
+        words = ["pgbackrest", "restore", f"--set={self._label}"]
         self._machine.run(host, words, self.variables(host / "data"))
 
 

@@ -264,6 +264,9 @@ class Checks:
 
     def _restore(self, mark: _Mark) -> None:
         backups = self._system.backups
+        newest = backups.newest_timeline()
+        own = int(self._sql(_SEGMENT)[0][0][:8], 16)
+        assert newest <= own, f"the archive has timeline {newest}, but the primary is on {own}"
         # A former primary may still be archiving its last segments.
         deadline = time.monotonic() + WITHIN_S / 4
         while (missing := mark.before - (got := backups.restored(INTACT_KEYS))) and (

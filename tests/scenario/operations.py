@@ -15,6 +15,7 @@ from pgregent.drill.writers import Writers
 from tests import patience
 from tests.cluster import sickness
 from tests.cluster.processes import belonging_to, send, working_in
+from tests.scenario import copies
 from tests.scenario.backups import PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.contents import stored_keys
@@ -48,6 +49,9 @@ class Operations:
         if self._count > self._consumer_returns:
             self._resume()
         self._system.note_warnings()
+        if name in WITH_PGBACKREST and not isinstance(self._system.backups, PgBackRest):
+            say("    the command cannot read an archive of cp")
+            return
         OPERATIONS[name][0](self)
 
     def _start_absent(self) -> None:
@@ -478,9 +482,6 @@ class Operations:
     def restore(self) -> None:
         """Go back to a moment ago, and do what the command then tells the operator."""
         system, cluster, subscriber = self._system, self._system.active, self._consumers.subscriber
-        if not isinstance(system.backups, PgBackRest):
-            say("    the command cannot read an archive of cp")
-            return
         self.finish()
         rows = stored_keys(system, system.primary())
         ((now,),) = system.execute("SELECT clock_timestamp()::text")
@@ -515,6 +516,21 @@ class Operations:
         system.wait_replayed(*second.names)
         if system.by_archive:
             system.follow(streaming=False)
+
+    def staging(self) -> None:
+        copies.staging(self._system)
+
+    def restore_copy(self) -> None:
+        name = self._random.choice(self._system.running(self._system.active))
+        say(f"    on {name}")
+        copies.restore_copy(self._system, name)
+
+    def backup_run(self) -> None:
+        kind = self._random.choice(["full", "diff", "incr"])
+        copies.backup(self._system, "last_backup", "run", "--type", kind)
+
+    def backup_test(self) -> None:
+        copies.backup(self._system, "last_successful_test", "test")
 
     def swap(self) -> None:
         """The clusters change places, as docs/operations.md describes it."""
@@ -622,6 +638,10 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "lose-other-site": (Operations.lose_other_site, 1),
     "failback": (Operations.failback, 1),
     "restore": (Operations.restore, 1),
+    "staging": (Operations.staging, 1),
+    "restore-copy": (Operations.restore_copy, 1),
+    "backup-run": (Operations.backup_run, 1),
+    "backup-test": (Operations.backup_test, 1),
     "swap": (Operations.swap, 2),
     "patroni": (Operations.patroni, 1),
     "minor": (Operations.minor, 1),
@@ -637,7 +657,10 @@ WITH_SITES = frozenset(
     {"cross-site", "site-switchover", "lose-primary-site", "lose-other-site", "failback"}
 )
 """The operations that need a release with sites."""
-NOT_IN_RELEASES = ("upgrade", "minor", "lose-successor", "agent-without-dcs")
+USING_BACKUPS = ("backup-run", "staging", "restore-copy", "backup-test")
+"""After each of these, the archive is checked by a restore."""
+WITH_PGBACKREST = ("restore", *USING_BACKUPS)
+NOT_IN_RELEASES = ("upgrade", "minor", "lose-successor", "agent-without-dcs", *USING_BACKUPS)
 """Operations whose names begin like this are not drawn for an earlier release."""
 MAJOR_UPGRADES = (
     "upgrade",
@@ -652,6 +675,6 @@ BEFORE_FINISH = ("reinit", "rewind", "switchover", "kill")
 """These come in a random order between each upgrade that is not cancelled and its `finish`."""
 PLANNED = frozenset(
     {"switchover", "stop", "restart", "mode", "parameters", "minor", "upgrade", "upgrade-keep"}
-    | {"cross-site", "site-switchover", "failback"}
+    | {"cross-site", "site-switchover", "failback", *USING_BACKUPS}
 )
 """The operations that may fail no transaction behind the pooler."""

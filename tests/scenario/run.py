@@ -25,6 +25,7 @@ from tests.scenario.operations import (
     MAJOR_UPGRADES,
     OPERATIONS,
     PLANNED,
+    USING_BACKUPS,
     Operations,
 )
 from tests.scenario.pooled import PooledEntry
@@ -60,6 +61,12 @@ def draw(seed: int, count: int, names: Sequence[str]) -> list[str]:
     weights = [OPERATIONS[name][1] for name in names]
     chance = random.Random(seed)
     drawn = chance.choices(names, weights, k=count) if any(weights) else []
+    if any(weights):  # pgBackRest is in use only until the first upgrade.
+        early = count // (len(MAJOR_UPGRADES) + 1)
+        wanted = [name for name in USING_BACKUPS if name in names]
+        places = chance.sample(range(early), min(early, len(wanted)))
+        for place, name in zip(places, wanted, strict=False):
+            drawn[place] = name
     upgrades = [name for name in MAJOR_UPGRADES if name in names]
     for number, name in reversed(list(enumerate(upgrades, 1))):
         place, faults = number * count // (len(upgrades) + 1), list[str]()
@@ -198,7 +205,8 @@ def _operate(
             operations.apply(name)
         if plan.pooler:
             pooled.follow_active_cluster()
-        checks.run(restore=number % _RESTORE_EVERY == 0 and number < len(plan.operations))
+        is_due = number % _RESTORE_EVERY == 0 or name in USING_BACKUPS
+        checks.run(restore=is_due and number < len(plan.operations))
     say("the last check")
     operations.finish()
     checks.run(restore=True, last=True)

@@ -98,6 +98,7 @@ class Cluster(ConfiguredCluster):
     ) -> None:
         host = self.base / name
         variables = {**variables, **self._backups.variables(host / "data")}
+        variables |= self._backups.server_variables(host, self.ports[name])
         super()._launch(name, log_name, [*self.machine.on(host), *command], variables)
 
     @property

@@ -26,6 +26,10 @@ def test_backup_and_consumers_survive_changes_of_primary_and_cluster(tmp_path: P
     play(["cross-site", "pause", "swap", "upgrade", "rewind-twice"], [15, 18], tmp_path)
 
 
+def test_copies_and_backup_tests_leave_the_archive_intact(tmp_path: Path) -> None:
+    play(["backup-run", "staging", "restore-copy", "backup-test", "restore"], [15], tmp_path)
+
+
 @pytest.mark.timing
 def test_the_primary_goes_on_after_all_hosts_stalled_for_longer_than_its_lease(
     tmp_path: Path,
