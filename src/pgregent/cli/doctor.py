@@ -65,7 +65,8 @@ def command(target: Target, form: str, ignore: tuple[str, ...]) -> None:
                 "shown in brackets"
             )
     findings, backups = asyncio.run(examine(target.agents, target.key(), target.tls))
-    document = report(target.scope, findings, ignore) | {"backups": backups}
+    document = report(target.scope, findings, ignore)
+    document["backups"] = backups
     document["tolerance"] = (poll_agents(target).best or {}).get("tolerance") or None
     if form == "json":
         print_json(document)
