@@ -6,6 +6,7 @@ runs. It takes the first timeline that has no history file, so placeholders choo
 
 import asyncio
 import contextlib
+import os
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -63,6 +64,12 @@ _LAST_COMMIT = re.compile("LOG:  last completed transaction was at log time (.*)
 _SUBSCRIPTION = re.compile(r'1: enabled = "(.*)"\s+\(typeid')
 _ENABLED = "SELECT subname AS enabled FROM pg_catalog.pg_subscription WHERE subenabled\n"
 _DISABLE = "UPDATE pg_catalog.pg_subscription SET subenabled = false WHERE subenabled\n"
+_DATABASE = re.compile(r'1: database = "([0-9a-f]+)"')
+_DATABASES = (
+    "SELECT encode(textsend(datname::text), 'hex') AS database FROM pg_catalog.pg_database "
+    "WHERE (datallowconn OR datconnlimit = -2) AND datname <> 'template1'\n"
+)
+_OUTCOMES = (_STOP, _LAST_COMMIT, _SUBSCRIPTION, _DATABASE)
 
 Progress = Callable[[str], None]
 T = TypeVar("T")
@@ -98,6 +105,8 @@ class Recovered:
     last_commit: datetime | None
     subscriptions: tuple[str, ...]
     """Those that were enabled in the recovered data."""
+    databases: tuple[str, ...]
+    """Those that should accept connections, except template1, in which the recovery has run."""
 
 
 async def recover(
@@ -116,7 +125,7 @@ async def recover(
         end_lsn = await asyncio.to_thread(_clean_up, restored, timeline)
         missed = await asyncio.to_thread(_first_missed, place, end_lsn)
     progress(f"promoted to timeline {timeline}; setting the passwords")
-    more = _ENABLED + _DISABLE * recovery.disable_subscriptions
+    more = _DATABASES + _ENABLED + _DISABLE * recovery.disable_subscriptions
     answers = await set_passwords(config, place, output_file, more)
     control = await asyncio.to_thread(config.control_data, place)
     times = [datetime.fromisoformat(time).astimezone(UTC) for time in _found(_LAST_COMMIT, output)]
@@ -128,7 +137,29 @@ async def recover(
         missed,
         max(times, default=None),
         _found(_SUBSCRIPTION, answers),
+        tuple(os.fsdecode(bytes.fromhex(name)) for name in _found(_DATABASE, answers)),
     )
+
+
+async def unusable_databases(
+    config: ServerConfig, place: Path, done: Recovered, progress: Progress, output_file: Path
+) -> dict[str, str]:
+    """Connect to each database of the recovered `place`, and return the errors by name."""
+    restored, errors = replace(config, data_dir=place, config_dir=None), dict[str, str]()
+    # With archiving, every shutdown would begin another segment.
+    settings = {"archive_mode": "off", "wal_keep_size": "1TB", "shared_preload_libraries": ""}
+    for count, name in enumerate(done.databases):
+        if count % 20 == 0:
+            progress(f"connecting to each database: {count} of {len(done.databases)}")
+        try:
+            await _run_single_user(restored, output_file, settings, database=name)
+        except Refused as error:
+            errors[name] = str(error).removeprefix("recovery failed: ")
+    size, control = segments.segment_size(place), await asyncio.to_thread(restored.control_data)
+    for number in range(done.end_lsn // size, control.redo_lsn // size):
+        name = segments.segment_name(done.timeline, number, size)
+        write_file(place / "pg_wal" / "archive_status" / f"{name}.ready", "", config.owner)
+    return errors
 
 
 async def set_passwords(
@@ -276,20 +307,24 @@ def _found(pattern: re.Pattern[str], lines: Sequence[str]) -> tuple[str, ...]:
 
 
 async def _run_single_user(
-    restored: ServerConfig, output_file: Path, settings: dict[str, str], statements: str = ""
+    restored: ServerConfig,
+    output_file: Path,
+    settings: dict[str, str],
+    statements: str = "",
+    database: str = "template1",
 ) -> Sequence[str]:
     """Run PostgreSQL in single-user mode until it has recovered and executed `statements`. Return
     its errors, and the lines that tell the outcome."""
     outcome: list[str] = []
 
     def on_line(line: str) -> None:
-        if "ERROR:" in line or any(p.search(line) for p in (_STOP, _LAST_COMMIT, _SUBSCRIPTION)):
+        if "ERROR:" in line or any(p.search(line) for p in _OUTCOMES):
             outcome.append(line)
 
     given = (f"--{name}={value}" for name, value in {**_SINGLE_USER, **settings}.items())
     code, lines = await tools.run_postgres(
         restored.bin_dir,
-        ("--single", *restored.path_arguments, *given, "template1"),
+        ("--single", *restored.path_arguments, *given, "--", database),
         restored.owner,
         timeout=NO_TIMEOUT_S,
         env=tools.data_dir_environment(restored.data_dir),  # For restore_command.

@@ -194,12 +194,27 @@ class BaseBackups:
                 linked[source / "pg_wal"] = place / "pg_wal"
             for link, into in linked.items():
                 await call("cp", "-Rp", f"{link}/.", into)
+        for oid, into in spaces.items():
+            await call("ln", "-sfn", into, place / "pg_tblspc" / oid)
+        await self._verify(place, source / MANIFEST)
         # With this file, PostgreSQL would link the tablespaces to their former locations.
         for name in ("tablespace_map", MANIFEST):
             (place / name).unlink(missing_ok=True)
-        for oid, into in spaces.items():
-            await call("ln", "-sfn", into, place / "pg_tblspc" / oid)
         place.chmod(0o750 if (place / "PG_VERSION").stat().st_mode & 0o040 else 0o700)
+
+    async def _verify(self, place: Path, manifest: Path) -> None:
+        """Verify the copy, which has the same form for every format. Recovery checks the WAL."""
+        listed = await asyncio.to_thread(_top_level_names, manifest)
+        added = set(file_names(place)) - listed  # Such as the operator's notes.
+        program = self._config.bin_dir / "pg_verifybackup"
+        options = ("--no-parse-wal", "--exit-on-error", f"--manifest-path={manifest}")
+        argv = [program, *options, *(f"--ignore={name}" for name in added), place]
+        await run(self._config, argv, "it differs from its manifest")
+
+
+def _top_level_names(manifest: Path) -> set[str]:
+    with manifest.open(errors="replace") as lines:
+        return {match[1] for line in lines if (match := re.search('"Path": "([^/"]+)', line))}
 
 
 def _links(place: Path) -> Iterator[Path]:

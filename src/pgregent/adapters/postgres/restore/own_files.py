@@ -29,7 +29,7 @@ _SERVER_STATE = (
 async def carry_over(config: ServerConfig, place: Path, system_id: int) -> None:
     """Copy the present files over the backup's older ones, so that clients log in as before. Of
     another cluster's, copy only the TLS files and those that the backup lacks."""
-    same = _system_id(config.data_dir) == system_id
+    same = system_id_of(config.data_dir) == system_id
     if files := await asyncio.to_thread(_files, config, place, same):
         argv = ["cp", "-RPp", "--remove-destination", *files, place]
         await run(config, argv, f"could not copy the files of {config.data_dir}")
@@ -52,7 +52,7 @@ def _files(config: ServerConfig, place: Path, same: bool) -> list[Path]:
     ]
 
 
-def _system_id(data_dir: Path) -> int | None:
+def system_id_of(data_dir: Path) -> int | None:
     with contextlib.suppress(OSError):
         return read_system_id(data_dir / "global" / "pg_control")
     return None

@@ -189,6 +189,7 @@ class PgBackRest:
             *(f"--target-timeline={along}", *_ONLY_INTO_THE_NEW_DIRECTORY),
             *(f"--tablespace-map={oid}={path}" for oid, path in spaces.items()),
             *([] if spaces else ["--reset-tablespace-map"]),
+            f"--spool-path={self._scratch}",  # A restore empties it, and the member uses its own.
             "restore",
         ]
         await run(self._config, argv, f"pgBackRest could not restore {backup.label}")

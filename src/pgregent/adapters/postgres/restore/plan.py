@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from pathlib import Path
 
@@ -10,8 +10,20 @@ from pgregent.adapters.postgres.datadir import from_backup
 from pgregent.adapters.postgres.datadir.recovery import Progress
 from pgregent.adapters.postgres.datadir.swap import check_replaceable
 from pgregent.adapters.postgres.process.installation import postgres_version
-from pgregent.adapters.postgres.restore import placement, sources, workspace
-from pgregent.adapters.postgres.restore.repository import Backup, Tablespace, scratch_dir
+from pgregent.adapters.postgres.restore import (
+    foreign_timelines,
+    own_files,
+    placement,
+    sources,
+    workspace,
+)
+from pgregent.adapters.postgres.restore.repository import (
+    Backup,
+    DamagedBackup,
+    Tablespace,
+    reading,
+    scratch_dir,
+)
 from pgregent.adapters.postgres.restore.request import RestoreRequest, format_time, parse_time
 from pgregent.adapters.postgres.restore.route import Archive, Route
 from pgregent.adapters.postgres.restore.wal_search import WalSearch
@@ -45,13 +57,22 @@ class RestorePlan:
     """The time of the last commit on `timeline`, if the archive has one after the backup's start,
     and the target is a time or the end."""
     warnings: tuple[str, ...] = ()
+    damaged: Mapping[str, str] = field(default_factory=dict[str, str])
+    """The backups that are passed over, each with its message."""
 
 
 async def plan(
-    config: ServerConfig, request: RestoreRequest, progress: Progress = lambda _: None
+    config: ServerConfig,
+    request: RestoreRequest,
+    progress: Progress = lambda _: None,
+    *,
+    copy_dir: Path | None = None,
+    damaged: Mapping[str, str] | None = None,
 ) -> RestorePlan:
-    """Change nothing. Raises Refused if the restore cannot succeed, Unavailable."""
-    check_replaceable(config)
+    """Change nothing. Raises Refused if the restore cannot succeed, Unavailable. `copy_dir` is the
+    directory of a copy, which replaces nothing."""
+    if copy_dir is None:
+        check_replaceable(config)
     if request.method:
         return _with_method(config, request)
     async with scratch_dir(config) as scratch:
@@ -59,11 +80,26 @@ async def plan(
         progress("listing the backups and the archive")
         backups = sorted(await repository.backups(), key=lambda b: (b.time, b.end_lsn))
         at = parse_time(request.time) if request.time else None
-        sample = await _newest(config, backups, at, repository.description)
+        named = [backup for backup in backups if _is_allowed(request, backup)]
+        if backups and not named:
+            labels = ", ".join(backup.label for backup in backups[-10:])
+            why = "; ".join((*repository.warnings, f"the newest are {labels}"))
+            raise Refused(f"--set: there is no usable backup {request.label}; {why}", "no_backup")
+        sample = await _newest(config, named, at, repository.description)
         archive = await Archive.read(repository, sample, scratch)
+        newer = [b for b in named if b.time > sample.time and (at is None or b.time <= at)]
+        repository.warnings += [
+            f"the newer backup {backup.label} is of another cluster or version; --set chooses it"
+            for backup in newer[-1:]
+        ]
         own = [backup for backup in backups if backup.system_id == sample.system_id]
         search = WalSearch(config, archive, scratch, progress)
-        return await _Planner(config, request, archive, own, search).plan()
+        return await _Planner(config, request, archive, own, search, copy_dir, damaged or {}).plan()
+
+
+def _is_allowed(request: RestoreRequest, backup: Backup) -> bool:
+    path = Path(backup.label)
+    return not request.label or Path(request.label.strip()) in (path, Path(path.name))
 
 
 def _with_method(config: ServerConfig, request: RestoreRequest) -> RestorePlan:
@@ -82,25 +118,33 @@ def _target(request: RestoreRequest) -> dict[str, str]:
         time = format_time(parse_time(request.time))
         return {"recovery_target_time": time, "recovery_target_inclusive": "on"}
     if request.lsn:
-        return {"recovery_target_lsn": request.lsn, "recovery_target_inclusive": "off"}
+        return _lsn_target(parse_lsn(request.lsn), inclusive=False)
     return {"recovery_target_name": request.name} if request.name else {}
+
+
+def _lsn_target(lsn: int, *, inclusive: bool) -> dict[str, str]:
+    included = "on" if inclusive else "off"
+    return {"recovery_target_lsn": format_lsn(lsn), "recovery_target_inclusive": included}
 
 
 async def _newest(
     config: ServerConfig, backups: Sequence[Backup], at: datetime | None, source: str
 ) -> Backup:
-    """Return the newest backup from before `at`. It tells which cluster is meant: a source also
-    has the backups from before a major upgrade."""
+    """Return the newest backup from before `at`, if possible of the member's own cluster. It tells
+    which cluster is meant: a source also has the backups from before an upgrade or its rollback."""
     if not backups:
         raise Refused(f"{source} has no backup that can be used: take one")
     earlier = [backup for backup in backups if at is None or backup.time <= at]
     if not earlier:
         raise _before_backups(backups[0])
+    own = own_files.system_id_of(config.data_dir)
+    earlier = [backup for backup in earlier if backup.system_id == own] or earlier
     major = (await asyncio.to_thread(postgres_version, config.bin_dir, config.owner)).major
     if earlier[-1].major != major:
         raise Refused(
             f"the backup {earlier[-1].label} is of PostgreSQL {earlier[-1].major}, but "
-            f"{config.name} runs {major}: restore it in a cluster of that version",
+            f"{config.name} runs {major}: restore it in a cluster of that version, or name "
+            "another backup with --set",
             "wrong_major_version",
         )
     return earlier[-1]
@@ -108,7 +152,7 @@ async def _newest(
 
 def _before_backups(first: Backup) -> Refused:
     return Refused(
-        f"the target is before the end of the oldest backup, {first.label}, which ended at "
+        f"the target is before the end of the backup {first.label}, which ended at "
         f"{format_lsn(first.end_lsn)}, about {format_time(first.time)}: choose a later target"
     )
 
@@ -122,6 +166,8 @@ class _Planner:
     archive: Archive
     backups: Sequence[Backup]
     search: WalSearch
+    copy_dir: Path | None
+    damaged: Mapping[str, str]
 
     async def plan(self) -> RestorePlan:
         request, archive = self.request, self.archive
@@ -131,30 +177,39 @@ class _Planner:
         if request.name:
             timeline, lsn = await self._find_restore_point(timeline)
             # By its name, recovery would stop at the first such point after the backup.
-            target = {"recovery_target_lsn": format_lsn(lsn), "recovery_target_inclusive": "on"}
+            target = _lsn_target(lsn, inclusive=True)
+        last, warnings = None, list(self.damaged.values())
+        if not request.timeline:
+            warnings += await foreign_timelines.check(self.config, archive, self.search, timeline)
         backup = await self._choose_backup(timeline, at, lsn)
+        try:
+            with reading(backup):
+                spaces = await archive.repository.tablespaces(backup)
+        except DamagedBackup as error:
+            return await replace(self, damaged={**self.damaged, error.label: str(error)}).plan()
         route = await asyncio.to_thread(archive.route, backup, timeline)
         if route.end < backup.end_lsn:
             route.refuse_gap()
             raise Refused(f"the archive lacks WAL that {backup.label} needs; {_ARCHIVE_NEWEST}")
-        last, warnings = None, list[str]()
         if lsn is not None:
             target = target if await self._reaches_lsn(route, lsn) else {}
         else:
             last = await self.search.last_commit(route.segments, route.end)
             if at is None or last is None or last <= at:
-                target, warnings = {}, self._check_end(route, timeline, at, last)
+                target, warnings = {}, warnings + self._check_end(route, timeline, at, last)
+            else:
+                # With a time, PostgreSQL would replay everything up to the next commit, and DROP
+                # DATABASE removes its files before it commits.
+                first = backup.end_lsn // backup.segment_size
+                later = [segment for segment in route.segments if segment.number >= first]
+                commit = await self.search.commit_before(later, at)
+                lsn = max(commit, backup.end_lsn)
+                target = _lsn_target(lsn, inclusive=lsn == commit)
         if route.gap and target:
             warnings.append(f"after the target, the archive lacks {route.gap}")
         if timeline != (live := self._live(None)):
-            warnings.append(f"the target is on timeline {timeline}, which {live} has replaced")
-        spaces = await archive.repository.tablespaces(backup)
-        await self._check_new_tablespaces(backup, spaces, route, at, lsn)
-        placement.check_space(self.config, backup, spaces, len(route.segments))
-        warnings += [
-            f"the tablespace {space.oid} is restored in {placement.location(self.config, space)}"
-            for space in spaces
-        ]
+            warnings.append(f"the target is on timeline {timeline}; the archive's newest is {live}")
+        warnings += await self._check_places(backup, spaces, route, lsn)
         return RestorePlan(
             request,
             archive.repository.description,
@@ -167,7 +222,21 @@ class _Planner:
             target,
             format_time(last) if last else "",
             (*archive.repository.warnings, *warnings),
+            self.damaged,
         )
+
+    async def _check_places(
+        self, backup: Backup, spaces: Sequence[Tablespace], route: Route, lsn: int | None
+    ) -> list[str]:
+        if self.copy_dir is not None:
+            placement.check_space(self.config, backup, spaces, len(route.segments), self.copy_dir)
+            return []
+        await self._check_new_tablespaces(backup, spaces, route, lsn)
+        placement.check_space(self.config, backup, spaces, len(route.segments))
+        return [
+            f"the tablespace {space.oid} is restored in {placement.location(self.config, space)}"
+            for space in spaces
+        ]
 
     def _live(self, at: datetime | None) -> int:
         first = max(b.timeline for b in self.backups if at is None or b.time <= at)
@@ -193,17 +262,23 @@ class _Planner:
 
     async def _choose_backup(self, timeline: int, at: datetime | None, lsn: int | None) -> Backup:
         """Return the newest backup in the history of `timeline` that ended before the target."""
-        usable = [backup for backup in self.backups if self.archive.leads_to(backup, timeline)]
+        named = [backup for backup in self.backups if _is_allowed(self.request, backup)]
+        usable = [backup for backup in named if self.archive.leads_to(backup, timeline)]
         if not usable:
             raise Refused(
                 f"no backup is in the history of timeline {timeline}: choose another with "
-                f"--timeline; the newest backup is on timeline {self.backups[-1].timeline}"
+                f"--timeline; the backup {named[-1].label} is on timeline {named[-1].timeline}"
             )
         for backup in sorted(usable, key=lambda backup: backup.end_lsn, reverse=True):
+            if backup.label in self.damaged:
+                continue
             if at is None and (lsn is None or backup.end_lsn <= lsn):
                 return backup
             if at is not None and await self._ended_before(backup, timeline, at):
                 return backup
+        if self.damaged:
+            why = "omit --set" if self.request.label else "no other backup leads to the target"
+            raise Refused("; ".join((*self.damaged.values(), why)), "damaged_backup")
         raise _before_backups(usable[0])
 
     async def _ended_before(self, backup: Backup, timeline: int, at: datetime) -> bool:
@@ -245,27 +320,21 @@ class _Planner:
         return []
 
     async def _check_new_tablespaces(
-        self,
-        backup: Backup,
-        spaces: Sequence[Tablespace],
-        route: Route,
-        at: datetime | None,
-        lsn: int | None,
+        self, backup: Backup, spaces: Sequence[Tablespace], route: Route, lsn: int | None
     ) -> None:
         """A replayed CREATE TABLESPACE writes to its original location, where this member may have
         the present data."""
         present = {link.name for link in workspace.links(self.config)} - {"pg_wal"}
         if present <= {space.oid for space in spaces}:
             return
-        for created, location in await self.search.new_tablespaces(route.segments):
+        for created, location in await self.search.new_tablespaces(route.segments, {}):
             if created < backup.start_lsn or (lsn is not None and created >= lsn):
                 continue
-            last = at and await self.search.last_commit(route.segments, created)
-            if not (at and last and last > at) and any(Path(location).glob(f"PG_{backup.major}_*")):
+            if any(Path(location).glob(f"PG_{backup.major}_*")):
                 raise Refused(
                     f"a tablespace was created in {location} after the backup {backup.label}, and "
                     f"recovery would overwrite the files that {self.config.name} has there: "
-                    "restore on a member that has none, or to a target before "
+                    "use --copy, a member without data, or a target before "
                     f"--lsn {format_lsn(created)}",
                     "tablespace_in_use",
                 )

@@ -7,18 +7,34 @@ programs. Run only one at a time.
 import asyncio
 import contextlib
 import shutil
-from collections.abc import Awaitable, Sequence
-from dataclasses import replace
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import TypeVar
 
 from pgregent.adapters.postgres.atomic_files import file_errors, fsync_dir, remove_file, write_file
 from pgregent.adapters.postgres.datadir import from_backup, recovery, roles
 from pgregent.adapters.postgres.datadir.recovery import Progress, Recovered, Recovery
 from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.postgres.preflight import check_data_dir
-from pgregent.adapters.postgres.restore import own_files, placement, sources, workspace
+from pgregent.adapters.postgres.restore import (
+    foreign_timelines,
+    new_tablespaces,
+    own_files,
+    placement,
+    sources,
+    workspace,
+)
 from pgregent.adapters.postgres.restore.plan import RestorePlan
-from pgregent.adapters.postgres.restore.repository import Backup, run, scratch_dir
+from pgregent.adapters.postgres.restore.plan import plan as make_plan
+from pgregent.adapters.postgres.restore.repository import (
+    Backup,
+    DamagedBackup,
+    Repository,
+    reading,
+    run,
+    scratch_dir,
+)
 from pgregent.adapters.postgres.restore.request import format_time
 from pgregent.adapters.postgres.restore.route import Archive, Route
 from pgregent.adapters.postgres.restore.wal_search import WalSearch
@@ -37,6 +53,9 @@ DYNAMIC_CONFIG_FILES = ("pgregent.dynamic.json", "patroni.dynamic.json")
 _PLANNED = "pgregent.planned"
 """The file in the data directory that lists the segments to fetch."""
 
+T = TypeVar("T")
+Warnings = tuple[str, ...]
+
 
 async def prepare(
     config: ServerConfig, plan: RestorePlan, above_timeline: int, progress: Progress
@@ -44,26 +63,49 @@ async def prepare(
     """Restore, recover, and promote to an unused timeline above `above_timeline` and the margin.
     This replaces an earlier prepared directory."""
     above_timeline += TIMELINE_MARGIN
-    await asyncio.to_thread(discard, config)
-    try:
-        async with scratch_dir(config) as scratch:
-            if plan.request.method:
-                place, done = await _with_method(config, plan, above_timeline, progress)
-            else:
-                place, done = await _from_repository(
-                    config, plan, above_timeline, progress, scratch
-                )
-            warnings = [
+
+    async def attempt(plan: RestorePlan) -> Prepared:
+        await asyncio.to_thread(discard, config)
+        try:
+            with file_errors("could not access", name_file=True):
+                restore = _with_method if plan.request.method else _from_repository
+                place, done, warnings = await restore(config, plan, above_timeline, progress)
+            warnings += tuple(
                 f"the subscription {name} was disabled: its publisher will not resend the changes "
                 "since the target; copy its tables again, or accept that, then run ALTER "
                 "SUBSCRIPTION ... ENABLE"
                 for name in done.subscriptions
-            ]
+            )
             return await asyncio.to_thread(_finish, config, place, done, warnings)
-    except BaseException:
-        with contextlib.suppress(Refused):
-            await asyncio.to_thread(discard, config)
-        raise
+        except BaseException:
+            with contextlib.suppress(Refused):
+                await asyncio.to_thread(discard, config)
+            raise
+
+    return await with_intact_backup(config, plan, attempt, progress)
+
+
+async def with_intact_backup(
+    config: ServerConfig,
+    plan: RestorePlan,
+    attempt: Callable[[RestorePlan], Awaitable[T]],
+    progress: Progress,
+    copy_dir: Path | None = None,
+) -> T:
+    """Return the result of `attempt`, which is repeated with an older backup if one is damaged."""
+    while True:
+        try:
+            return await attempt(plan)
+        except DamagedBackup as error:
+            progress(str(error))
+            damaged = {**plan.damaged, error.label: str(error)}
+        try:
+            plan = await make_plan(config, plan.request, copy_dir=copy_dir, damaged=damaged)
+        except Refused as error:
+            if error.code == "damaged_backup":
+                raise
+            text = "; ".join((*damaged.values(), f"with an older backup, {error}"))
+            raise Refused(text, "damaged_backup") from error
 
 
 async def prepare_undo(
@@ -99,7 +141,7 @@ def record_cut_over(config: ServerConfig, epoch: float) -> None:
 
 async def _with_method(
     config: ServerConfig, plan: RestorePlan, above: int, progress: Progress
-) -> tuple[Path, Recovered]:
+) -> tuple[Path, Recovered, Warnings]:
     method, wal_dir = sources.method(config, plan.request), placement.new_wal_dir(config)
     place = workspace.create(config, filter(None, [wal_dir]))
     await _copy(from_backup.run_command(config, method, place), [place], plan, progress)
@@ -113,49 +155,113 @@ async def _with_method(
     above = await from_backup.newest_written(config, place, max(above, wanted.above))
     wanted = replace(wanted, above=above, disable_subscriptions=True)
     with placement.only_empty_new_tablespaces(place):
-        return place, await from_backup.recover(config, place, wanted, progress)
+        done = await from_backup.recover(config, place, wanted, progress)
+    output_file = config.state_dir / OUTPUT_FILE
+    errors = await recovery.unusable_databases(config, place, done, progress, output_file)
+    return place, done, _judge_databases(plan, errors)
 
 
 async def _from_repository(
-    config: ServerConfig, plan: RestorePlan, above: int, progress: Progress, scratch: Path
-) -> tuple[Path, Recovered]:
-    repository = sources.repository(config, plan.request, scratch)
-    backup = next((b for b in await repository.backups() if b.label == plan.backup), None)
-    if backup is None:
-        raise Refused(f"the backup {plan.backup} has been removed: repeat the restore")
-    spaces = placement.new_tablespace_dirs(config, await repository.tablespaces(backup))
-    wal_dir = placement.new_wal_dir(config)
-    place = workspace.create(config, filter(None, [*spaces.values(), wal_dir]))
-    copy = repository.copy(backup, plan.timeline, place, spaces)
-    await _copy(copy, [place, *spaces.values()], plan, progress)
-    await _arrange(config, place, wal_dir)
+    config: ServerConfig, plan: RestorePlan, above: int, progress: Progress
+) -> tuple[Path, Recovered, Warnings]:
+    async with scratch_dir(config) as scratch:
+        source = await Source.open(config, plan, scratch, progress)
+        found = await source.repository.tablespaces(source.backup)
+        spaces = placement.new_tablespace_dirs(config, found)
+        wal_dir = placement.new_wal_dir(config)
+        place = workspace.create(config, filter(None, [*spaces.values(), wal_dir]))
+        await source.copy(place, spaces)
+        await _arrange(config, place, wal_dir)
+        with placement.only_empty_new_tablespaces(place):
+            return place, *await source.recover(
+                config, place, above, config.state_dir / OUTPUT_FILE
+            )
 
-    # The copy may have taken hours, and the cluster has archived more since.
-    archive = await Archive.read(repository, backup, scratch)
-    timeline, route = await asyncio.to_thread(_route, archive, backup, plan)
-    await _list_segments(config, place, archive, route)
-    wanted = Recovery(
-        timeline,
-        archive.histories,
-        await from_backup.newest_written(config, place, max(above, archive.newest_timeline)),
-        plan.target,
-        # PostgreSQL would also take a parent timeline's file, and replay it beyond the fork.
-        f"grep -qxF %f {_PLANNED} || exit $?; {repository.restore_command(backup)} || exit 2",
-        disable_subscriptions=True,
-    )
-    output_file = config.state_dir / OUTPUT_FILE
-    with placement.only_empty_new_tablespaces(place):
-        done = await recovery.recover(config, place, wanted, progress, output_file)
-    remove_file(place / _PLANNED)
-    if not plan.target and route.segments:
-        search = WalSearch(config, archive, scratch, progress)
-        if await search.continues_after(route.segments[-1], done.end_lsn):
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """A plan's backup and archive, with the steps that a restore and a local copy share."""
+
+    member: ServerConfig
+    plan: RestorePlan
+    repository: Repository
+    backup: Backup
+    scratch: Path
+    progress: Progress
+
+    @staticmethod
+    async def open(
+        member: ServerConfig, plan: RestorePlan, scratch: Path, progress: Progress
+    ) -> "Source":
+        repository = sources.repository(member, plan.request, scratch)
+        backup = next((b for b in await repository.backups() if b.label == plan.backup), None)
+        if backup is None:
+            raise Refused(f"the backup {plan.backup} has been removed: repeat the restore")
+        return Source(member, plan, repository, backup, scratch, progress)
+
+    async def copy(self, place: Path, spaces: Mapping[str, Path]) -> None:
+        """Raises DamagedBackup."""
+        with reading(self.backup):
+            copy = self.repository.copy(self.backup, self.plan.timeline, place, spaces)
+            await _copy(copy, [place, *spaces.values()], self.plan, self.progress)
+
+    async def recover(
+        self, config: ServerConfig, place: Path, above: int, output: Path, *, is_copy: bool = False
+    ) -> tuple[Recovered, Warnings]:
+        """Recover `place` with the settings of `config`, and check the result."""
+        plan, backup, progress = self.plan, self.backup, self.progress
+        # Copying may have taken hours, and the cluster has archived more since.
+        archive = await Archive.read(self.repository, backup, self.scratch)
+        search = WalSearch(config, archive, self.scratch, progress)
+        timeline, route = await asyncio.to_thread(_route, archive, backup, plan)
+        if timeline != plan.timeline:
+            await foreign_timelines.check(self.member, archive, search, timeline)
+        await _fetch_partial(config, place, archive, route)
+        local: set[int] = set()
+        if is_copy:
+            stop = plan.target.get("recovery_target_lsn")
+            last = (parse_lsn(stop) if stop else route.end) // archive.segment_size + 1
+            replayed = [segment for segment in route.segments if segment.number <= last]
+            local = await new_tablespaces.redirect(place / "pg_wal", archive, replayed, search)
+        listed = (s.name for s in route.segments if s.is_whole and s.number not in local)
+        write_file(place / _PLANNED, "".join(f"{name}\n" for name in listed), config.owner)
+        fetch = self.repository.restore_command(backup)
+        wanted = Recovery(
+            timeline,
+            archive.histories,
+            await from_backup.newest_written(config, place, max(above, archive.newest_timeline)),
+            {**plan.target, **(new_tablespaces.SETTINGS if local else {})},
+            # PostgreSQL would also take a parent timeline's file, and replay it beyond the fork.
+            f"grep -qxF %f {_PLANNED} || exit $?; {fetch} || exit 2",
+            disable_subscriptions=True,
+        )
+        done = await recovery.recover(config, place, wanted, progress, output)
+        remove_file(place / _PLANNED)
+        to_the_end = not plan.target and route.segments
+        if to_the_end and await search.continues_after(route.segments[-1], done.end_lsn):
             end = format_lsn(done.end_lsn)
             raise Refused(
                 f"the archived WAL is damaged at {end}, before its end at {format_lsn(route.end)}: "
                 f"replace that segment, or restore up to the damage with an --lsn before {end}"
             )
-    return place, done
+        errors = await recovery.unusable_databases(config, place, done, progress, output)
+        passed_over = (f"{why}; {plan.backup} was used instead" for why in plan.damaged.values())
+        return done, (*passed_over, *_judge_databases(plan, errors))
+
+
+def _judge_databases(plan: RestorePlan, errors: Mapping[str, str]) -> Warnings:
+    """Raise Refused for a database that accepts no connection, unless the operator expects that,
+    or an unfinished DROP DATABASE has left it invalid at the end of the archive."""
+    texts = {db: f"the database {db!r} accepts no connection: {why}" for db, why in errors.items()}
+    for name, text in texts.items():
+        is_dropped = not plan.target and "invalid database" in text
+        if not is_dropped and name not in plan.request.ignored_databases:
+            raise Refused(
+                f"after the recovery, {text}; if it was being dropped, choose an earlier target; "
+                "to do without it, name it with --ignore-database",
+                "unusable_database",
+            )
+    return tuple(texts.values())
 
 
 def _route(archive: Archive, backup: Backup, plan: RestorePlan) -> tuple[int, Route]:
@@ -174,10 +280,8 @@ def _route(archive: Archive, backup: Backup, plan: RestorePlan) -> tuple[int, Ro
     return timeline, route
 
 
-async def _list_segments(config: ServerConfig, place: Path, archive: Archive, route: Route) -> None:
-    """List the segments that recovery may fetch. A partial one goes into pg_wal at once."""
-    whole = "".join(f"{segment.name}\n" for segment in route.segments if segment.is_whole)
-    write_file(place / _PLANNED, whole, config.owner)
+async def _fetch_partial(config: ServerConfig, place: Path, archive: Archive, route: Route) -> None:
+    """Put a partial segment into pg_wal, since recovery cannot fetch it."""
     for segment in (segment for segment in route.segments if not segment.is_whole):
         path = place / "pg_wal" / segment.name[:24]
         await archive.fetch(segment, path)
@@ -191,7 +295,9 @@ async def _copy(
     total = f" of {placement.size_text(plan.size)}" if plan.size else ""
 
     def measure() -> str:
-        return f"restored {placement.size_text(placement.size_on_disk(places))}{total}"
+        return (
+            f"restoring and verifying: {placement.size_text(placement.size_on_disk(places))}{total}"
+        )
 
     progress(f"restoring {plan.backup or 'a backup'} from {plan.source}")
     await recovery.reporting(copy, measure, progress)

@@ -5,8 +5,8 @@ import os
 import shlex
 import shutil
 import tempfile
-from collections.abc import AsyncGenerator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator, Generator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -50,6 +50,25 @@ class Tablespace:
     size: int
 
 
+class DamagedBackup(Refused):
+    """This backup cannot be restored, but another may be."""
+
+    def __init__(self, label: str, why: str) -> None:
+        super().__init__(f"THE BACKUP {label} IS DAMAGED OR UNREADABLE: {why}", "damaged_backup")
+        self.label = label
+
+
+@contextmanager
+def reading(backup: Backup) -> Generator[None]:
+    """Blame the backup for a program that fails, unless the disk is full or access is denied."""
+    try:
+        yield
+    except tools.CommandFailed as error:
+        if tools.hint(tools.Result(error.exit_code, (str(error),))):
+            raise
+        raise DamagedBackup(backup.label, str(error)) from error
+
+
 class Repository(Protocol):
     """All methods raise Refused, Unavailable. `backup` also selects the cluster's archive."""
 
@@ -75,7 +94,7 @@ class Repository(Protocol):
         self, backup: Backup, timeline: int, place: Path, spaces: Mapping[str, Path]
     ) -> None:
         """Restore the backup into the empty `place`, with pg_wal as a directory and the tablespaces
-        in `spaces`, by OID. It will be recovered along `timeline`."""
+        in `spaces`, by OID, and verify its checksums. It will be recovered along `timeline`."""
         ...
 
 

@@ -26,6 +26,12 @@ def note_takeover(data_dir: Path, timeline: int, epoch: float, owner: Owner | No
     write_file(data_dir / "pg_wal" / history_name(timeline), kept + note.encode(), owner)
 
 
+def takeover_time(history: bytes, timeline: int) -> datetime | None:
+    """Return when `timeline` took over; None if no restore in `history` has begun it."""
+    times = (time for number, time in _NOTE.findall(history) if int(number) == timeline)
+    return next((datetime.fromisoformat(time.decode()) for time in times), None)
+
+
 def live_timeline(histories: Mapping[int, bytes], at: datetime | None, first: int = 1) -> int:
     """Return the timeline whose history leads through the time `at`; None means now. `first` is a
     timeline that is known to exist."""
