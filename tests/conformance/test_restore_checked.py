@@ -1,5 +1,6 @@
 """A restore checks its result, and a local copy touches nothing of the cluster."""
 
+import asyncio
 import os
 import subprocess
 from datetime import timedelta
@@ -26,7 +27,7 @@ async def read_copy(cluster: Cluster, query: str, **target: Any) -> str:
         await local_copy.start(config, copy)
         login = ("-h", copy.socket_dir, "-p", str(copy.port), "-U", copy.user, "postgres")
         argv = [config.bin_dir / "psql", "-XAtc", query, *login]
-        return subprocess.check_output(argv, text=True).strip()
+        return (await asyncio.to_thread(subprocess.check_output, argv, text=True)).strip()
     finally:
         await local_copy.remove(config, directory)
         assert not directory.exists()
@@ -80,7 +81,7 @@ async def test_damaged_backups_are_passed_over(cluster: Cluster) -> None:
     cluster.sql(f"CREATE TABLESPACE s LOCATION '{root}/space'", "ALTER TABLE t SET TABLESPACE s")
     cluster.insert(0x41414141)
     await cluster.back_up("good", f"--tablespace-mapping={root}/space={root}/good")
-    await cluster.run("touch", backups / "good" / "notes.txt")
+    await cluster.run("cp", "/dev/null", backups / "good" / "notes.txt")
     await cluster.back_up("plain", f"--tablespace-mapping={root}/space={root}/plain")
     os.truncate(backups / "plain" / cluster.sql("SELECT pg_relation_filepath('t')"), 0)
     await cluster.back_up("tar", "--format=tar")

@@ -31,7 +31,7 @@ async def test_pgbackrest_restores_and_then_finds_the_new_timeline(members: Memb
     file.write_text(
         f"[global]\nrepo1-path={root}/repo\nlock-path={root}/lock\nlog-level-file=off\n"
         "repo1-cipher-type=aes-256-cbc\nrepo1-cipher-pass=secret\nrepo1-bundle=y\n"
-        "compress-type=zst\ncompress-level=1\nstart-fast=y\ndelta=y\nlink-all=y\n"
+        "compress-type=zst\ncompress-level=1\nstart-fast=y\ndelta=y\nlink-all=y\njob-retry=0\n"
         f"[main]\npg1-path={config.data_dir}\npg1-socket-path={root}\npg1-port={config.port}\n"
         f"pg1-user={pg.SUPERUSER}\n"
     )
@@ -44,12 +44,17 @@ async def test_pgbackrest_restores_and_then_finds_the_new_timeline(members: Memb
     await site.run(*call, "stanza-create")
     site.insert(1)
     await site.run(*call, "backup")
+    await site.run(*call, "backup")
+    for bundle in root.glob("repo/backup/main/*I/bundle/*"):
+        os.truncate(bundle, 100)
     after_2 = site.insert(2)
     after_3 = site.insert(3)
     site.insert(4)
     await site.archive_all()
 
     done = await site.prepare(time=after_2)
+    assert len(done.warnings) == 1  # The damaged backup was passed over.
+    await site.run(*call, "expire", f"--set={next(root.glob('repo/backup/main/*I')).name}")
     assert site.sql(ROWS) == "1 2 3 4"
     await server.stop(immediate=False)
     site.swap_in(done)

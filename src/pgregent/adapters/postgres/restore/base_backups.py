@@ -16,6 +16,7 @@ from pgregent.adapters.postgres.restore import workspace
 from pgregent.adapters.postgres.restore.repository import (
     READ_TIMEOUT_S,
     Backup,
+    DamagedBackup,
     Tablespace,
     run,
     unreadable,
@@ -33,6 +34,9 @@ from pgregent.core.errors import Refused
 
 MANIFEST = "backup_manifest"
 _FILE = re.compile(r'Path": "(?:pg_tblspc/(\d+)/)?.*"Size": (\d+), "Last-Modified": "(.{19}) GMT"')
+_PLAIN_FILE = re.compile(r'"Path": "([^"\\]+)", "Size": (\d+)')
+_REWRITTEN = ("postgresql.auto.conf", "standby.signal", "recovery.signal", "pg_wal")
+"""What pg_basebackup may change after the server has written the manifest."""
 _MAJOR_BY_WAL_MAGIC = {0xD10D: 14, 0xD110: 15, 0xD113: 16, 0xD116: 17, 0xD118: 18}
 _DECOMPRESS = {".tar": (), ".gz": ("--gzip",), ".lz4": ("-I", "lz4"), ".zst": ("-I", "zstd")}
 
@@ -48,8 +52,16 @@ class BaseBackups:
         self._sizes: dict[str, Counter[str]] = {}
         self.description = f"{', '.join(folders)} with the archive {archive}"
         self.warnings: list[str] = []
+        self._verifier: Path | None = None
 
     async def backups(self) -> Sequence[Backup]:
+        program = self._config.bin_dir / "pg_verifybackup"
+        try:
+            # That of the embedded PostgreSQL 18.4 crashes at its start.
+            await run(self._config, [program, "--version"], f"{program} does not work")
+            self._verifier = program
+        except Refused as error:
+            self.warnings.append(f"ONLY THE SIZES of the backup's files are verified: {error}")
         return await asyncio.to_thread(self._backups)
 
     def _backups(self) -> list[Backup]:
@@ -204,17 +216,26 @@ class BaseBackups:
 
     async def _verify(self, place: Path, manifest: Path) -> None:
         """Verify the copy, which has the same form for every format. Recovery checks the WAL."""
-        listed = await asyncio.to_thread(_top_level_names, manifest)
+        listed = await asyncio.to_thread(_check_sizes, place, manifest)
+        if self._verifier is None:
+            return
         added = set(file_names(place)) - listed  # Such as the operator's notes.
-        program = self._config.bin_dir / "pg_verifybackup"
         options = ("--no-parse-wal", "--exit-on-error", f"--manifest-path={manifest}")
-        argv = [program, *options, *(f"--ignore={name}" for name in added), place]
+        argv = [self._verifier, *options, *(f"--ignore={name}" for name in added), place]
         await run(self._config, argv, "it differs from its manifest")
 
 
-def _top_level_names(manifest: Path) -> set[str]:
-    with manifest.open(errors="replace") as lines:
-        return {match[1] for line in lines if (match := re.search('"Path": "([^/"]+)', line))}
+def _check_sizes(place: Path, manifest: Path) -> set[str]:
+    """Return the names in `place` itself that the manifest lists. Raises DamagedBackup."""
+    listed: set[str] = set()
+    with manifest.open(errors="surrogateescape") as lines:
+        for name, size in (match.groups() for match in map(_PLAIN_FILE.search, lines) if match):
+            listed.add(top := name.partition("/")[0])
+            file = place / name
+            if top not in _REWRITTEN and not (file.exists() and file.stat().st_size == int(size)):
+                why = f"{name} is missing, or has another size than in the manifest"
+                raise DamagedBackup(str(manifest.parent), why)
+    return listed
 
 
 def _links(place: Path) -> Iterator[Path]:

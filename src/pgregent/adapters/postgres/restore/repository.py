@@ -60,11 +60,11 @@ class DamagedBackup(Refused):
 
 @contextmanager
 def reading(backup: Backup) -> Generator[None]:
-    """Blame the backup for a program that fails, unless the disk is full or access is denied."""
+    """Blame the backup for a program's error, but not for a crash, a full disk or denied access."""
     try:
         yield
     except tools.CommandFailed as error:
-        if tools.hint(tools.Result(error.exit_code, (str(error),))):
+        if not 0 < error.exit_code < 126 or tools.hint(tools.Result(error.exit_code, (str(error),))):
             raise
         raise DamagedBackup(backup.label, str(error)) from error
 
@@ -74,7 +74,7 @@ class Repository(Protocol):
 
     description: str
     warnings: list[str]
-    """What `backups` had to leave out."""
+    """What `backups` had to leave out, and what cannot be checked."""
 
     async def backups(self) -> Sequence[Backup]: ...
 
