@@ -202,9 +202,8 @@ class _Planner:
                 # DATABASE removes its files before it commits.
                 first = backup.end_lsn // backup.segment_size
                 later = [segment for segment in route.segments if segment.number >= first]
-                commit = await self.search.commit_before(later, at)
-                lsn = max(commit, backup.end_lsn)
-                target = _lsn_target(lsn, inclusive=lsn == commit)
+                lsn = max(await self.search.commit_before(later, at) + 1, backup.end_lsn)
+                target = _lsn_target(lsn, inclusive=False)
         if route.gap and target:
             warnings.append(f"after the target, the archive lacks {route.gap}")
         if timeline != (live := self._live(None)):
