@@ -261,7 +261,7 @@ async def test_recovery_never_ends_early_without_a_word(
     # The new primary was lost before it archived a segment, but the old timeline's end is there.
     for segment in archive.glob(f"00000003{'?' * 16}"):
         segment.unlink()
-    assert (await cluster.plan()).warnings
+    assert any("timeline 3" in warning for warning in (await cluster.plan()).warnings)
     assert await cluster.restored_rows() == "1 2 3"
 
 

@@ -11,6 +11,7 @@ import pytest
 
 from pgregent.adapters.postgres.restore import foreign_timelines, local_copy, workspace
 from pgregent.adapters.postgres.restore.request import RestoreRequest
+from pgregent.adapters.postgres.wal.segments import parse_lsn
 from tests.conformance.refusals import refused
 from tests.conformance.restores import ROWS
 from tests.conformance.test_restore import Cluster, cluster
@@ -37,7 +38,7 @@ def times_of_files(*places: Path) -> dict[Path, int]:
     return {path: path.stat().st_ctime_ns for at in places for path in (at, *at.rglob("*"))}
 
 
-@pytest.mark.postgresql(14, 18)
+@pytest.mark.postgresql(14, 16, 17, 18)
 async def test_a_copy_touches_nothing_of_the_cluster(cluster: Cluster) -> None:
     root, config = cluster.servers.root, cluster.config
     newer = root / ("n" * 250) / ("é" * 100)
@@ -113,7 +114,7 @@ async def test_no_wal_after_a_time_is_replayed(cluster: Cluster) -> None:
     assert await cluster.restored_rows(time=times[0]) == ""
     assert await cluster.restored_rows(time=times[3]) == "1 2 3"
 
-    commit = (await cluster.plan(time=dropped)).target["recovery_target_lsn"]
+    commit = str(parse_lsn((await cluster.plan(time=dropped)).target["recovery_target_lsn"]) - 1)
     with refused("unusable_database"):
         await cluster.prepare(lsn=commit)
     assert (await cluster.prepare(lsn=commit, ignored_databases=("-my shöp",))).warnings

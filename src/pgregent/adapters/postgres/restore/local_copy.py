@@ -176,7 +176,8 @@ async def _recover(
     settings = {**own.parameters, **_ISOLATED, "unix_socket_directories": f'"{directory}"'}
     write_file(place / conf_format.POSTGRESQL_CONF, conf_format.settings(settings), owner)
     write_file(place / conf_format.HBA_CONF, "local all all trust\n", owner)
-    write_file(place / conf_format.IDENT_CONF, "", owner)
+    for name in (conf_format.IDENT_CONF, conf_format.AUTO_CONF):
+        write_file(place / name, "", owner)
     shutil.rmtree(own.state_dir)
     place.rename(directory / "data")
     last = format_time(done.last_commit) if done.last_commit else None
