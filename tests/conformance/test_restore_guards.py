@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres.restore import ownership, placement
+from pgregent.api.signed.restore import update_stanza
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Incarnation, Restore
 from tests.conformance import pg
@@ -42,9 +43,9 @@ async def test_only_its_owner_changes_a_stanza(members: Members) -> None:
         (config, replace(restore, is_undo=True)),
         (replace(config, parameters={**parameters, "archive_mode": "off"}), restore),
     ):
-        await ownership.update_stanza(settings, last, ours, original_is_gone=False)
+        await update_stanza(settings, last, ours, original_is_gone=False)
         assert ours not in info.read_text()
-    await ownership.update_stanza(config, restore, ours, original_is_gone=False)
+    await update_stanza(config, restore, ours, original_is_gone=False)
     assert ours in info.read_text()
 
 

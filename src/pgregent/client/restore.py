@@ -154,7 +154,7 @@ class Restore:
                 # An older agent always acts as if the original were gone.
                 raise Refused(
                     f"first upgrade pgregent on {name}, which could write to the archive of "
-                    "another cluster; if that cluster is gone for good, add --original-is-gone",
+                    "another cluster; if that cluster is permanently gone, add --original-is-gone",
                     "old_release",
                 )
 

@@ -27,6 +27,7 @@ from pgregent.adapters.postgres.restore.request import RestoreRequest
 from pgregent.adapters.postgres.restore.workspace import Prepared, prepared
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.upgrade.pgbackrest import upgrade_stanza
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.api import signing
 from pgregent.api.body import Body, invalid_value, is_set
@@ -191,8 +192,8 @@ class SignedRestore:
         if last and not is_before and (is_gone or last.old_system_id != system_id):
             # If this fails, so does the archiving, which reports it.
             with suppress(Refused, Unavailable):
-                update = partial(ownership.update_stanza, config, last, system_id)
-                await in_own_loop(config.data_dir, partial(update, original_is_gone=is_gone))
+                update = partial(update_stanza, config, last, system_id, original_is_gone=is_gone)
+                await in_own_loop(config.data_dir, update)
         work = partial(archive_all, config, self._show, checkpoint=checkpoint)
         return {"failure": await in_own_loop(config.data_dir, work)}
 
@@ -264,6 +265,15 @@ def _old_data(config: ServerConfig, restore: Restore | None) -> Path:
             f"{old} does not exist: choose a member that has it with --member", "no_old_data"
         )
     return old
+
+
+async def update_stanza(
+    config: ServerConfig, restore: Restore, system_id: str, *, original_is_gone: bool
+) -> None:
+    """Give pgBackRest's stanza the restored system identifier, unless it is another cluster's."""
+    command = ownership.archiver(await ownership.own_settings(config))
+    if original_is_gone or await ownership.owns_stanza(config, command, restore, system_id):
+        await upgrade_stanza(config, command)
 
 
 async def _restored(

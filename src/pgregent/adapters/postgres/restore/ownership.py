@@ -20,7 +20,6 @@ from pgregent.adapters.postgres.conf_format import AUTO_CONF, BASE_CONF, POSTGRE
 from pgregent.adapters.postgres.restore.pgbackrest import call_in
 from pgregent.adapters.postgres.restore.repository import READ_TIMEOUT_S, run, scratch_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.upgrade.pgbackrest import upgrade_stanza
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Restore
 
@@ -89,8 +88,8 @@ async def check(
         where = "a place that cannot be told from the archive of the backup's cluster"
     if is_foreign:
         raise Refused(
-            f"the restored cluster would archive WAL into {where}. If that cluster is gone for "
-            "good, add --original-is-gone. To make a copy, first give this cluster its own "
+            f"the restored cluster would archive WAL into {where}. If that cluster is "
+            "permanently gone, add --original-is-gone. To make a copy, first give this cluster its own "
             "archive, or none: `pgregent edit-config --pg archive_mode=off`",
             "foreign_archive",
         )
@@ -114,20 +113,13 @@ async def _stanza_owners(config: ServerConfig, call: list[str]) -> list[list[str
     return list(owners.values())
 
 
-async def update_stanza(
-    config: ServerConfig, restore: Restore, system_id: str, *, original_is_gone: bool
-) -> None:
-    """Give the stanza the cluster's new system identifier, if the stanza is this cluster's. An undo
-    leaves alone a stanza that the old data never had. Raises Refused, Unavailable."""
-    command = archiver(await own_settings(config))
-    if (call := call_in(command)) and (
-        original_is_gone
-        or all(
-            ids[-1] == restore.old_system_id and (system_id in ids or not restore.is_undo)
-            for ids in await _stanza_owners(config, call)
-        )
-    ):
-        await upgrade_stanza(config, command)
+async def owns_stanza(config: ServerConfig, command: str, restore: Restore, new_id: str) -> bool:
+    """True if `command` writes to a stanza that was this cluster's until `restore`. For an undo,
+    the old data must have had that stanza too. Raises Refused, Unavailable."""
+    return (call := call_in(command)) is not None and all(
+        ids[-1] == restore.old_system_id and (new_id in ids or not restore.is_undo)
+        for ids in await _stanza_owners(config, call)
+    )
 
 
 def own_lines(config: ServerConfig, settings: Mapping[str, str]) -> dict[str, str]:
