@@ -810,6 +810,22 @@ paths:
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
+  /pgregent/backup:
+    post:
+      tags: [signed]
+      summary: start or poll a job of `pgregent backup` on this member
+      security: [{signature: []}]
+      responses:
+        "200":
+          description: the current step, or the result; internal to pgregent
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
   /pgregent/restore:
     post:
       tags: [signed]

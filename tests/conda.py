@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 
 CONSUL = ("consul",)
+SEAWEEDFS = ("seaweedfs=4.18",)
 KUBERNETES = (
     *(f"kubernetes-{part}=1.34" for part in ("server", "node", "client")),
     *("kubernetes-helm", "etcd", "coredns"),

@@ -110,7 +110,7 @@ def install(demo: Demo) -> None:
     demo.follow("Firewall")
     demo.on_each(lambda host: host.sh(_OPEN_POOLER))
     demo.wait_healthy()
-    demo.primary().sh(f"{_PGBACKREST} stanza-create")
+    until("the first backup", lambda: "full backup" in demo.primary().sh(f"{_PGBACKREST} info"))
     assert "nothing to change" in demo.known["db1"].sh("pgregent install db1")
     holder(demo)
     with psycopg.connect(dsn(demo), autocommit=True) as conn:

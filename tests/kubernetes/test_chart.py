@@ -195,6 +195,15 @@ def test_values_reach_the_agent_as_they_are(cluster: Cluster, tmp_path: Path) ->
     assert "\nbuffer-size=4194304\n" in data["pgbackrest.conf"]
 
 
+def test_only_scheduled_backups_are_made_up(cluster: Cluster) -> None:
+    objects = rendered(cluster, *BACKUP, backup={"schedules": {"diff": "", "test": "@daily"}})
+    pod = objects["CronJob/pg-backup-late"]["spec"]["jobTemplate"]["spec"]["template"]
+    assert pod["spec"]["containers"][0]["args"] == ["--schedule", "full", "0 1 * * 0"]
+    assert objects["CronJob/pg-backup-test"]["spec"]["schedule"] == "@daily"
+    objects = rendered(cluster, *BACKUP, backup={"schedules": {"full": "", "diff": ""}})
+    assert not [name for name in objects if name.startswith("CronJob/")]
+
+
 def test_members_are_on_different_nodes_by_default(cluster: Cluster) -> None:
     template = rendered(cluster)["StatefulSet/pg"]["spec"]["template"]
     anti_affinity = template["spec"]["affinity"]["podAntiAffinity"]

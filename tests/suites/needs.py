@@ -92,6 +92,7 @@ NEEDS: Mapping[str, Need] = {
     "postgresql-15": Need({str(servers.bin_dir_of(servers.DEBIAN) / "postgres"): "postgresql-15"}),
     "prometheus": Need({"prometheus": "prometheus", "promtool": "prometheus"}),
     "root": Need({"mount": "mount", "umount": "mount"}, root=True),
+    "seaweedfs": Need({"weed": ""}, problem=_micromamba_problem),
     "systemd": Need(
         {
             "systemd-analyze": "systemd",

@@ -133,7 +133,8 @@ backup:
     start-fast: true
   # A Secret whose key secret.conf has a section [global] with options such as repo1-s3-key-secret.
   existingSecret: ""
-  # A CronJob for each type of backup: full, diff, incr.
+  # A CronJob for each type of backup (full, diff, incr), and for `pgregent backup test` (test).
+  # A further CronJob looks every hour for a missed backup, and takes it.
   schedules:
     full: 0 1 * * 0
     diff: 0 1 * * 1-6

@@ -24,6 +24,7 @@ from pgregent.adapters.postgres.sql import Server
 from pgregent.agent.apply_config import RunningMember
 from pgregent.agent.authentication import build_access
 from pgregent.agent.backup_config import BackupConfig
+from pgregent.agent.backup_schedule import BackupScheduler
 from pgregent.agent.backup_watch import BackupWatch
 from pgregent.agent.callbacks import Callbacks
 from pgregent.agent.certificates import watch_certificates
@@ -46,6 +47,7 @@ from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
 from pgregent.api.restart import RestartService
 from pgregent.api.signed import passwords
+from pgregent.api.signed.backup import SignedBackup
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.signed.operations import SignedOperations
 from pgregent.api.signed.restore import SignedRestore
@@ -143,6 +145,7 @@ async def serve(
         SignedConfig(key, dynamic_config, reload.reload_file, reload.wait_for_pending_restart),
         site,
         SignedUpgrade(node, key, server, agent.post),
+        backup=(backup_jobs := SignedBackup(node, server, forward)),
         restore=SignedRestore(node, key, server, agent.post),
         tls=tls,
         processes=partial(_processes, server),
@@ -173,6 +176,7 @@ async def serve(
             failover.watch(),
             failover.run(),
             site.run(),
+            BackupScheduler(node, server, backup_jobs, lambda: reload.config.pgregent.backup).run(),
             keep_key_saved(key, server_config.state_dir, state, tls),
             watch_certificates(config, server, node),
             watch.run(),

@@ -7,6 +7,7 @@ from aiohttp import web
 
 from pgregent.api import cluster, configuration, doctor, server, status, unlogged
 from pgregent.api.signed import drill, passwords, wal
+from pgregent.api.signed.backup import SignedBackup
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.signed.operations import SignedOperations
 from pgregent.api.signed.restore import SignedRestore
@@ -20,6 +21,7 @@ def routes(
     site: Site,
     upgrade: SignedUpgrade,
     *,
+    backup: SignedBackup,
     restore: SignedRestore,
     tls: ssl.SSLContext | None,
     processes: status.Processes,
@@ -46,6 +48,7 @@ def routes(
         *unlogged.routes(key, find_unlogged),
         *passwords.routes(key, configured_passwords),
         *upgrade.routes(),
+        *backup.routes(),
         *restore.routes(),
         *site.routes(),
         *doctor.routes(node, key, tls, gather_facts, run_probes),

@@ -3,7 +3,7 @@
 Replaying a captured request has no effect. Each request names the term, register, configuration
 version, server start, incarnation, restore or schedule count that it applies to, and is rejected
 once that has changed. Only a reload, the check of an upgrade, the preparation of a restore, and
-reads can be repeated, which changes no data in use.
+reads can be repeated, which changes no data in use. A backup needs a ticket that is valid once.
 """
 
 import hmac
@@ -15,6 +15,7 @@ ACCEPT_LOSS = "/pgregent/accept-loss"
 REMOVE = "/pgregent/remove"
 RESTORE_DCS = "/pgregent/restore-dcs"
 RESTORE = "/pgregent/restore"
+BACKUP = "/pgregent/backup"
 SHOW_CONFIG = "/pgregent/show-config"
 EDIT_CONFIG = "/pgregent/edit-config"
 RELOAD = "/pgregent/reload"
@@ -35,7 +36,7 @@ BIN_DIR = "/pgregent/bin-dir"
 SIGNED = frozenset(
     {SWITCHOVER, ACCEPT_LOSS, REMOVE, RESTORE_DCS, SHOW_CONFIG, EDIT_CONFIG, RELOAD, RESTART}
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
-    | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE}
+    | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP}
 )
 """The paths of all signed requests."""
 

@@ -35,7 +35,8 @@ from pgregent.cli.options import keep_option
 @click.option(
     "--pgbackrest",
     metavar="REPO_PATH",
-    help="Archive WAL and clone with pgBackRest, whose repository all members mount here.",
+    help="Archive WAL and take daily backups with pgBackRest; all members mount its repository "
+    "here.",
 )
 @click.option(
     "--pg-version",
@@ -106,6 +107,11 @@ def command(
         click.echo(f"{directory / name} is no longer used: delete it")
     for line in sites.layout(cluster):
         click.echo(line)
+    if request.pgbackrest:
+        jobs = ", ".join(f"{job} at '{when}'" for job, when in cluster.backup_schedule if when)
+        click.echo(
+            f"Scheduled backups (UTC): {jobs or 'none'}; see backup_schedule in cluster.yml."
+        )
     if any(changes.values()):
         click.echo("Copy each folder to its host, and run `pgregent install FOLDER` there.")
     if advice:

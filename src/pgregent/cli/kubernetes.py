@@ -154,14 +154,21 @@ def grow(release: str, size: str) -> None:
 @click.option(
     "--type",
     "kind",
-    type=click.Choice(("full", "diff", "incr")),
+    type=click.Choice(("full", "diff", "incr", "late", "test")),
     default="full",
     show_default=True,
-    help="pgBackRest's type of backup.",
+    help="pgBackRest's type of backup; `late` makes up for a missed one, and `test` tests one.",
 )
-def backup(release: str, directory: Path, kind: str) -> None:
+@click.option(
+    "--schedule",
+    type=(str, str),
+    metavar="TYPE CRON",
+    multiple=True,
+    help="When a type of backup is due, for `late`. Repeatable.",
+)
+def backup(release: str, directory: Path, kind: str, schedule: tuple[tuple[str, str], ...]) -> None:
     """Back up the Helm release RELEASE with pgBackRest, in the primary's pod."""
-    from pgregent.kubernetes.backup import FIND_PRIMARY_S, back_up
+    from pgregent.kubernetes.backup import FIND_PRIMARY_S, run_job
     from pgregent.kubernetes.release import Release
 
-    back_up(Release(release, Credentials(directory), FIND_PRIMARY_S), kind)
+    run_job(Release(release, Credentials(directory), FIND_PRIMARY_S), kind, dict(schedule))

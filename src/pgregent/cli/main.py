@@ -37,6 +37,7 @@ COMMANDS = {
     "demote-cluster": "standby_cluster:demote_cluster",
     "restart": "restart",
     "upgrade": "upgrade",
+    "backup": "backup",
     "restore": "restore",
     "reinit": "reinit",
     "flush": "flush",

@@ -21,6 +21,7 @@ from pydantic import (
 from pgregent.config.closest_name import nearest
 from pgregent.config.dynamic import Dcs
 from pgregent.config.parameters import Parameters, RecoveryConf, merge
+from pgregent.config.sections.backup import BackupSchedule
 from pgregent.config.sections.base import (
     RELOADED,
     AbsolutePath,
@@ -461,6 +462,7 @@ class Pgregent(Section):
         description="the other members' agents, as `name: host:port`; tried when the address "
         "in the DCS is missing or does not answer",
     )
+    backup: Annotated[BackupSchedule, RELOADED] = BackupSchedule()
 
     @model_validator(mode="after")
     def _check_lease(self) -> Self:

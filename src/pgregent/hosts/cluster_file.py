@@ -14,6 +14,7 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PlainValidato
 from pgregent.adapters.postgres.process.installation import MAJOR_MAX, MAJOR_MIN
 from pgregent.config.files import read_document
 from pgregent.config.load import format_errors
+from pgregent.config.sections.backup import BackupSchedule
 from pgregent.config.sections.base import Name
 from pgregent.config.types import SECRET
 from pgregent.config.yaml_document import Document
@@ -136,6 +137,7 @@ class Cluster(BaseModel):
     """The site of every host, or of none."""
     local_reads: bool = False
     pgbackrest: Options = {}
+    backup_schedule: BackupSchedule = BackupSchedule()
     agent: dict[str, Any] = {}
 
     @property
@@ -239,6 +241,9 @@ def apply(request: Request, before: Cluster | None, file: Path) -> Cluster:
     if request.pgbackrest is not None:
         if not request.pgbackrest.startswith("/"):
             raise Refused(f"--pgbackrest: found {request.pgbackrest!r}, expected an absolute path")
+        if not values.get("pgbackrest"):
+            # A cluster that uses pgBackRest already may have a schedule of the operator's own.
+            values["backup_schedule"] = {"full": "0 1 * * 0", "diff": "0 1 * * 1-6"}
         options = values.get("pgbackrest") or {"repo1-retention-full": 2, "start-fast": True}
         values["pgbackrest"] = {**options, "repo1-path": request.pgbackrest}
     values["aliases"] = [*dict.fromkeys((*values["aliases"], *request.aliases))]
@@ -372,6 +377,11 @@ def _validate(document: Document, where: str) -> Cluster:
             "host_sites",
             not (sites and unmatched),
             f"the same names as under hosts: add or remove {unmatched}",
+        ),
+        (
+            "backup_schedule",
+            bool(cluster.pgbackrest) or cluster.backup_schedule == BackupSchedule(),
+            "no schedule without `pgbackrest`: remove it, and run `pgregent init --pgbackrest`",
         ),
         ("local_reads", bool(sites) or not cluster.local_reads, "false without host_sites"),
     )

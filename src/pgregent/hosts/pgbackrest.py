@@ -16,10 +16,12 @@ _OLD_PATH = Path("/etc/pgbackrest.conf")
 _PACKAGED = {"[global]", "repo1-path=/var/lib/pgbackrest"}
 
 
-def agent_keys(stanza: str) -> dict[str, Any]:
-    """Return the keys with which members archive WAL, restore it, and clone from a backup."""
+def agent_keys(stanza: str, schedule: Mapping[str, str]) -> dict[str, Any]:
+    """Return the keys with which members archive and restore WAL, take backups and clone them."""
     program = f"pgbackrest --stanza={shlex.quote(stanza)}"
     archive = {"archive_mode": "on", "archive_command": f"{program} archive-push %p"}
+    if schedule:
+        archive["archive_timeout"] = "60s"
     return {
         "bootstrap": {"dcs": {"postgresql": {"parameters": archive}}},
         "postgresql": {
@@ -27,6 +29,7 @@ def agent_keys(stanza: str) -> dict[str, Any]:
             "pgbackrest": {"command": f"{program} restore", "no_params": True},
             "recovery_conf": {"restore_command": f'{program} archive-get %f "%p"'},
         },
+        **({"pgregent": {"backup": dict(schedule)}} if schedule else {}),
     }
 
 

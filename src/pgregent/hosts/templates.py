@@ -183,7 +183,8 @@ def _with_shared_keys(agent: str, cluster: Cluster) -> str:
         bin_dir = LAYOUTS[cluster.layout].bin_dir.format(cluster.pg_version)
         agent = overlay(agent, {"postgresql": {"bin_dir": bin_dir}})
     if cluster.pgbackrest:
-        agent = overlay(agent, pgbackrest.agent_keys(cluster.scope))
+        schedule = cluster.backup_schedule.model_dump(exclude_none=True)
+        agent = overlay(agent, pgbackrest.agent_keys(cluster.scope, schedule))
     return overlay(agent, cluster.agent)
 
 

@@ -1,11 +1,17 @@
 """Runs pgBackRest in the primary's pod, where the data directory is."""
 
 import json
+import time
+from collections.abc import Mapping
 
+from pgregent.adapters.postgres.backup.stanza import Stanza, parse_stanza
+from pgregent.config.cron import last_due
 from pgregent.core.errors import Refused
 from pgregent.kubernetes.release import Members, Release
 
 FIND_PRIMARY_S = 300.0
+_LATE_AFTER_S = 1800.0
+"""Seconds for which a due backup is left to its own CronJob."""
 _FACTS = """
 SELECT system_identifier, NOT EXISTS (
     SELECT FROM pg_class WHERE oid >= 16384 UNION ALL SELECT FROM pg_database WHERE oid >= 16384
@@ -16,39 +22,61 @@ SELECT system_identifier, NOT EXISTS (
 def prepare_repository(release: Release) -> None:
     """Create the stanza unless it exists, and check that WAL arrives there. A stanza of another
     cluster stays as it is. Raises Refused, Unavailable."""
-    system_id, is_empty, of_stanza = release.wait_for(lambda found: _compare(release, found))
-    if of_stanza in (None, system_id):
+    system_id, is_empty = release.wait_for(lambda found: _identify(release, found))
+    if _read_stanza(release).system_id in ("", system_id):
         _run_pgbackrest(release, "stanza-create")
         _run_pgbackrest(release, "check")
         return
     problem = (
         f"the stanza {release.name} belongs to another cluster, so this one cannot archive; "
-        f"restore that cluster with `kubectl exec -it {release.name}-0 -- pgregent restore`, or "
-        "use another repository"
+        f"if that cluster is lost, restore it with `kubectl exec -it {release.name}-0 -- pgregent "
+        "restore --original-is-gone`; otherwise use another repository"
     )
     if not is_empty:
         raise Refused(f"backup: {problem}")
     release.steps.show(f"warning: {problem}")
 
 
-def _compare(release: Release, members: Members) -> tuple[int, bool, int | None]:
-    """Return the cluster's system identifier, whether it is empty, and that of the stanza."""
+def _identify(release: Release, members: Members) -> tuple[str, bool]:
+    """Return the cluster's system identifier, and whether it is empty."""
     primary = members.leader_status()["name"]
     row = release.api.output(primary, ("psql", "-XAtc", _FACTS, "postgres", "postgres"))
     system_id, is_empty = row.split()[-1].split(b"|")
+    return system_id.decode(), is_empty == b"t"
+
+
+def _read_stanza(release: Release) -> Stanza:
     quiet = ("--log-level-console=off", "--log-level-stderr=off", "--output=json")
-    info = release.api.output(primary, ("pgbackrest", f"--stanza={release.name}", *quiet, "info"))
-    clusters = [cluster for stanza in json.loads(info) for cluster in stanza["db"]]
-    newest = max(clusters, key=lambda cluster: cluster["id"], default=None)
-    return int(system_id), is_empty == b"t", newest and newest["system-id"]
+    argv = ("pgbackrest", f"--stanza={release.name}", *quiet, "info")
+    info = release.wait_for(lambda found: release.api.output(found.leader_status()["name"], argv))
+    return parse_stanza(*json.loads(info))
 
 
-def back_up(release: Release, kind: str) -> None:
-    """Raises Unavailable."""
-    _run_pgbackrest(release, f"--type={kind}", "backup")
+def run_job(release: Release, kind: str, schedules: Mapping[str, str]) -> None:
+    """Do the work of one of the chart's CronJobs. Raises Unavailable."""
+    if kind == "test":
+        _run_on_primary(release, "pgregent", "backup", "test")
+    elif wanted := _missed_backup(release, schedules) if kind == "late" else kind:
+        _run_pgbackrest(release, f"--type={wanted}", "backup")
+
+
+def _missed_backup(release: Release, schedules: Mapping[str, str]) -> str | None:
+    due: dict[str, float] = {}
+    for kind, schedule in schedules.items():
+        try:
+            due[kind] = last_due(schedule, time.time() - _LATE_AFTER_S)
+        except ValueError:
+            release.steps.show(
+                f"warning: a missed backup of the schedule {schedule} is not made up"
+            )
+    stanza = _read_stanza(release)
+    return None if stanza.is_locked else stanza.due_backup(due)
 
 
 def _run_pgbackrest(release: Release, *arguments: str) -> None:
-    primary = release.wait_for(lambda members: members.leader_status()["name"])
     options = (f"--stanza={release.name}", "--log-level-console=info")
-    release.api.execute(primary, ("pgbackrest", *options, *arguments))
+    _run_on_primary(release, "pgbackrest", *options, *arguments)
+
+
+def _run_on_primary(release: Release, *argv: str) -> None:
+    release.api.execute(release.wait_for(lambda members: members.leader_status()["name"]), argv)

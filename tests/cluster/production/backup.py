@@ -1,11 +1,12 @@
 """The pgBackRest recipe of docs/backup.md, on the cluster of docs/install.md."""
 
-import re
+import json
 import shlex
 
 from tests.cluster.production.demo import Demo
 from tests.cluster.production.hosts import Host
 from tests.cluster.production.page import DOCS, unmarked_blocks
+from tests.waiting import until
 
 _PAGE = DOCS / "backup.md"
 
@@ -15,8 +16,8 @@ def _as_postgres(host: Host, script: str) -> str:
 
 
 def back_up(demo: Demo) -> None:
-    """Set up archiving, and take a backup."""
-    init, turn_on, backup = unmarked_blocks(_PAGE, "pgBackRest")
+    """Set up archiving, wait for the first scheduled backup, and test it."""
+    init, turn_on, *_ = unmarked_blocks(_PAGE, "pgBackRest")
     demo.admin.sh(init)
     demo.copy_folders()
     demo.on_each(
@@ -27,11 +28,18 @@ def back_up(demo: Demo) -> None:
     )
     demo.standby().sh(turn_on)
     demo.wait_healthy()
-    _as_postgres(demo.primary(), backup)
+    host = demo.standby()
+
+    def types() -> list[str]:
+        return [b["type"] for b in json.loads(host.sh("pgregent backup list -f json"))["backups"]]
+
+    assert until("the scheduled backup is complete", types, timeout=300, every=5) == ["full"]
+    for commands in unmarked_blocks(_PAGE, "List, take and test backups"):
+        print(host.sh(commands))
 
 
 def take(demo: Demo) -> None:
-    _as_postgres(demo.primary(), "pgbackrest --stanza=main backup")
+    demo.standby().sh("pgregent backup run")
 
 
 def archive_newest_wal(demo: Demo) -> None:
@@ -51,8 +59,9 @@ def rows(demo: Demo) -> int:
 
 def restored_rows(demo: Demo) -> int:
     """Restore the backup beside a standby, and return how many rows that table has there."""
-    restore, verify, remove = unmarked_blocks(_PAGE, "Restore and check a pgBackRest backup")
+    restore, use = unmarked_blocks(_PAGE, "Get one table back")
+    count = "psql -h /var/lib/postgresql/copy -p 5432 -Atc 'SELECT count(*) FROM drill'"
+    standby, remove = demo.standby(), use.partition("\n")[2]
     archive_newest_wal(demo)
-    said = _as_postgres(demo.standby(), restore + verify + remove)
-    assert "accepting connections" in said and "last completed transaction" in said, said
-    return int(re.findall(r"(?m)^ +(\d+) \| \d{4}-", said)[-1])
+    standby.sh(restore.partition(" --time")[0])
+    return int(_as_postgres(standby, f"{count}\n{remove}").split()[0])

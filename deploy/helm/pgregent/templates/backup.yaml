@@ -4,7 +4,15 @@
 {{- end }}
 {{- if .Values.backup.enabled }}
 {{- include "pgregent.account" (list . "backup" (include "pgregent.backupRules" .) dict) }}
-{{- range $type, $schedule := .Values.backup.schedules }}
+{{- $schedules := deepCopy (.Values.backup.schedules | default dict) }}
+{{- $due := list }}
+{{- range $type, $schedule := omit $schedules "test" }}
+{{- if $schedule }}
+{{- $due = concat $due (list "--schedule" $type $schedule) }}
+{{- $_ := set $schedules "late" "43 * * * *" }}
+{{- end }}
+{{- end }}
+{{- range $type, $schedule := $schedules }}
 {{- if $schedule }}
 ---
 apiVersion: batch/v1
@@ -18,7 +26,7 @@ spec:
     metadata:
       labels: {{ include "pgregent.labels" (list $ "backup" dict) }}
     spec:
-      backoffLimit: 2
+      backoffLimit: {{ has $type (list "late" "test") | ternary 0 2 }}
       template:
         metadata:
           labels: {{ include "pgregent.labels" (list $ "backup" $.Values.jobs.podLabels) }}
@@ -32,6 +40,9 @@ spec:
             - name: backup
               {{- include "pgregent.container" $ | nindent 14 }}
               command: [pgregent, kubernetes, backup, {{ quote $.Release.Name }}, --type={{ $type }}]
+              {{- if eq $type "late" }}
+              args: {{ toJson $due }}
+              {{- end }}
               resources: {{ toJson $.Values.jobs.resources }}
               volumeMounts:
                 - {name: credentials, mountPath: /etc/pgregent-client}

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -10,7 +11,8 @@ from pgregent.adapters.postgres.restore.repository import READ_TIMEOUT_S, run, s
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 
-_QUIET = ("--log-level-console=off", "--log-level-stderr=error")
+TYPES = ("full", "diff", "incr")
+"""A backup of one type also serves as one of the later types."""
 _UNREADABLE = 99
 """The status of a repository that pgBackRest could not read."""
 
@@ -26,6 +28,7 @@ class StoredBackup:
     started_at: float
     finished_at: float
     size: int
+    has_checksum_errors: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,12 +44,20 @@ class Stanza:
     def backups_of(self, system_id: str) -> list[StoredBackup]:
         return [backup for backup in self.backups if backup.system_id == system_id]
 
+    def due_backup(self, due_times: Mapping[str, float]) -> str | None:
+        """Return the type of backup to take now, given when each type was last due."""
+        for rank, kind in enumerate(TYPES, 1):
+            serving = (b for b in self.backups_of(self.system_id) if b.type in TYPES[:rank])
+            if kind in due_times and all(b.finished_at < due_times[kind] for b in serving):
+                return kind
+        return None
+
 
 def uses_pgbackrest(config: ServerConfig) -> bool:
     return call_in(config.parameters.get("archive_command", "")) is not None
 
 
-def require_call(config: ServerConfig) -> list[str]:
+def require_call(config: ServerConfig, log_level: str = "off") -> list[str]:
     """Return pgBackRest with the options of archive_command. The member's other commands do not
     count, because they may read the stanza of another cluster."""
     if (call := call_in(config.parameters.get("archive_command", ""))) is None:
@@ -54,7 +65,7 @@ def require_call(config: ServerConfig) -> list[str]:
             f"the archive_command of {config.name} is not a plain call of pgBackRest: set up "
             "pgBackRest as docs/backup.md describes"
         )
-    return ["env", *call, *_QUIET]
+    return ["env", *call, f"--log-level-console={log_level}", "--log-level-stderr=error"]
 
 
 async def read_stanza(config: ServerConfig, timeout: float = READ_TIMEOUT_S) -> Stanza:
@@ -64,14 +75,25 @@ async def read_stanza(config: ServerConfig, timeout: float = READ_TIMEOUT_S) -> 
         output = scratch / "info"
         await run(config, argv, "`pgbackrest info` failed", output=output, timeout=timeout)
         try:
-            return await asyncio.to_thread(lambda: _parse(*json.loads(output.read_bytes())))
+            return await asyncio.to_thread(lambda: parse_stanza(*json.loads(output.read_bytes())))
         except (ValueError, LookupError, TypeError) as error:
             raise Refused(f"could not parse the output of `pgbackrest info`: {error!r}") from error
 
 
-def _parse(info: Any) -> Stanza:
+async def read_own_stanza(config: ServerConfig, system_id: str) -> Stanza:
+    """Like `read_stanza`, but refuse the stanza of another cluster."""
+    if (stanza := await read_stanza(config)).system_id not in ("", system_id):
+        raise Refused(
+            f"the stanza {stanza.name} belongs to another cluster: use another repository, or if "
+            "that cluster is lost, restore it with `pgregent restore --original-is-gone`"
+        )
+    return stanza
+
+
+def parse_stanza(info: Any) -> Stanza:
+    """`info` is one entry of the output of `pgbackrest info`."""
     errors = [r["status"]["message"] for r in info["repo"] if r["status"]["code"] == _UNREADABLE]
-    if errors and not info["db"]:
+    if errors and not info["backup"]:
         # The further lines of an object store's error are the headers of the request.
         raise Unavailable("pgBackRest's repository", " ".join(errors[0].split("***")[0].split()))
     clusters = {(db["id"], db["repo-key"]): str(db["system-id"]) for db in info["db"]}
@@ -84,6 +106,7 @@ def _parse(info: Any) -> Stanza:
             found["timestamp"]["start"],
             found["timestamp"]["stop"],
             found["info"]["size"],
+            bool(found.get("error")),
         )
         for found in info["backup"]
     )

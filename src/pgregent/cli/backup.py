@@ -1,0 +1,124 @@
+"""`pgregent backup`: list, take and test pgBackRest's backups."""
+
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Any
+
+import click
+
+from pgregent.api.signing import BACKUP
+from pgregent.cli.options import format_option, print_json, print_table
+from pgregent.cli.target import target_options
+from pgregent.client.agent_requests import call_agent
+from pgregent.client.members import require_member
+from pgregent.client.output import Steps, say, warn
+from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.core.errors import Refused, Unavailable
+
+_ANSWER_S = 30.0
+_COLUMNS = ("Backup", "Type", "Finished", "TL", "Database size", "Note")
+
+
+@click.group("backup")
+def command() -> None:
+    """List, take and test backups. The cluster must archive its WAL with pgBackRest."""
+
+
+@command.command("list")
+@target_options
+@format_option("pretty", "json")
+def list_backups(target: Target, form: str) -> None:
+    """Show the backups, the spans of time that can be restored, and the last test."""
+    found = _run_job(target, poll_agents_or_fail(target).best_name or "", "list")
+    if form == "json":
+        print_json(found)
+        return
+    rows = [_row(backup, found["system_id"]) for backup in found["backups"]]
+    print_table(f"Stanza: {found['stanza']}", _COLUMNS, rows)
+    for span in found["restorable"]:
+        end = span["last_commit"] or f"LSN {span['end_lsn']}"
+        say(f"Timeline {span['timeline']} can be restored from {span['start']} to {end}.")
+        if span["gap"]:
+            say(f"After that, the archive has a gap: it lacks {span['gap']}.")
+    if not found["restorable"]:
+        say("Nothing can be restored: take a backup with `pgregent backup run`.")
+    if last := found["tests"]["last"]:
+        outcome = f"failed: {last['failure']}" if last["failure"] else "succeeded."
+        say(f"The last test, at {_time(last['finished_at'])} on {last['member']}, {outcome}")
+    elif rows:
+        say("No backup has been tested: run `pgregent backup test`.")
+
+
+@command.command("run")
+@target_options
+@click.option(
+    "--type",
+    "kind",
+    type=click.Choice(("full", "diff", "incr")),
+    default="diff",
+    show_default=True,
+    help="The first backup is always full. A full backup can make the oldest one expire.",
+)
+def run(target: Target, kind: str) -> None:
+    """Take a backup on the primary now, and create the stanza if there is none."""
+    if (primary := poll_agents_or_fail(target).primary) is None:
+        raise Unavailable("backup", "the cluster has no primary: see `pgregent why`")
+    backup = _run_job(target, primary, kind)
+    if backup["has_checksum_errors"]:
+        raise Unavailable(
+            f"backup {backup['label']}",
+            f"it was stored, but {primary} has damaged pages: see `pgbackrest info --set`",
+        )
+    say(f"The {backup['type']} backup {backup['label']} is complete.")
+
+
+@command.command("test")
+@target_options
+@click.option("--member", metavar="NAME", help="The member that restores [default: a standby].")
+def test(target: Target, member: str | None) -> None:
+    """Prove that the newest backup can be restored.
+
+    A standby restores it beside its data directory at low priority, replays the archive up to the
+    primary's present position, runs pg_amcheck, and removes the copy. It needs room for that copy.
+    """
+    statuses = poll_agents_or_fail(target)
+    standbys = [name for name, s in statuses.by_node.items() if s and name != statuses.primary]
+    if member is not None:
+        require_member("--member", member, statuses)
+    elif not standbys:
+        raise Refused(
+            f"no standby answers: to test on the primary, add --member {statuses.primary}"
+        )
+    result = _run_job(target, member or max(standbys), "test")
+    if result["failure"]:
+        raise Unavailable(f"the backup test on {result['member']} failed", result["failure"])
+    say(f"The backup {result['backup']} was restored in {result['restore_seconds']} s.")
+    say(f"Its last commit is from {result['last_commit']}, and pg_amcheck found no corruption.")
+
+
+def _run_job(target: Target, name: str, action: str) -> dict[str, Any]:
+    """Show the steps of an agent's job, and return its result. Ctrl-C cancels the job."""
+    ticket, steps = call_agent(target, name, BACKUP, {"action": "ticket"}, _ANSWER_S), Steps()
+    asked = {**ticket, "action": action}
+    try:
+        while "result" not in (answer := call_agent(target, name, BACKUP, asked, _ANSWER_S)):
+            if action != "list":
+                steps.show_of(name, answer["step"])
+    except KeyboardInterrupt:
+        with suppress(Refused):
+            call_agent(target, name, BACKUP, {**ticket, "action": "cancel"}, _ANSWER_S)
+        warn("\nCancelled.")
+        raise SystemExit(1) from None
+    return answer["result"]
+
+
+def _row(backup: dict[str, Any], system_id: str) -> dict[str, object]:
+    note = "page checksum errors" if backup["has_checksum_errors"] else ""
+    note = note if backup["system_id"] == system_id else "another cluster or major version"
+    finished, size = _time(backup["finished_at"]), f"{backup['size'] >> 20:,} MB"
+    values = (backup["label"], backup["type"], finished, backup["timeline"], size, note)
+    return dict(zip(_COLUMNS, values, strict=True))
+
+
+def _time(epoch: float) -> str:
+    return f"{datetime.fromtimestamp(epoch, UTC):%Y-%m-%d %H:%M:%S}+00"
