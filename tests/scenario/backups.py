@@ -58,7 +58,7 @@ class Backups(ABC):
         return any(path.suffix in ("", ".lz4") for path in found)
 
     def newest_timeline(self) -> int:
-        return max((int(path.stem, 16) for path in self._archive.rglob("*.history")), default=1)
+        return max((int(path.stem, 16) for path in self._archive.rglob("0*.history")), default=1)
 
     def restored(self, query: str, target_time: str = "") -> set[int]:
         """Recover to the end of the archive or to a time, and return the query's first column."""
