@@ -89,8 +89,8 @@ async def check(
     if is_foreign:
         raise Refused(
             f"the restored cluster would archive WAL into {where}. If that cluster is "
-            "permanently gone, add --original-is-gone. To make a copy, first give this cluster its own "
-            "archive, or none: `pgregent edit-config --pg archive_mode=off`",
+            "permanently gone, add --original-is-gone. To make a copy, first give this cluster "
+            "its own archive, or none: `pgregent edit-config --pg archive_mode=off`",
             "foreign_archive",
         )
 
