@@ -1,6 +1,7 @@
 """`pgregent backup` and the schedule, with the options of `init` for an encrypted S3 bucket."""
 
 import json
+import signal
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -10,7 +11,7 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.cluster.command import run_cli
+from tests.cluster.command import COMMAND, clean_environment, run_cli
 from tests.cluster.configured import ConfiguredCluster
 from tests.cluster.object_store import SECRET, object_store
 from tests.cluster.plain import as_servers_user
@@ -161,6 +162,15 @@ def test_a_test_needs_space(cluster: WithBackups) -> None:
         place.rmdir()
 
 
+def test_a_cancelled_test_leaves_no_copy_and_no_result(cluster: WithBackups) -> None:
+    before, command = cluster.listing()["tests"], [*COMMAND, "backup", "test", "-c", "a/agent.yml"]
+    with subprocess.Popen(command, cwd=cluster.base, env=clean_environment()) as test:
+        until("files are copied", lambda: any(cluster.base.glob("*/*-test/*/base")), timeout=LONG_S)
+        test.send_signal(signal.SIGINT)
+    until("the copy is removed", lambda: not cluster.copies())
+    assert (test.returncode, cluster.listing()["tests"]) == (1, before)
+
+
 def test_the_next_agent_removes_an_interrupted_tests_copy(cluster: WithBackups) -> None:
     [standby] = cluster.standbys()
     with ThreadPoolExecutor() as pool:
@@ -183,6 +193,18 @@ def test_a_copy_and_the_cluster_are_restored(cluster: WithBackups) -> None:
     assert cluster.sql(cluster.wait_healthy(), "TABLE kept") == [(7,)]
     cluster.run("backup", "test")
     cluster.run("backup", "list")
+
+
+def test_scheduled_backups_expire_the_oldest(cluster: WithBackups) -> None:
+    oldest = cluster.listing()["backups"][0]["label"]
+    cluster.schedule["full"] = "* * * * *"
+    cluster.reload()
+    until(
+        "it has expired", lambda: oldest not in cluster.repository("info"), timeout=LONG_S, every=3
+    )
+    cluster.schedule["full"] = YEARLY
+    cluster.reload()
+    until("no backup runs", lambda: "running" not in cluster.repository("info"), every=1)
 
 
 def test_the_stanza_of_another_cluster_is_not_changed(cluster: WithBackups) -> None:

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from pgregent.adapters.postgres.datadir.recovery import Progress
-from pgregent.adapters.postgres.restore import sources
+from pgregent.adapters.postgres.restore import own_files, sources
 from pgregent.adapters.postgres.restore.repository import scratch_dir
 from pgregent.adapters.postgres.restore.request import RestoreRequest, format_time
 from pgregent.adapters.postgres.restore.route import Archive
@@ -12,6 +12,7 @@ from pgregent.adapters.postgres.restore.wal_search import WalSearch
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.adapters.postgres.wal.takeovers import live_timeline
+from pgregent.adapters.postgres.wal.timelines import newest_timeline
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,9 +36,14 @@ async def restorable_spans(config: ServerConfig, system_id: str, progress: Progr
             return []
         archive = await Archive.read(repository, backups[-1], scratch)
         search = WalSearch(config, archive, scratch, progress)
+        histories = archive.histories
+        if own_files.system_id_of(config.data_dir) == backups[-1].system_id:
+            # A later timeline is that of a promoted copy, and lacks this cluster's commits.
+            own = newest_timeline(config.data_dir)[0]
+            histories = {number: text for number, text in histories.items() if number <= own}
         # A timeline that a restore has abandoned can still be restored.
         moments = ((at, backup.timeline) for backup in backups for at in (backup.time, None))
-        for timeline in sorted({live_timeline(archive.histories, *moment) for moment in moments}):
+        for timeline in sorted({live_timeline(histories, *moment) for moment in moments}):
             covered = 0
             for backup in backups:
                 if backup.end_lsn <= covered or not archive.leads_to(backup, timeline):
