@@ -157,7 +157,7 @@ async def test_restores_follow_failovers_earlier_restores_and_an_undo(cluster: C
     assert await cluster.query(done.path, ROWS, "SELECT subenabled FROM pg_subscription") == (
         "1 2 3 4 5 6 7\nf"
     )
-    assert len(done.warnings) == 1
+    assert sum("subscription sub" in warning for warning in done.warnings) == 1
 
     # The target is before the failover, and in the segment that has the fork.
     done = await cluster.prepare(above=6, time=after_3)

@@ -117,7 +117,8 @@ async def test_no_wal_after_a_time_is_replayed(cluster: Cluster) -> None:
     commit = str(parse_lsn((await cluster.plan(time=dropped)).target["recovery_target_lsn"]) - 1)
     with refused("unusable_database"):
         await cluster.prepare(lsn=commit)
-    assert (await cluster.prepare(lsn=commit, ignored_databases=("-my shöp",))).warnings
+    done = await cluster.prepare(lsn=commit, ignored_databases=("-my shöp",))
+    assert "-my shöp" in done.warnings[-1]
 
     # Damage must not hide a commit from before the target.
     second = (await cluster.plan(time=times[2])).target["recovery_target_lsn"]

@@ -246,7 +246,7 @@ class Source:
             )
         errors = await recovery.unusable_databases(config, place, done, progress, output)
         passed_over = (f"{why}; {plan.backup} was used instead" for why in plan.damaged.values())
-        return done, (*passed_over, *_judge_databases(plan, errors))
+        return done, (*passed_over, *self.repository.warnings, *_judge_databases(plan, errors))
 
 
 def _judge_databases(plan: RestorePlan, errors: Mapping[str, str]) -> Warnings:

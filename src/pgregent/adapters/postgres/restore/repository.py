@@ -64,7 +64,9 @@ def reading(backup: Backup) -> Generator[None]:
     try:
         yield
     except tools.CommandFailed as error:
-        if not 0 < error.exit_code < 126 or tools.hint(tools.Result(error.exit_code, (str(error),))):
+        if not 0 < error.exit_code < 126 or tools.hint(
+            tools.Result(error.exit_code, (str(error),))
+        ):
             raise
         raise DamagedBackup(backup.label, str(error)) from error
 

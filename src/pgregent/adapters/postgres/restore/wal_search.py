@@ -60,7 +60,9 @@ class WalSearch:
         This is a binary search, so it reads few segments even of a large archive."""
         low, high, below, within = 0, len(segments), 0, 0
         while low < high:
-            self._progress(f"searching for the target: {high - low} of {len(segments)} segments left")
+            self._progress(
+                f"searching for the target: {high - low} of {len(segments)} segments left"
+            )
             index = middle = (low + high) // 2
             while not (commits := await self._commits_in(segments, index)) and index > low:
                 index -= 1
