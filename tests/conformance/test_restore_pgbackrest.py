@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from collections.abc import Mapping
 from dataclasses import replace
 
 import pytest
@@ -81,7 +82,11 @@ async def test_pgbackrest_restores_and_then_finds_the_new_timeline(members: Memb
     workspace.discard(site.config)
     assert len(os.listdir(root / "space")) == 2
 
-    # A second attempt of bootstrap.method reads an archive that lacks the first one's timeline.
+    await bootstrap_again(members, site, parameters)
+
+
+async def bootstrap_again(members: Members, site: Site, parameters: Mapping[str, object]) -> None:
+    """A second attempt of bootstrap.method reads an archive that lacks the first one's timeline."""
     copy = ("sh", "-c", f'cp -a {members.template}/. "$PGDATA"')
     method = BackupBootstrap(ReplicaMethod("copy", copy, False), {}, False)
     again = await members.add("again", postgresql={"parameters": parameters})
