@@ -9,6 +9,7 @@ import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
 
 from pgregent.adapters import dns
+from pgregent.adapters.tls_reload import new_context
 from pgregent.ports.time_limits import time_limit
 
 
@@ -41,7 +42,7 @@ class _SystemContext(ssl.SSLContext):
 
 @cache
 def _system_context() -> ssl.SSLContext:
-    context = ssl.create_default_context()
+    context = new_context(system_cas=True)
     context.set_alpn_protocols(("http/1.1",))
     return context
 

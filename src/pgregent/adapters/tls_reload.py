@@ -1,4 +1,4 @@
-"""Certificate renewal: a TLS context that rereads changed files for the next connection."""
+"""Creates all TLS contexts, and renews them when their files change."""
 
 import logging
 import math
@@ -18,6 +18,23 @@ RETRY_S = 60.0
 
 Stamp = tuple[int, int, int, int] | None
 """Inode, size, mtime and ctime, in nanoseconds; None for a missing file."""
+
+
+def new_context(
+    *, server: bool = False, verify: bool = True, system_cas: bool = False
+) -> ssl.SSLContext:
+    """Return a context that accepts the same certificates with every version of Python.
+
+    From 3.13 on, Python's default context rejects a CA without keyUsage, as `openssl req -x509`
+    creates it, and accepts an intermediate CA without its root. This context accepts both.
+    """
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    if not verify:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    elif system_cas:
+        context.load_default_certs()
+    return context
 
 
 class RenewingContext(ssl.SSLContext):

@@ -4,7 +4,7 @@ import ssl
 from functools import partial
 from pathlib import Path
 
-from pgregent.adapters.tls_reload import RenewingContext, load_pem, system_ca_file
+from pgregent.adapters.tls_reload import RenewingContext, load_pem, new_context, system_ca_file
 from pgregent.config.sections.rest import Ctl, RestSecurity
 from pgregent.core.errors import Refused
 
@@ -20,7 +20,7 @@ def server_context(restapi: RestSecurity) -> RenewingContext | None:
 
 
 def _server_context(restapi: RestSecurity) -> ssl.SSLContext:
-    context = _default_context(ssl.Purpose.CLIENT_AUTH)
+    context = new_context(server=True)
     if restapi.verify_client != "none":
         # With TLS 1.2, `optional` rejects certificates from unknown CAs during the handshake.
         required = restapi.verify_client == "required"
@@ -52,27 +52,24 @@ def client_context(restapi: RestSecurity, ctl: Ctl) -> RenewingContext | None:
     return RenewingContext(partial(_client_context, restapi, ctl), files)
 
 
-def _client_context(restapi: RestSecurity, ctl: Ctl) -> ssl.SSLContext:
-    context = _default_context(ssl.Purpose.SERVER_AUTH)
+def anonymous_context(restapi: RestSecurity, ctl: Ctl, *, system_cas: bool) -> ssl.SSLContext:
+    """Return a context for agents' ports that has no client certificate. Raises Refused."""
+    context = new_context(verify=not ctl.insecure, system_cas=system_cas)
     if ctl.insecure:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-    elif ctl.cacert is not None:
+        return context
+    if ctl.cacert is not None:
         _load_ca_file(context, "ctl", "cacert", ctl.cacert)
     elif restapi.cafile is not None:
         _load_ca_file(context, "restapi", "cafile", restapi.cafile)
+    return context
+
+
+def _client_context(restapi: RestSecurity, ctl: Ctl) -> ssl.SSLContext:
+    context = anonymous_context(restapi, ctl, system_cas=True)
     if ctl.certfile is not None:
         _load_certificate(context, ctl, "ctl")
     else:
         _load_certificate(context, restapi, "restapi")
-    return context
-
-
-def _default_context(purpose: ssl.Purpose) -> ssl.SSLContext:
-    context = ssl.create_default_context(purpose)
-    # Python 3.13 sets this flag, which rejects a CA without keyUsage, as `openssl req -x509`
-    # creates them. All members must accept the same certificates, whatever their Python version.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context
 
 

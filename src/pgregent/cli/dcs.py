@@ -64,8 +64,9 @@ def rejoin(force: bool) -> None:
     """
     from pgregent.hosts.dcs_rebuild import Ensemble
 
-    _run(Ensemble.installed().plan_rejoin(), "Make these changes?", force)
-    click.echo("Done. `pgregent doctor` shows which DCS servers are still missing")
+    ensemble = Ensemble.installed()
+    _run(ensemble.plan_rejoin(), "Make these changes?", force)
+    click.echo(f"Done. {ensemble.describe()}")
 
 
 def _run(steps: "list[Step]", question: str, force: bool) -> None:

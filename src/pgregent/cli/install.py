@@ -21,15 +21,17 @@ def command(folder: str, check: bool, keep: tuple[str, ...], force: bool) -> Non
     files, and reloads the services whose files have changed. It never restarts a member's
     PostgreSQL or HAProxy.
     """
-    from pgregent.hosts.steps import plan
+    from pgregent.hosts.steps import check_result, plan
 
     host, steps = plan(Path(folder), [Path(file) for file in keep])
     shown = [f"  {step.text}" for step in steps if step.text]
     title = f"{host.name} ({host.address}) of the cluster {host.scope}"
     click.echo("\n".join([f"{title}:", *shown]) if shown else f"{title}: nothing to change")
-    if check or not shown:
+    if check:
         return
-    confirm("Make these changes?", force)
-    for step in steps:
-        step.run()
+    if shown:
+        confirm("Make these changes?", force)
+        for step in steps:
+            step.run()
+    click.echo(f"All services of {host.name} run. {check_result(host)}")
     click.echo(f"{host.name} is installed. When all hosts are, `pgregent list` shows the cluster.")

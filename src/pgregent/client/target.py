@@ -140,23 +140,14 @@ def target_from(source: Source, cluster: str | None) -> Target:
 
 
 def _tls_context(config: "AgentConfig", insecure: bool) -> ssl.SSLContext | None:
-    from pgregent.api.tls import client_context
+    from pgregent.api.tls import anonymous_context, client_context
 
     ctl = config.ctl.model_copy(update={"insecure": insecure or config.ctl.insecure})
     certfile = config.restapi.certfile or ctl.certfile
     if certfile is not None:
         return client_context(config.restapi.model_copy(update={"certfile": certfile}), ctl)
-    cafile = None if ctl.insecure else ctl.cacert or config.restapi.cafile
-    try:
-        context = ssl.create_default_context(cafile=cafile)
-    except OSError as error:
-        raise Refused(
-            f"ctl.cacert: could not load {cafile}: {error.strerror}; expected PEM certificates"
-        ) from None
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # As between agents.
-    if ctl.insecure:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    return context
+    has_ca = ctl.cacert or config.restapi.cafile
+    return anonymous_context(config.restapi, ctl, system_cas=not has_ca)
 
 
 def _login_header(config: "AgentConfig") -> str:

@@ -17,7 +17,7 @@ from typing import Any, Self
 
 from pgregent.adapters.attempts import attempts
 from pgregent.adapters.postgres.atomic_files import file_errors, write_file
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.errors import Refused
 from pgregent.hosts import etcd_join, other_hosts, systemd
 from pgregent.hosts.merge import Update, read_text
 from pgregent.hosts.other_hosts import AGENT, ETCD, ZOOKEEPER, Server, ask
@@ -26,7 +26,7 @@ from pgregent.hosts.step import Step
 
 _ZOO_CFG, _ETCD_ENV = ETC / "zoo.cfg", ETC / "etcd.env"
 _LOST = "# Until `pgregent dcs rejoin`: "
-_START_S, _RESTORE_S = 60.0, 30.0
+_RESTORE_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +79,11 @@ class Ensemble:
                     f"--now {self.unit}` there"
                 )
         for agent, status in ask(self.agents, _status).items():
+            if not status and other_hosts.listens(agent):
+                raise Refused(
+                    f"{agent} runs, but does not say whether it reaches the DCS: see its log and "
+                    f"check the certificates in {ETC}, or stop that agent"
+                )
             if status and status["dcs"]["ok"]:
                 raise Refused(f"{agent} still reaches the DCS: repair this host's network instead")
         alone = self._found_etcd if self.own.service == ETCD else self._leave_out_zookeepers
@@ -92,7 +97,7 @@ class Ensemble:
         """Changes nothing. Raises Refused."""
         if self.own.service == ZOOKEEPER and _LOST in (read_text(_ZOO_CFG) or ""):
             return self._plan_zookeeper_growth()
-        if _role(self.own):
+        if self.own in other_hosts.serving([self.own, *self.others], ETC):
             raise Refused(f"nothing to do: {self.own} is part of a majority")
         roles = {*ask(self.others, _role).values()} - {""}
         if not roles:
@@ -102,12 +107,22 @@ class Ensemble:
             )
         steps = self._empty_server()
         if self.own.service == ETCD:
-            return [*steps, Step("register it as a new server", self._register), *self._start()]
+            server = etcd_join.Server(read_text(_ETCD_ENV) or "", ETC)
+            return [*steps, Step("register it as a new server", server.register), *self._start()]
         other_hosts.check_one_ensemble(self.others, ETC)
         if "standalone" not in roles:
             return [*steps, *self._start()]
         text = f"start {self.unit}; it joins at `pgregent dcs rejoin` on the rebuilt server's host"
-        return [*steps, Step(text, partial(systemd.change, self.unit, "enable", "--now"))]
+
+        def start() -> None:
+            systemd.change(self.unit, "enable", "--now")
+            systemd.check_running([self.unit])
+
+        return [*steps, Step(text, start)]
+
+    def describe(self) -> str:
+        """Raises Unavailable if there are two clusters."""
+        return other_hosts.describe_dcs([self.own, *self.others], ETC)
 
     def wait_for_agents(self) -> str:
         """Wait until the agents use the DCS again. Return why not, or "" if they do."""
@@ -155,7 +170,8 @@ class Ensemble:
                     part.rename(aside / part.name)
 
         return [
-            Step(f"stop {self.unit}", partial(systemd.change, self.unit, "stop")),
+            # If a later step fails, a reboot must not start the empty server as one of a new DCS.
+            Step(f"stop {self.unit}", partial(systemd.change, self.unit, "disable", "--now")),
             Step(f"keep its data in {aside}", set_aside),
         ]
 
@@ -175,17 +191,10 @@ class Ensemble:
         pattern = rf"(?m)^(?=server\.\d+=\[?({others})\]?:)"
         _edit_zoo_cfg(lambda text: re.sub(pattern, _LOST, text))
 
-    def _register(self) -> None:
-        join = etcd_join.Server(read_text(_ETCD_ENV) or "", ETC).plan_join()
-        if join is not None:
-            join[1]()
-
     def _start(self) -> list[Step]:
         def start() -> None:
             systemd.change(self.unit, "enable", "--now")
-            if not any(_role(self.own) for _ in attempts(_START_S, every=0.3)):
-                why = f"it does not serve; see `journalctl -u {self.unit}`"
-                raise Unavailable(self.unit, f"{why}, then repeat this command")
+            other_hosts.wait_serving(self.own, self.others, ETC)
             etcd_join.JOIN_FILE.unlink(missing_ok=True)
 
         return [Step(f"start {self.unit}, and wait until it serves", start)]

@@ -3,11 +3,6 @@
 etcd does not let a server that has lost its data start again under its old member ID.
 """
 
-import contextlib
-import http.client
-import json
-import ssl
-import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,14 +10,18 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from pgregent.adapters.attempts import attempts
-from pgregent.adapters.postgres.atomic_files import remove_file, write_file
+from pgregent.adapters.postgres.atomic_files import list_dir, remove_file, write_file
 from pgregent.core.errors import Unavailable
-from pgregent.hosts.other_hosts import ask
-from pgregent.hosts.services import CA, ETC, ETCD_PORT
+from pgregent.hosts import other_hosts
+from pgregent.hosts.services import ETC, ETCD_PORT
 
 JOIN_FILE = ETC / "etcd-join.env"
 """Overrides etcd.env until the server has joined."""
-_ASK_S, _CHANGE_S, _WAIT_S = 2.0, 10.0, 30.0
+_REQUEST_S, _WAIT_S = 10.0, 30.0
+_REMEDY = (
+    'The other servers must run and have a majority; see "Replace a host" in operations.md, then '
+    "repeat this command"
+)
 _NOT_YET = "unhealthy cluster"
 """etcd changes its members only when they have been connected for 5 s."""
 
@@ -50,91 +49,82 @@ class Server:
         self._folder = folder
 
     def has_data(self) -> bool:
-        return any(self._wal.glob("*.wal"))
+        return bool(list_dir(self._wal, "*.wal"))
 
     def plan_join(self) -> tuple[str, Callable[[], None]] | None:
         """Return what has to be done before the server starts, and a function that does it. Return
-        None if the server has data, or is one of a new cluster. Changes nothing."""
-        if self.has_data():
+        None if the server has data, or is one of a new cluster. Raises Unavailable."""
+        if self.has_data() or (peer := self._find_peer()) is None:
             return None
-        known = {url: found for url, found in ask(self._others, self._members).items() if found}
-        if not known:
+        members = self._members(peer)
+        if any(m.url == self._url and m.name and not m.has_started for m in members):
             return None
-        peer, members = known.popitem()
-        own = next((member for member in members if member.url == self._url), None)
-        if own and own.name and not own.has_started:
-            return None
-        if own is None:
-            # This host takes the place of a server that cluster.yml no longer lists.
-            old = [m for m in members if m.url not in self._others and not self._members(m.url)]
-        else:
-            old = [own] if own.has_started else []
+        old = self._replaced(members)
         names = ", ".join(member.name or member.url for member in old)
         text = f"register {self.name} as a new etcd server" + f", in place of {names}" * bool(old)
         return text, lambda: self._register(peer, old)
 
-    def _register(self, peer: str, old: list[_Member]) -> None:
+    def register(self) -> None:
+        """Make the next start join the running servers, or raise Unavailable."""
+        if (peer := self._find_peer()) is None:
+            raise Unavailable("etcd", f"no other server answers. {_REMEDY}")
+        self._register(peer, self._replaced(self._members(peer)))
+
+    def _find_peer(self) -> other_hosts.Server | None:
+        """Prefer a server with a majority: one without may be from before a rebuild."""
+        others = [*map(_server_at, sorted(self._others))]
+        if found := other_hosts.serving(others, self._folder):
+            return found[0]
+        answers = other_hosts.ask(others, lambda one: self._post(one, "list", {}))
+        return next((one for one in others if answers[one] is not None), None)
+
+    def _replaced(self, members: list[_Member]) -> list[_Member]:
+        if own := [member for member in members if member.url == self._url]:
+            return own if own[0].has_started else []
+        # This host takes the place of a server that cluster.yml no longer lists.
+        unlisted = (member for member in members if member.url not in self._others)
+        return [member for member in unlisted if not other_hosts.listens(_server_at(member.url))]
+
+    def _register(self, peer: other_hosts.Server, old: list[_Member]) -> None:
         for member in old:
-            self._change(peer, "remove", {"ID": member.id})
+            self._members(peer, "remove", ID=member.id)
         members = self._members(peer)
         if self._url not in {member.url for member in members}:
-            members = _parse(self._change(peer, "add", {"peerURLs": [self._url]}))
+            members = self._members(peer, "add", peerURLs=[self._url])
         servers = (f"{self.name if m.url == self._url else m.name}={m.url}" for m in members)
         text = f"ETCD_INITIAL_CLUSTER_STATE=existing\nETCD_INITIAL_CLUSTER={','.join(servers)}\n"
         write_file(JOIN_FILE, text)
 
     def wait_joined(self) -> None:
         """Raises Unavailable."""
-        if not any(self._members(self._url) for _ in attempts(_WAIT_S, every=0.2)):
-            raise Unavailable(
-                "pgregent-etcd",
-                "it has not joined the other servers. See `journalctl -u pgregent-etcd` and their "
-                "firewalls, then repeat this command",
-            )
+        others = [*map(_server_at, self._others)]
+        other_hosts.wait_serving(_server_at(self._url), others, self._folder)
         remove_file(JOIN_FILE)
 
-    def _members(self, url: str) -> list[_Member]:
-        """Return the members that a server knows, or [] if it does not answer."""
-        with contextlib.suppress(Unavailable):
-            return _parse(self._post(url, "list", {}, _ASK_S))
-        return []
+    def _members(
+        self, peer: other_hosts.Server, action: str = "list", **body: object
+    ) -> list[_Member]:
+        """Return the members after the action. Raises Unavailable."""
+        reason = ""
+        for _ in attempts(_WAIT_S, every=0.5):
+            answer = self._post(peer, action, body) or {}
+            if "members" in answer:
+                return _parse(answer)
+            if _NOT_YET not in (reason := answer.get("message", "no answer")):
+                break
+        raise Unavailable(str(peer), f"`member {action}` failed: {reason}. {_REMEDY}")
 
-    def _change(self, url: str, action: str, body: Mapping[str, object]) -> dict[str, Any]:
-        deadline = time.monotonic() + _WAIT_S
-        while True:
-            try:
-                return self._post(url, action, body, _CHANGE_S)
-            except Unavailable as error:
-                if _NOT_YET not in str(error) or time.monotonic() > deadline:
-                    raise
-            time.sleep(0.5)
+    def _post(self, peer: other_hosts.Server, action: str, body: object) -> dict[str, Any] | None:
+        path = f"/v3/cluster/member/{action}"
+        return other_hosts.request(peer, self._folder, path, body, _REQUEST_S)
 
-    def _post(
-        self, url: str, action: str, body: Mapping[str, object], timeout: float
-    ) -> dict[str, Any]:
-        host = urlsplit(url).hostname or ""
-        try:
-            tls = ssl.create_default_context(cafile=self._folder / CA)
-            tls.load_cert_chain(self._folder / "etcd.pem")
-            link = http.client.HTTPSConnection(host, ETCD_PORT, timeout=timeout, context=tls)
-            with contextlib.closing(link):
-                link.request("POST", f"/v3/cluster/member/{action}", json.dumps(body))
-                response = link.getresponse()
-                answer: dict[str, Any] = json.load(response)
-            if response.status == 200:
-                return answer
-            reason = answer.get("message")
-        except (OSError, ValueError, http.client.HTTPException) as error:
-            reason = str(error)
-        raise Unavailable(
-            f"etcd on {host}",
-            f"could not {action} a server: {reason}. The other servers must run and have a "
-            'majority; see "Replace a host" in operations.md, then repeat this command',
-        )
+
+def _server_at(url: str) -> other_hosts.Server:
+    return other_hosts.Server(other_hosts.ETCD, urlsplit(url).hostname or "", ETCD_PORT)
 
 
 def _parse(answer: Mapping[str, Any]) -> list[_Member]:
     return [
         _Member(one["ID"], one.get("name", ""), one["peerURLs"][0], "clientURLs" in one)
-        for one in answer.get("members", ())
+        for one in answer["members"]
     ]

@@ -1,6 +1,7 @@
 """The servers that a host's files name, and requests to them with that host's certificate."""
 
 import contextlib
+import errno
 import http.client
 import json
 import re
@@ -14,14 +15,17 @@ from typing import Any, TypeVar
 
 import yaml
 
-from pgregent.core.errors import Refused
+from pgregent.adapters.attempts import attempts
+from pgregent.adapters.tls_reload import new_context
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.hosts.merge import read_text
-from pgregent.hosts.services import CA, HOST_PEM, MEMBERS, Manifest
+from pgregent.hosts.services import CA, HOST_PEM, MEMBERS, SERVICES, Manifest
 
 AGENT, ETCD, ZOOKEEPER = "agent", "etcd", "zookeeper"
-TIMEOUT_S = 3.0
+TIMEOUT_S, _START_S = 3.0, 60.0
 S = TypeVar("S")
 T = TypeVar("T")
+_NOBODY_THERE = (errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.EHOSTDOWN, errno.ENETUNREACH)
 _DCS_FILES = {
     ETCD: ("etcd.env", r"=https://(\S+?):2380\b", 2379),
     ZOOKEEPER: ("zoo.cfg", r"\bserver\.\d+=(\S+):2888\b", 2181),
@@ -77,7 +81,7 @@ def listens(server: Server) -> bool:
 @contextlib.contextmanager
 def connect(server: Server, folder: Path) -> Generator[ssl.SSLSocket]:
     """Connect with the folder's certificates. Raises OSError, and for TLS its subclass SSLError."""
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls = new_context()
     # With TLS 1.3, a server rejects a client's certificate only after the handshake.
     tls.maximum_version = ssl.TLSVersion.TLSv1_2
     tls.load_verify_locations(folder / CA)
@@ -89,27 +93,43 @@ def connect(server: Server, folder: Path) -> Generator[ssl.SSLSocket]:
         yield link
 
 
-def get_json(server: Server, folder: Path, path: str) -> dict[str, Any]:
-    """Return the server's document; empty if it does not answer."""
-    with (
-        contextlib.suppress(OSError, ValueError, http.client.HTTPException),
-        connect(server, folder) as link,
-    ):
-        request = http.client.HTTPConnection(server.address, server.port)
-        request.sock = link
-        request.request("GET", path)
-        return json.load(request.getresponse())
+def request(
+    server: Server, folder: Path, path: str, body: object = None, timeout: float = TIMEOUT_S
+) -> dict[str, Any] | None:
+    """Return the server's document; with a `body`, the request is a POST. Return None only if no
+    connection is accepted, as by an etcd that waits for its majority. Raises Unavailable."""
+    client = http.client.HTTPConnection(server.address, server.port)
+    link = None
+    try:
+        with connect(server, folder) as link:
+            link.settimeout(timeout)
+            client.sock = link
+            text = None if body is None else json.dumps(body)
+            client.request("POST" if text else "GET", path, text)
+            return json.load(client.getresponse())
+    except (OSError, ValueError, http.client.HTTPException) as error:
+        is_silent = isinstance(error, TimeoutError) or getattr(error, "errno", 0) in _NOBODY_THERE
+        if link is None and is_silent:
+            return None
+        remedy = f"See its log, check the certificates in {folder}, and repeat this command"
+        raise Unavailable(str(server), f"the request {path} failed: {error}. {remedy}") from None
+
+
+def _poll(server: Server, folder: Path, path: str) -> dict[str, Any]:
+    """Return the server's document. An empty one does not prove that the server is down."""
+    with contextlib.suppress(Unavailable):
+        return request(server, folder, path) or {}
     return {}
 
 
 def agent_status(server: Server, folder: Path) -> dict[str, Any]:
-    return get_json(server, folder, "/pgregent/status")
+    return _poll(server, folder, "/pgregent/status")
 
 
 def dcs_role(server: Server, folder: Path) -> str:
     """Return ZooKeeper's mode, or "member" for etcd; empty unless the server has a majority."""
     if server.service == ETCD:
-        return "member" if get_json(server, folder, "/health").get("health") == "true" else ""
+        return "member" if _poll(server, folder, "/health").get("health") == "true" else ""
     answer = b""
     with contextlib.suppress(OSError), connect(server, folder) as link:
         link.sendall(b"srvr")
@@ -117,6 +137,47 @@ def dcs_role(server: Server, folder: Path) -> str:
             answer += chunk
     mode = re.search(rb"(?m)^Mode: (leader|follower|standalone)", answer)
     return mode[1].decode() if mode else ""
+
+
+def serving(servers: Collection[Server], folder: Path) -> list[Server]:
+    """Return the DCS servers that have a majority. Raises Unavailable if they form two clusters."""
+    roles = ask(servers, lambda server: dcs_role(server, folder))
+    clusters: dict[str, list[str]] = {}
+    for server, role in roles.items():
+        if role == "member":
+            answer = request(server, folder, "/v3/cluster/member/list", {})
+            if answer and "header" in answer:
+                name = f"cluster ID {int(answer['header']['cluster_id']):x}"
+                clusters.setdefault(name, []).append(server.address)
+        elif role in ("leader", "standalone"):
+            clusters[f"leader {len(clusters) + 1}"] = [server.address]
+    if len(clusters) > 1:
+        found = "; ".join(f"{name} on {', '.join(hosts)}" for name, hosts in clusters.items())
+        raise Unavailable(
+            "dcs",
+            f"its servers form separate clusters ({found}). Keep the cluster of the last `dcs "
+            "rebuild`: stop all other servers, then run `pgregent dcs rejoin` on their hosts",
+        )
+    return [server for server, role in roles.items() if role]
+
+
+def wait_serving(own: Server, others: Collection[Server], folder: Path) -> None:
+    """Raise Unavailable unless this host's DCS server gets a majority, in the others' cluster."""
+    if not any(dcs_role(own, folder) for _ in attempts(_START_S, every=0.3)):
+        unit = SERVICES[own.service].unit
+        why = f"it does not serve; see `journalctl -u {unit}` and the hosts' firewalls"
+        raise Unavailable(unit, f"{why}, then repeat this command")
+    serving([own, *others], folder)
+
+
+def describe_dcs(servers: Collection[Server], folder: Path) -> str:
+    """Say which servers are part of the DCS now. Raises Unavailable like `serving`."""
+    found = serving(servers, folder)
+    if not found:
+        return "No DCS server reports a majority yet."
+    missing = ", ".join(server.address for server in servers if server not in found)
+    rest = f"; missing: {missing}" if missing else ""
+    return f"The DCS has {len(found)} of its {len(servers)} servers{rest}."
 
 
 def check_one_ensemble(others: list[Server], folder: Path) -> None:

@@ -6,7 +6,6 @@ import re
 import shutil
 import socket
 import tempfile
-import time
 from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 from pathlib import Path
@@ -15,7 +14,7 @@ from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.config.load import load_config
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.errors import Refused
 from pgregent.hosts import (
     etcd_join,
     keepalived,
@@ -32,6 +31,7 @@ from pgregent.hosts.merge import Update, plan_update, read_text
 from pgregent.hosts.services import (
     CA,
     ETC,
+    ETCD_PORT,
     HOST_PEM,
     KEEPALIVED,
     MANIFEST,
@@ -47,7 +47,6 @@ from pgregent.hosts.services import (
 from pgregent.hosts.step import Step
 
 _BASES = Path("/var/lib/pgregent/installed")
-_SETTLE_S = 2.0
 
 
 def plan(folder: Path, keep: Collection[Path]) -> tuple[Manifest, list[Step]]:
@@ -86,15 +85,24 @@ def plan(folder: Path, keep: Collection[Path]) -> tuple[Manifest, list[Step]]:
     for service in services:
         steps += _run_service(service, service in stopped, touched)
     steps += after_start
-    restarted = [s for s in services if s not in stopped and RESTART in _actions(s, touched)]
+    restarted = [s.unit for s in services if s not in stopped and RESTART in _actions(s, touched)]
     if restarted:
-        steps.append(Step("", partial(_check_started, restarted)))
+        steps.append(Step("", partial(systemd.check_running, restarted)))
     # Last, so that a repeated command also repeats a reload that has failed.
     steps += [Step("", update.record) for update in changed.values()]
     steps += [Step("", (_BASES / file).unlink) for file in gone]
-    if stopped:
-        steps.append(Step("", partial(_check_started, stopped)))
     return host, steps
+
+
+def check_result(host: Manifest) -> str:
+    """Return the state of the DCS. Raises Unavailable if a service of this host does not work."""
+    systemd.check_running([SERVICES[name].unit for name in host.services])
+    servers = [s for s in other_hosts.find_servers(host, ETC) if s.service != other_hosts.AGENT]
+    own = other_hosts.Server(other_hosts.ETCD, host.address, ETCD_PORT)
+    # A ZooKeeper server that has moved joins only when the other hosts have their new files.
+    if own in servers and (found := other_hosts.serving(servers, ETC)) and own not in found:
+        other_hosts.wait_serving(own, found, ETC)
+    return other_hosts.describe_dcs(servers, ETC)
 
 
 def unused_files(host: Manifest, bases: Path) -> list[str]:
@@ -279,7 +287,8 @@ def _join_etcd(updates: Mapping[str, Update], folder: Path) -> tuple[list[Step],
     server = etcd_join.Server(updates["etcd.env"].text, folder)
     join = server.plan_join()
     if join is None and not etcd_join.JOIN_FILE.exists():
-        return [], []
+        note = Step("set up etcd as one of the first servers of a new DCS", lambda: None)
+        return [] if server.has_data() else [note], []
     return [Step(*join)] if join else [], [Step("wait until etcd has joined", server.wait_joined)]
 
 
@@ -312,16 +321,3 @@ def _run_service(service: Service, is_stopped: bool, touched: Collection[str]) -
 
 def _actions(service: Service, touched: Collection[str]) -> set[str]:
     return {action for file, action in service.after_change.items() if file in touched}
-
-
-def _check_started(services: Collection[Service]) -> None:
-    """Raise Unavailable for a service that exits at once: systemd would only keep restarting it."""
-
-    def processes() -> Mapping[str, str]:
-        return {service.unit: systemd.show(service.unit, "MainPID") for service in services}
-
-    before = processes()
-    time.sleep(_SETTLE_S)
-    for unit, pid in processes().items():
-        if pid == "0" or pid != before[unit]:
-            raise Unavailable(unit, f"it is installed, but exits; see `journalctl -u {unit}`")

@@ -1,8 +1,12 @@
 """Runs systemctl."""
 
 import subprocess
+import time
+from collections.abc import Collection
 
 from pgregent.core.errors import Unavailable
+
+_SETTLE_S = 2.0
 
 
 def _systemctl(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -16,8 +20,11 @@ def _systemctl(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def show(unit: str, name: str) -> str:
-    """Return a property of a unit."""
-    return _systemctl("show", "--value", f"--property={name}", unit).stdout.strip()
+    """Return a property of a unit, which need not exist. Raises Unavailable."""
+    done = _systemctl("show", "--value", f"--property={name}", unit)
+    if done.returncode:
+        raise Unavailable("systemd", f"could not ask for {unit}: {done.stderr.strip()}")
+    return done.stdout.strip()
 
 
 def is_running(unit: str) -> bool:
@@ -42,3 +49,12 @@ def change(unit: str, *command: str) -> None:
     if done.returncode:
         reason = done.stderr.strip().partition("\n")[0]
         raise Unavailable(unit, f"{reason} See `journalctl -u {unit}`, then repeat this command")
+
+
+def check_running(units: Collection[str]) -> None:
+    """Raise Unavailable for a service that exits at once: systemd would only keep restarting it."""
+    before = {unit: show(unit, "MainPID") for unit in units}
+    time.sleep(_SETTLE_S)
+    for unit, pid in before.items():
+        if pid == "0" or pid != show(unit, "MainPID"):
+            raise Unavailable(unit, f"it is installed, but exits; see `journalctl -u {unit}`")

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.tls_reload import RenewingContext
+from pgregent.adapters.tls_reload import RenewingContext, new_context
 from pgregent.core.errors import Refused
 
 AGENT_PORT = 8008
@@ -36,7 +36,7 @@ class Credentials:
         return RenewingContext(self._context, [self.directory / "ca.crt"])
 
     def _context(self) -> ssl.SSLContext:
-        file, context = self.directory / "ca.crt", ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        file, context = self.directory / "ca.crt", new_context()
         try:
             context.load_verify_locations(file)
         except OSError as error:

@@ -7,6 +7,7 @@ import struct
 from collections.abc import Mapping
 from functools import partial
 
+from pgregent.adapters.tls_reload import new_context
 from pgregent.api.signing import RELOAD
 from pgregent.client.agent_requests import call_agent
 from pgregent.core.errors import Refused, Unavailable
@@ -103,7 +104,8 @@ def _issue_certificates(release: Release, ca: Files, roots: bytes, revision: str
 
 def _require_new_certificates(pods: Mapping[str, Pod], roots: bytes) -> None:
     """Raise Unavailable unless a client with these roots accepts each running PostgreSQL."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = new_context()
+    context.verify_flags &= ~ssl.VERIFY_X509_PARTIAL_CHAIN  # libpq needs the root.
     context.load_verify_locations(cadata=roots.decode("ascii", "ignore"))
     for name, pod in pods.items():
         try:

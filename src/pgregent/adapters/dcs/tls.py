@@ -4,7 +4,7 @@ import ssl
 from functools import partial
 from pathlib import Path
 
-from pgregent.adapters.tls_reload import RenewingContext, load_pem, system_ca_file
+from pgregent.adapters.tls_reload import RenewingContext, load_pem, new_context, system_ca_file
 
 
 def client_context(
@@ -25,13 +25,8 @@ def client_context(
     expected = "PEM" if password is None else "PEM, and key_password if the key is encrypted"
 
     def make() -> ssl.SSLContext:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        if not verify:
-            context.check_hostname = False
-            context.verify_mode = ssl.CERT_NONE
-        if cacert is None:
-            context.load_default_certs(ssl.Purpose.SERVER_AUTH)
-        else:
+        context = new_context(verify=verify, system_cas=cacert is None)
+        if cacert is not None:
             load_pem(section, partial(context.load_verify_locations, cacert), "PEM", cacert=cacert)
         if cert is not None:
             # With None as the password, OpenSSL would prompt for one on the terminal.

@@ -79,6 +79,16 @@ def temporary_path(path: Path) -> Path:
     return path.with_name(f".{path.name}.pgregent")
 
 
+def list_dir(directory: Path, pattern: str = "*") -> list[Path]:
+    """Return the matching entries, sorted; none if the directory does not exist. Raises Refused if
+    it cannot be read, whereas Path.glob would find it empty."""
+    with file_errors(f"could not list {directory}"):
+        try:
+            return sorted(path for path in directory.iterdir() if path.match(pattern))
+        except (FileNotFoundError, NotADirectoryError):
+            return []
+
+
 def write_file(
     path: Path,
     content: str | bytes,
