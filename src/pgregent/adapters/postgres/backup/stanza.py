@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from pgregent.adapters.postgres.conf import auto_conf
 from pgregent.adapters.postgres.restore.pgbackrest import call_in
 from pgregent.adapters.postgres.restore.repository import READ_TIMEOUT_S, run, scratch_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -71,6 +72,7 @@ def require_call(config: ServerConfig, log_level: str = "off") -> list[str]:
 async def read_stanza(config: ServerConfig, timeout: float = READ_TIMEOUT_S) -> Stanza:
     """Run `pgbackrest info`. An unreadable repository is an error, not an empty stanza."""
     argv = [*require_call(config), "--output=json", "info"]
+    _require_no_override(config)
     async with scratch_dir(config) as scratch:
         output = scratch / "info"
         await run(config, argv, "`pgbackrest info` failed", output=output, timeout=timeout)
@@ -78,6 +80,19 @@ async def read_stanza(config: ServerConfig, timeout: float = READ_TIMEOUT_S) -> 
             return await asyncio.to_thread(lambda: parse_stanza(*json.loads(output.read_bytes())))
         except (ValueError, LookupError, TypeError) as error:
             raise Refused(f"could not parse the output of `pgbackrest info`: {error!r}") from error
+
+
+def _require_no_override(config: ServerConfig) -> None:
+    """In a copy, the overridden command may name the original's stanza, which has the same system
+    identifier."""
+    for name, raw in auto_conf.read_owned_settings(config.data_dir, ["archive_command"])[-1:]:
+        altered = auto_conf.parse_settings(f"{name} = {raw}").get(name, "")
+        if call_in(altered) != call_in(config.parameters[name]):
+            raise Refused(
+                f"ALTER SYSTEM overrides archive_command on {config.name}, so the configured "
+                "stanza may be another cluster's: set the same command with `pgregent edit-config`",
+                "foreign_archive",
+            )
 
 
 async def read_own_stanza(config: ServerConfig, system_id: str) -> Stanza:
