@@ -26,7 +26,11 @@ def run(
     target: Target, request: RestoreRequest, directory: str, *, member: str | None, check: bool
 ) -> None:
     """Make and start the copy, and say how to use it. No agent has to run."""
-    config, place = local_server(target, member), Path(os.path.abspath(directory))
+    config, place = local_server(target, member), Path(os.path.realpath(directory))
+    data = config.data_dir.resolve()
+    for suffix in (".new", ".pgregent", "-backup-test"):
+        if place.is_relative_to(reserved := f"{data}{suffix}"):
+            raise Refused(f"--copy: the agent uses {reserved}: name another directory")
     Restore(target, poll_agents(target), request, (), False).archive_old_wal()
     try:
         asyncio.run(_make(config, request, place, check))

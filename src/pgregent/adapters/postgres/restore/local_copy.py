@@ -26,6 +26,8 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 
 _MARKER = "pgregent.copy"
+_CONTENTS = ("unfinished*", "data", "tablespace-*", "postgresql.log", ".s.PGSQL.*", _MARKER)
+"""What a copy consists of, in the order of its removal. Other files are the operator's."""
 _PORT = 5432
 """It only names the socket's file."""
 _PATH_BYTES = 107 - len(f"/.s.PGSQL.{_PORT}")
@@ -125,7 +127,7 @@ async def remove(config: ServerConfig, directory: Path) -> None:
 
 
 def _delete(directory: Path, *, itself: bool) -> None:
-    for path in sorted(directory.iterdir(), key=lambda path: path.name == _MARKER):
+    for path in [path for pattern in _CONTENTS for path in directory.glob(pattern)]:
         (shutil.rmtree if path.is_dir() and not path.is_symlink() else os.unlink)(path)
     if itself:
         with contextlib.suppress(OSError):  # It may be a mount point.
@@ -138,6 +140,10 @@ def _check_directory(config: ServerConfig, directory: Path) -> None:
     used += [parent for parent in real.parents if (parent / "PG_VERSION").exists()]
     if any(real.is_relative_to(path) for path in used) or used[0].is_relative_to(real):
         why = "overlaps a data directory, its WAL or a tablespace"
+    elif any(
+        (at / "archive.info").exists() or (at / "backup.info").exists() for at in real.parents
+    ):
+        why = "is in a stanza of pgBackRest"
     elif directory.exists() and any(directory.iterdir()):
         why = "is not empty"
     elif directory.exists() and directory.stat().st_uid != uid:
