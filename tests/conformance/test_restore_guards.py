@@ -7,13 +7,24 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres.restore import ownership, placement
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.backup.stanza import read_stanza
+from pgregent.adapters.postgres.conf import own_archive
+from pgregent.adapters.postgres.datadir import clone, swap
+from pgregent.adapters.postgres.restore import local_copy, ownership, placement
+from pgregent.adapters.postgres.restore.request import RestoreRequest
+from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.api.signed.restore import update_stanza
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Incarnation, Restore
+from pgregent.ports.postgres import ReplicaMethod
 from tests.conformance import pg
-from tests.conformance.members import SMALL, Members
+from tests.conformance.members import SMALL, Members, run, upstream
+from tests.conformance.refusals import refused
 from tests.conformance.restores import Site
+from tests.conformance.test_restore_files import config
+
+__all__ = ["config"]
 
 
 @pytest.mark.needs("pgbackrest")
@@ -58,3 +69,44 @@ async def test_work_is_cancelled_while_the_disk_has_room(
     with pytest.raises(Refused) as refusal:
         await placement.watching_space(work, [tmp_path])
     assert (refusal.value.code, work.cancelled()) == ("no_space", True)
+
+
+@pytest.mark.slow
+async def test_a_copys_standby_does_not_get_the_archive_of_the_original(members: Members) -> None:
+    primary, backup = await members.add("n1"), members.root / "backup"
+    await members.start_primary(primary)
+    await run(primary, "ALTER SYSTEM SET archive_mode = always")
+    await run(primary, "ALTER SYSTEM SET archive_command = 'true original'")
+    config = (await members.add("n2")).config
+    await sql.close(await clone.ensure(config, upstream(primary)))
+    clone.new_data_dir(config).rename(backup)
+    await run(primary, "ALTER SYSTEM RESET archive_mode")
+    await run(primary, "ALTER SYSTEM SET archive_command = 'true copy'")
+    lines = own_archive.own_lines(primary.config, {"archive_mode": "off"})
+    own_archive.write_own_lines(primary.config, primary.config.data_dir, lines)
+
+    method = ReplicaMethod("old", ("sh", "-c", f'cp -a {backup}/. "$PGDATA"'), False)
+    await sql.close(
+        await clone.ensure(replace(config, replica_methods=(method,)), upstream(primary))
+    )
+    swap.swap(config)
+    assert (await ownership.own_settings(config))["archive_mode"] == "off"
+    turned_on = replace(config, parameters={**SMALL, "archive_mode": "on"})
+    assert ownership.archiver(await ownership.own_settings(turned_on)) == "true copy"
+
+
+async def test_an_overridden_archive_command_names_no_stanza(config: ServerConfig) -> None:
+    push = f"{config.bin_dir}/pgbackrest archive-push %p --stanza="
+    config.data_dir.mkdir()
+    (config.data_dir / "postgresql.auto.conf").write_text(f"archive_command = '{push}copy'\n")
+    with refused("foreign_archive"):
+        await read_stanza(replace(config, parameters={"archive_command": f"{push}original"}))
+
+
+async def test_a_copy_leaves_other_files_alone(config: ServerConfig, tmp_path: Path) -> None:
+    for name in ("copy/pgregent.copy", "copy/data", "copy/dump", "stanza/archive.info"):
+        (tmp_path / name).mkdir(parents=True)
+    await local_copy.remove(config, tmp_path / "copy")
+    assert [path.name for path in (tmp_path / "copy").iterdir()] == ["dump"]
+    with refused("bad_copy_directory"):
+        await local_copy.check(config, RestoreRequest(), tmp_path / "stanza/copy", print)

@@ -16,6 +16,7 @@ from aiohttp import web
 
 from pgregent.adapters.postgres.archive.flush import archive_all
 from pgregent.adapters.postgres.atomic_files import file_errors
+from pgregent.adapters.postgres.conf import own_archive
 from pgregent.adapters.postgres.datadir.recovery import set_passwords
 from pgregent.adapters.postgres.datadir.swap import check_replaceable
 from pgregent.adapters.postgres.own_thread import in_own_loop
@@ -303,7 +304,7 @@ async def _finish(config: ServerConfig, new: Prepared, undo: bool, has_its_files
     elif not undo:
         own = await ownership.own_settings(config)
         if ownership.archiver(own) or not new.original_is_gone:
-            lines = ownership.own_lines(config, own)
+            lines = own_archive.own_lines(config, own)
     workspace.save(config, replace(new, own_archive_lines=lines))
     return {
         "size": placement.clone_size(new.path),

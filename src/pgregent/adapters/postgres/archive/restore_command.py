@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.conf import own_archive
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries import wal as wal_queries
@@ -91,6 +92,9 @@ async def complete_backup(config: ServerConfig, data_dir: Path, source: Upstream
                 if not await download(config, primary, data_dir / "pg_wal" / name, flushed):
                     raise Refused(f"{source.name} has removed {name}, and {error}") from error
             number += 1
+        # A copy of a cluster may be cloning a backup of its original.
+        if lines := await own_archive.lines_of_primary(primary.conn):
+            await asyncio.to_thread(own_archive.write_own_lines, config, data_dir, lines)
 
 
 async def download(

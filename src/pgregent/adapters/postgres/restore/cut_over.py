@@ -9,7 +9,7 @@ from pathlib import Path
 from pgregent.adapters.postgres import incidents, slot_files, tablespaces
 from pgregent.adapters.postgres.archive import saved_state
 from pgregent.adapters.postgres.atomic_files import file_errors, fsync_dir, remove_file, write_file
-from pgregent.adapters.postgres.conf import access_files, tls_files
+from pgregent.adapters.postgres.conf import access_files, own_archive, tls_files
 from pgregent.adapters.postgres.datadir import dynamic_copy
 from pgregent.adapters.postgres.restore import ownership
 from pgregent.adapters.postgres.restore.prepare import record_cut_over
@@ -64,8 +64,7 @@ def _complete(config: ServerConfig, restore: Restore, new: Prepared) -> None:
     record_cut_over(config, restore.at)
     access_files.append_bootstrap_hba(config)
     if new.own_archive_lines is not None:
-        with file_errors("could not access", name_file=True):
-            ownership.write_own_lines(config, new.path, new.own_archive_lines)
+        own_archive.write_own_lines(config, new.path, new.own_archive_lines)
     is_other = new.system_id != restore.old_system_id
     if new.dynamic_config is not None and (is_other or new.original_is_gone):
         text = ownership.inherited(

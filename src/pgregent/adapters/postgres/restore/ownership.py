@@ -12,10 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.archive.lookup import archive_directory
-from pgregent.adapters.postgres.atomic_files import file_mode, write_file
-from pgregent.adapters.postgres.conf import auto_conf, dry_run
+from pgregent.adapters.postgres.conf import auto_conf, dry_run, own_archive
 from pgregent.adapters.postgres.conf_format import AUTO_CONF, BASE_CONF, POSTGRESQL_CONF
 from pgregent.adapters.postgres.restore.pgbackrest import call_in
 from pgregent.adapters.postgres.restore.repository import READ_TIMEOUT_S, run, scratch_dir
@@ -23,18 +21,12 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Restore
 
-_UNSET = {
-    "archive_mode": "off",
-    **dict.fromkeys(("archive_command", "archive_library"), ""),
-    **dict.fromkeys(("archive_cleanup_command", "recovery_end_command"), ""),
-}
-"""The parameters with which a server changes an archive, and their defaults."""
 _UNREADABLE_REPOSITORY = 99
 
 
 async def own_settings(config: ServerConfig) -> dict[str, str]:
     """Return the archive settings of the member's next start, from all of its files."""
-    found = dict(await dry_run.effective_values(config, _UNSET))
+    found = dict(await dry_run.effective_values(config, own_archive.UNSET))
     if "archive_mode" not in found:
         raise Refused(
             "PostgreSQL cannot read this member's configuration, so its archive is not known: "
@@ -90,7 +82,8 @@ async def check(
         raise Refused(
             f"the restored cluster would archive WAL into {where}. If that cluster is "
             "permanently gone, add --original-is-gone. To make a copy, first give this cluster "
-            "its own archive, or none: `pgregent edit-config --pg archive_mode=off`",
+            "its own archive, or none: "
+            "`pgregent edit-config --pg archive_mode=off --pg archive_command=null`",
             "foreign_archive",
         )
 
@@ -122,31 +115,13 @@ async def owns_stanza(config: ServerConfig, command: str, restore: Restore, new_
     )
 
 
-def own_lines(config: ServerConfig, settings: Mapping[str, str]) -> dict[str, str]:
-    """Return, by file, the lines that put the member's `own_settings` in place of a backup's."""
-    altered = dict(auto_conf.read_owned_settings(config.data_dir, _UNSET))
-    elsewhere = {*altered, *config.parameters}
-    base = {name: _UNSET[name] if name in elsewhere else value for name, value in settings.items()}
-    comment = "# Added by `pgregent restore`: the archive settings above are another cluster's.\n"
-    return {
-        BASE_CONF: comment + conf_format.settings(base),
-        AUTO_CONF: "".join(f"{name} = {value}\n" for name, value in altered.items()),
-    }
-
-
-def write_own_lines(config: ServerConfig, place: Path, lines: Mapping[str, str]) -> None:
-    """Append `own_lines` to the files in `place`, where they also override included files."""
-    auto_conf.strip_auto_conf(place, config.owner, also=_UNSET)
-    for name, text in lines.items():
-        before = (place / name).read_bytes() if (place / name).exists() else b""
-        if not before.endswith(added := text.encode(errors="surrogateescape")):
-            write_file(place / name, before + b"\n" + added, config.owner, mode=file_mode(place))
-
-
 def inherited(dynamic_config: str, *, archive: bool, others: bool) -> str:
     """Return a backup's dynamic configuration in JSON, with or without its `archive` settings and
     its `others`."""
-    sections, names = ("postgresql", "parameters", "recovery_conf"), (*_UNSET, "restore_command")
+    sections, names = (
+        ("postgresql", "parameters", "recovery_conf"),
+        (*own_archive.UNSET, "restore_command"),
+    )
 
     def is_kept(key: str) -> bool:
         return key in sections or (archive if key.lower() in names else others)

@@ -39,7 +39,7 @@ class Prepared:
     """Identifies the backup and the target, if repeating the restore would give the same data."""
     original_is_gone: bool = False
     own_archive_lines: dict[str, str] | None = None
-    """See `ownership.own_lines`. None if the directory's files stay as they are."""
+    """See `own_archive.own_lines`. None if the directory's files stay as they are."""
 
 
 def prepared(config: ServerConfig) -> Prepared | None:
