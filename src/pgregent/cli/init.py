@@ -89,12 +89,13 @@ def command(
     DIR/cluster.yml. It keeps the passwords, the CA, the DCS servers, and your changes in the
     folders.
     """
-    from pgregent.hosts import cluster_file, folders, sites
+    from pgregent.hosts import cluster_checks, cluster_file, folders, sites
 
     directory = Path(output)
     request = cluster_file.Request(**given)
     before = cluster_file.read(directory)
     cluster = cluster_file.apply(request, before, directory / cluster_file.NAME)
+    warnings = cluster_checks.check_input(directory, cluster) if before else []
     kept = [Path(file) for file in keep]
     changes, advice = folders.write(
         directory, cluster, before, kept, renew=renew, new_ca=new_ca, ca_step=ca_step or 0
@@ -118,5 +119,6 @@ def command(
         click.echo(advice)
     if before is None:
         click.echo(f"Keep {directory} safe: it has the passwords and the CA's key.")
-    for warning in sites.warnings(cluster):
+    warnings += cluster_checks.check_folders(directory, cluster)
+    for warning in (*warnings, *sites.warnings(cluster)):
         click.echo(f"warning: {warning}", err=True)

@@ -33,6 +33,7 @@ def _read_directory(path: Path) -> Document:
     for file in files:
         part = parse_yaml(_read_text(file))
         merged.lines |= part.lines
+        merged.reinterpreted = (merged.reinterpreted - part.lines.keys()) | part.reinterpreted
         merged.files |= dict.fromkeys(part.lines, str(file))
         merged.errors += [replace(found, file=str(file)) for found in part.errors]
         merged.duplicates += [replace(found, file=str(file)) for found in part.duplicates]

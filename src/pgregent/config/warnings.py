@@ -6,14 +6,16 @@ from typing import Any, cast
 from pydantic import BaseModel
 
 from pgregent.config.dynamic import Dcs
+from pgregent.config.hba_syntax import hba_errors
 from pgregent.config.parameters import RECOVERY, parameter_warnings
 from pgregent.config.schema import AgentConfig
 from pgregent.config.sections.base import all_keys
 from pgregent.config.timers import default_silence_timeout, member_timing
-from pgregent.config.yaml_document import NO_EFFECT, Document, Finding, Keys
+from pgregent.config.yaml_document import NO_EFFECT, Document, Finding, Keys, is_secret
 from pgregent.core.timing import RECONNECT_TIME, replaced_after
 from pgregent.core.types.settings import site_key
 
+INVALID_HBA = "invalid_hba"
 _LOCAL: Keys = ("postgresql",)
 _BOOTSTRAP: Keys = ("bootstrap",)
 _DYNAMIC: Keys = ("bootstrap", "dcs", "postgresql")
@@ -27,6 +29,7 @@ def file_warnings(document: Document, config: AgentConfig) -> tuple[Finding, ...
         *_postgresql(document, _DYNAMIC, local=False),
         *_without_effect(document, AgentConfig),
         *_initdb_hba(document, config),
+        *number_warnings(document),
         *_log(document),
         *_tags(document, config),
         *_site(document, config),
@@ -60,7 +63,7 @@ def _initdb_hba(document: Document, config: AgentConfig) -> Iterator[Finding]:
             text = f"{NO_EFFECT}: `postgresql.pg_hba` replaces these lines, as in Patroni"
             yield document.finding(("bootstrap", "pg_hba"), text)
         return
-    yield from _hba(document, _BOOTSTRAP)
+    yield from hba_warnings(document, _BOOTSTRAP)
     if config.bootstrap.pg_hba and not methods:
         text = (
             "as with Patroni, initdb's lines come first in a new cluster, and they let every user "
@@ -68,6 +71,19 @@ def _initdb_hba(document: Document, config: AgentConfig) -> Iterator[Finding]:
             "to bootstrap.initdb"
         )
         yield document.finding(("bootstrap", "pg_hba"), text)
+
+
+def number_warnings(document: Document) -> Iterator[Finding]:
+    """Warn about values such as 0123456 or 12:30. File modes are meant to be octal."""
+    for keys in sorted(document.reinterpreted, key=str):
+        kind = type(cast(object, document.at(keys)))
+        is_mode = str(keys[-1]).endswith(("mode", "permissions", "umask"))
+        if (kind is int and not is_mode) or (kind is float and is_secret(keys)):
+            text = (
+                "YAML reads this as a number with other digits, as it turns 010 into 8: if it is "
+                "in use already, write that number; otherwise put it in quotes"
+            )
+            yield document.finding(keys, text)
 
 
 def _log(document: Document) -> Iterator[Finding]:
@@ -143,7 +159,7 @@ def _postgresql(document: Document, section: Keys, *, local: bool) -> Iterator[F
     key = (*section, "parameters")
     for name, text in parameter_warnings(document.at(key) or {}, local=local):
         yield document.finding((*key, name), text)
-    yield from _hba(document, section)
+    yield from hba_warnings(document, section)
     key = (*section, "recovery_conf")
     for name, value in cast(dict[str, Any], document.at(key) or {}).items():
         if name not in RECOVERY and (name, value) != ("recovery_target_timeline", "latest"):
@@ -153,8 +169,11 @@ def _postgresql(document: Document, section: Keys, *, local: bool) -> Iterator[F
             yield document.finding((*key, name), text)
 
 
-def _hba(document: Document, section: Keys) -> Iterator[Finding]:
-    for i, line in enumerate(cast(list[str], document.at((*section, "pg_hba")) or [])):
+def hba_warnings(document: Document, section: Keys) -> Iterator[Finding]:
+    lines = [*map(str, cast(list[object], document.at((*section, "pg_hba")) or []))]
+    for i, text in hba_errors(lines):
+        yield document.finding((*section, "pg_hba", i), text, INVALID_HBA)
+    for i, line in enumerate(lines):
         if "md5" in line.split("#")[0].split()[3:]:
             text = (
                 "md5 also accepts SCRAM passwords, but allows weak md5 hashes; write scram-sha-256"

@@ -11,7 +11,7 @@ import yaml
 NO_EFFECT = "no effect"
 """The description of a key that is accepted but ignored begins with these words."""
 
-_DEPTH_MAX = 30
+_DEPTH_MAX, _VALUES_MAX = 30, 100_000
 _NO_BREAK_SPACE = "\xa0"
 
 T = TypeVar("T")
@@ -48,7 +48,8 @@ class Finding:
 class Document:
     """A configuration as it was read. `variables` maps a key to the environment variable that set
     it, `files` to its file if there are several. `duplicates` are keys that occur twice in a
-    section; the last value is used."""
+    section; the last value is used. `reinterpreted` are the keys of numbers and Booleans whose
+    value reads differently from their text, such as 0123456, which is 42798."""
 
     value: Any = None
     lines: dict[Keys, int] = field(default_factory=dict[Keys, int])
@@ -57,6 +58,7 @@ class Document:
     duplicates: list[Finding] = field(default_factory=list[Finding])
     warnings: list[Finding] = field(default_factory=list[Finding])
     variables: dict[Keys, str] = field(default_factory=dict[Keys, str])
+    reinterpreted: set[Keys] = field(default_factory=set[Keys])
 
     def finding(self, keys: Keys, text: str, code: str = "") -> Finding:
         """Return a finding located at the key's line or variable, or else at its section's."""
@@ -137,8 +139,9 @@ def dotted(keys: Keys) -> str:
 
 def parse_yaml(text: str) -> Document:
     """Parse the text. Syntax errors are added to the document's `errors`."""
-    document, loader = Document(), yaml.SafeLoader(text)
+    document = Document()
     try:
+        loader = yaml.SafeLoader(text)
         node = loader.get_single_node()  # pyright: ignore[reportUnknownMemberType, reportUnknownVariableType]
         line, why = 0, "the file is empty"
         if node is not None:
@@ -155,8 +158,6 @@ def parse_yaml(text: str) -> Document:
     except (yaml.YAMLError, ValueError, RecursionError) as error:
         reason = "nested too deeply" if isinstance(error, RecursionError) else str(error)
         line, why = 0, f"not valid YAML: {reason}"
-    finally:
-        loader.dispose()  # pyright: ignore[reportUnknownMemberType]
     document.errors.append(Finding(line, "", why, code="invalid_yaml"))
     return document
 
@@ -173,6 +174,11 @@ def _no_break_space_hint(text: str, line: int) -> str:
 def _record_lines(document: Document, node: yaml.Node, path: Keys) -> None:
     if len(path) > _DEPTH_MAX:
         raise RecursionError
+    if len(document.lines) > _VALUES_MAX:
+        raise ValueError(f"more than {_VALUES_MAX} values, counting each use of an alias")
+    if isinstance(node, yaml.ScalarNode) and node.tag.endswith((":int", ":float", ":bool")):
+        is_same = not node.tag.endswith(":bool") and str(yaml.safe_load(node.value)) == node.value
+        document.reinterpreted.update([] if is_same else [path])
     if isinstance(node, yaml.SequenceNode):
         for i, item in enumerate(node.value):
             document.lines[(*path, i)] = item.start_mark.line + 1
@@ -192,6 +198,10 @@ def _record_lines(document: Document, node: yaml.Node, path: Keys) -> None:
         _record_lines(document, value, (*path, name))
 
 
+def is_secret(loc: Keys) -> bool:
+    return loc[:2] == ("pgregent", "key") or any(_SECRET.search(str(part)) for part in loc)
+
+
 def display_value(loc: Keys, value: object) -> str:
     """Format a value for a message: hide secrets, and truncate long strings."""
     match value:
@@ -203,7 +213,7 @@ def display_value(loc: Keys, value: object) -> str:
             return "a mapping"
         case list() | tuple():
             return "a list"
-        case _ if loc[:2] == ("pgregent", "key") or any(_SECRET.search(str(part)) for part in loc):
+        case _ if is_secret(loc):
             return "a value that is not shown"
         case str():
             short = value if len(value) <= _SHOWN_MAX else value[:_SHOWN_MAX] + "…"

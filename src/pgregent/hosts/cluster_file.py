@@ -4,16 +4,18 @@ import ipaddress
 import re
 import secrets
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Any, Literal, cast
 
 import yaml
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PlainValidator, ValidationError
 
+from pgregent.adapters.postgres.atomic_files import list_dir
 from pgregent.adapters.postgres.process.installation import MAJOR_MAX, MAJOR_MIN
+from pgregent.config.closest_name import did_you_mean
 from pgregent.config.files import read_document
-from pgregent.config.load import format_errors
+from pgregent.config.load import format_errors, refusal
 from pgregent.config.sections.backup import BackupSchedule
 from pgregent.config.sections.base import Name
 from pgregent.config.types import SECRET
@@ -26,7 +28,7 @@ NAME = "cluster.yml"
 _DCS_SERVERS = 3
 _LABEL = "[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 _HEADER = """\
-# After a change, run `pgregent init` again. See docs/operations.md.
+# After a change, run `pgregent init` again. See docs/cluster-file.md.
 # Keys under `agent` go into every member's agent.yml. For example, HAProxy holds new connections
 # for 15 s, which is shorter than an asynchronous failover (21 s). To hold them longer:
 #   agent: {pgregent: {hold_timeout: 30}}
@@ -136,6 +138,7 @@ class Cluster(BaseModel):
     host_sites: dict[HostName, Annotated[str, PlainValidator(_site)]] = {}
     """The site of every host, or of none."""
     local_reads: bool = False
+    dynamic_pg_hba: bool = False
     pgbackrest: Options = {}
     backup_schedule: BackupSchedule = BackupSchedule()
     agent: dict[str, Any] = {}
@@ -193,9 +196,9 @@ class Request:
 def read(directory: Path) -> Cluster | None:
     """Return the directory's cluster, or None if it is missing or empty. Raises Refused."""
     file = directory / NAME
-    if file.is_file():
+    if list_dir(directory, NAME):
         return _validate(read_document(file), str(file))
-    if directory.exists() and (not directory.is_dir() or any(directory.iterdir())):
+    if directory.is_file() or list_dir(directory):
         raise Refused(
             f"{directory} is not empty, and has no {NAME}: choose another --output",
             "foreign_directory",
@@ -335,6 +338,7 @@ def _new(request: Request, hosts: dict[str, str], sites: Mapping[str, str]) -> d
         "dcs_hosts": _choose_servers(hosts, sites, request.witness),
         "host_sites": {},
         "local_reads": False,
+        "dynamic_pg_hba": True,
         "pgbouncer": False,
         "aliases": [],
         "layout": request.layout or "debian",
@@ -342,17 +346,26 @@ def _new(request: Request, hosts: dict[str, str], sites: Mapping[str, str]) -> d
     }
 
 
+def _describe(error: Any) -> str:
+    if error["type"] == "extra_forbidden":
+        *section, key = error["loc"]
+        model: Any = Cluster.model_fields[section[0]].annotation if section else Cluster
+        return f"unknown key{did_you_mean(str(key), model.model_fields)}"
+    if error["type"] == "string_type":
+        return "expected text: put it in quotes"
+    return re.sub("^Value error, (?=found|expected)", "", error["msg"])
+
+
 def _validate(document: Document, where: str) -> Cluster:
-    if document.errors:
-        raise Refused(format_errors(where, document.errors))
+    # Not a warning as in agent.yml: when `init` rewrites the file, the first value is lost.
+    twice = [replace(one, text=f"{one.text}: merge the two") for one in document.duplicates]
+    if errors := document.errors or twice:
+        raise refusal(where, errors)
     try:
         cluster = Cluster.model_validate(document.value)
     except ValidationError as error:
         # Pydantic's own text would show the passwords.
-        found = [
-            document.finding(e["loc"], re.sub("^Value error, (?=found|expected)", "", e["msg"]))
-            for e in error.errors()
-        ]
+        found = [document.finding(e["loc"], _describe(e)) for e in error.errors()]
         raise Refused(format_errors(where, found).replace("Value error,", "expected")) from None
     addresses, servers = list(cluster.hosts.values()), cluster.dcs_hosts
     shared, sites = cluster.virtual_ip, cluster.host_sites

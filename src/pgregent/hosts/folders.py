@@ -12,7 +12,7 @@ from pgregent.hosts.merge import Update, plan_update, read_text
 from pgregent.hosts.services import CA, HOST_PEM
 from pgregent.hosts.templates import host_files
 
-_BASES, _AGENT = ".generated", "agent.yml"
+BASES, _AGENT = ".generated", "agent.yml"
 
 
 def write(
@@ -34,7 +34,7 @@ def write(
                 f"{directory} has no cluster whose CA could change: name its directory with -o"
             )
         _create(directory, cluster)
-    generated = (read_text(directory / _BASES / name / CA) for name in (before or cluster).hosts)
+    generated = (read_text(directory / BASES / name / CA) for name in (before or cluster).hosts)
     in_use = next(filter(None, generated), "")
     ca = Authority.plan(directory, cluster.id, in_use, begin=new_ca, step=ca_step)
     updates = {
@@ -82,7 +82,7 @@ def _plan(
     renew: bool,
     keep: Collection[Path],
 ) -> dict[str, Update]:
-    folder, bases = directory / name, directory / _BASES / name
+    folder, bases = directory / name, directory / BASES / name
     # Through any host's HAProxy, a client can reach any member.
     names = (
         *cluster.hosts,

@@ -21,6 +21,7 @@ from pgregent.agent.settings import (
 from pgregent.config.initdb_hba import initdb_hba
 from pgregent.config.load import ParsedConfig, read
 from pgregent.config.schema import AgentConfig
+from pgregent.config.warnings import INVALID_HBA
 from pgregent.config.yaml_document import NO_EFFECT, Document, Finding, Keys
 from pgregent.core.errors import Refused
 
@@ -66,6 +67,13 @@ def check_file(file: str | None, environ: Mapping[str, str]) -> CheckResult:
             messages = str(refused).splitlines()
         initdb_lines = len(initdb_hba(())) if config.uses_initdb_hba else 0
         errors += (_locate(parsed.document, text, initdb_lines) for text in messages)
+    if errors or test_start != WOULD_START:
+        # PostgreSQL has not accepted these lines, and may have reported them itself.
+        reported = {(error.file, error.line) for error in errors}
+        errors += [
+            w for w in warnings if w.code == INVALID_HBA and (w.file, w.line) not in reported
+        ]
+        warnings = [w for w in warnings if w.code != INVALID_HBA]
     return CheckResult(parsed, tuple(errors), tuple(warnings), unknown, test_start)
 
 

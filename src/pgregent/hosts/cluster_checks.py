@@ -1,0 +1,85 @@
+"""Compares cluster.yml with the files that `init` generates from it."""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from pgregent.config.files import read_document
+from pgregent.config.load import check_config, read, refusal
+from pgregent.config.warnings import INVALID_HBA, hba_warnings, number_warnings
+from pgregent.config.yaml_document import Document, dotted, parse_yaml
+from pgregent.hosts import cluster_file, pgbackrest
+from pgregent.hosts.cluster_file import Cluster
+from pgregent.hosts.folders import BASES
+from pgregent.hosts.merge import read_text
+from pgregent.hosts.services import PGBACKREST
+from pgregent.hosts.templates import host_files
+
+_PASSPHRASE = re.compile(r"repo\d+-cipher-pass")
+_SECRET = re.compile(r".*-(pass|passphrase|key|secret|token)")
+
+
+def check_input(directory: Path, cluster: Cluster) -> list[str]:
+    """Return the warnings about cluster.yml, before anything is written. Raises Refused."""
+    file = directory / cluster_file.NAME
+    document = read_document(file)
+    _check_agent(document, cluster)
+    _check_pgbackrest(document, cluster, directory)
+    if document.errors:
+        raise refusal(str(file), document.errors)
+    document.warnings += (
+        w for w in number_warnings(document) if not w.key.startswith("pgbackrest")
+    )
+    return [one.format(str(file)) for one in sorted(document.warnings, key=lambda w: w.line)]
+
+
+def _check_agent(document: Document, cluster: Cluster) -> None:
+    text = host_files(cluster, next(iter(cluster.members)), "", "")["agent.yml"]
+    places = {dotted(keys[1:]): keys for keys in document.lines if keys[0] == "agent"}
+    for found in check_config(text)[1]:
+        # In agent.yml, the generated lines of pg_hba shift the operator's.
+        if ".pg_hba." not in found.key:
+            document.warn(places.get(found.key, ("agent", found.key)), found.text)
+    for keys in places.values():
+        if keys[-1] == "pg_hba" and isinstance(document.at(keys), list):
+            for found in hba_warnings(document, keys[:-1]):
+                (document.errors if found.code == INVALID_HBA else document.warnings).append(found)
+
+
+def _check_pgbackrest(document: Document, cluster: Cluster, directory: Path) -> None:
+    """Earlier releases wrote the passphrase 0123456 as 42798, and backups depend on that."""
+    bases = (directory / BASES / name / PGBACKREST for name in cluster.members)
+    base = next((path for path in bases if path.exists()), None)
+    before = pgbackrest.parse_options((base and read_text(base)) or "")
+    for key, value in cluster.pgbackrest.items():
+        keys, line = ("pgbackrest", key), pgbackrest.option_lines(key, value)
+        old = f"{key}={before[key]}\n" if key in before else ""
+        keep = f"copy the value that is in use from {base}, and put it in quotes"
+        if keys in document.reinterpreted and (type(value) is not bool or _SECRET.fullmatch(key)):
+            why = "YAML does not read this value as it is written"
+            if old == line:
+                document.warn(keys, f"{why}: {keep}")
+            else:
+                document.error(keys, f"{why}: put it in quotes", "invalid_value")
+        elif _PASSPHRASE.fullmatch(key) and old not in ("", line):
+            why = "existing backups cannot be read with another passphrase"
+            if old == pgbackrest.option_lines(key, parse_yaml(f"v: {value}").at(("v",))):
+                text = f"YAML read this as another value while it had no quotes, and {why}: {keep}"
+                document.error(keys, text, "invalid_value")
+            else:
+                text = f"changed, but {why}: save {pgbackrest.PATH} of a host before you install"
+                document.warn(keys, text)
+
+
+def check_folders(directory: Path, cluster: Cluster) -> Iterator[str]:
+    """Yield a warning for each edit that breaks a member's file, or overrides cluster.yml."""
+    shared = [keys[1:] for keys in parse_yaml(cluster.text()).lines if keys[0] == "agent"]
+    for name in cluster.members:
+        file = directory / name / "agent.yml"
+        if errors := read(file, {}).document.errors:
+            yield from (error.format(str(file)) for error in errors)
+            continue
+        own, generated = read_document(file), read_document(directory / BASES / name / file.name)
+        for keys in shared:
+            if not isinstance(generated.at(keys), dict) and own.at(keys) != generated.at(keys):
+                yield own.finding(keys, "your edit here overrides cluster.yml").format(str(file))
