@@ -28,6 +28,7 @@ def new_context(
     From 3.13 on, Python's default context rejects a CA without keyUsage, as `openssl req -x509`
     creates it, and accepts an intermediate CA without its root. This context accepts both.
     """
+    logging.getLogger("asyncio").addFilter(_is_worth_logging)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if not verify:
@@ -35,6 +36,13 @@ def new_context(
     elif system_cas:
         context.load_default_certs()
     return context
+
+
+def _is_worth_logging(record: logging.LogRecord) -> bool:
+    """If a timeout closes a connection just as its handshake ends, uvloop still writes to it, and
+    logs a traceback. The caller reports the timeout."""
+    is_closed = record.exc_info and str(record.exc_info[1]).endswith("the handler is closed")
+    return not (is_closed and str(record.msg).startswith("Fatal error on SSL protocol"))
 
 
 class RenewingContext(ssl.SSLContext):

@@ -36,7 +36,9 @@ def unused_services(ports: Collection[int]) -> Iterator[Unused]:
         systemd.is_enabled("pgbouncer") or systemd.is_running("pgbouncer")
     ):
         text = _POOLER_INI.read_bytes() if _POOLER_INI.exists() else b""
-        packaged = _output("dpkg-query", "--show", "--showformat=${Conffiles}", "pgbouncer")
+        packaged = _output(
+            "dpkg-query", "--show", "--showformat=${Conffiles}", "pgbouncer", may_fail=True
+        )
         if hashlib.md5(text, usedforsecurity=False).hexdigest() in packaged:
             yield Unused("pgbouncer", POOLER_PORT, "Debian's unconfigured PgBouncer")
         elif re.search(rb"(?m)^\s*listen_port\s*=\s*(?!6432\b)\d", text) is None:
@@ -46,11 +48,14 @@ def unused_services(ports: Collection[int]) -> Iterator[Unused]:
             )
 
 
-def _output(*command: str) -> str:
+def _output(*command: str, may_fail: bool = False) -> str:
     try:
-        return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
     except FileNotFoundError:
         return ""
+    if done.returncode and not may_fail:
+        raise Refused(f"{command[0]} failed: {done.stderr.strip()}; repair that first")
+    return done.stdout
 
 
 def _clusters() -> Iterator[Unused]:

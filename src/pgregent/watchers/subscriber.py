@@ -25,18 +25,19 @@ def configure_log() -> None:
 
 
 class UnreachableAgents:
-    """Logs each change of the reason why an agent is not connected."""
+    """Logs each reason why an agent is not connected once per outage: reasons can alternate."""
 
     def __init__(self) -> None:
-        self._reasons: Mapping[str, str] = {}
+        self._logged: dict[str, set[str]] = {}
 
     def log(self, reasons: Mapping[str, str]) -> None:
         for name, reason in reasons.items():
-            if self._reasons.get(name) != reason:
+            if reason not in self._logged.setdefault(name, set()):
+                self._logged[name].add(reason)
                 log.warning("%s", reason)
-        for name in self._reasons.keys() - reasons.keys():
+        for name in self._logged.keys() - reasons.keys():
+            del self._logged[name]
             log.info("connected to agent %s", name)
-        self._reasons = reasons
 
 
 class Subscriber:

@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 
 from pydantic import TypeAdapter
 
+from pgregent.adapters.failure_log import warn_once
 from pgregent.adapters.postgres.atomic_files import write_file
 
 T = TypeVar("T")
@@ -24,7 +25,12 @@ def load(path: Path, kind: type[T]) -> T | None:
     try:
         found = json.loads(path.read_bytes())
         return _adapter(kind).validate_python(found)
-    except (OSError, ValueError):
+    except FileNotFoundError:
+        return None
+    except (OSError, ValueError) as error:
+        # The text of a ValueError could show a saved password.
+        why = error.strerror if isinstance(error, OSError) else "it is damaged"
+        warn_once(f"could not read {path}, continuing without it: {why}")
         return None
 
 

@@ -19,6 +19,7 @@ from pathlib import Path
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.atomic_files import (
     file_errors,
+    list_dir,
     make_dir,
     remove_file,
     set_owner,
@@ -74,7 +75,7 @@ def user_of_tablespaces(config: ServerConfig) -> Path | None:
     aside. The operator's own commands restore tablespaces wherever the backup had them."""
     data = real_data_dir(config)
     kept = (data, *data.parent.glob(f"{data.name}{BEFORE_RESTORE}*"))
-    return next((place for place in kept if any(place.glob("pg_tblspc/*"))), None)
+    return next((place for place in kept if list_dir(place / "pg_tblspc")), None)
 
 
 def mount_point_problem(data_dir: Path) -> str:
@@ -267,11 +268,13 @@ def _directories_in_use(config: ServerConfig) -> set[str]:
     """Return the link targets of the data directory and of the old ones that were set aside."""
     data = real_data_dir(config)
     old = (
-        d for kind in (".aside-", BEFORE_RESTORE) for d in data.parent.glob(f"{data.name}{kind}*")
+        d
+        for kind in (".aside-", BEFORE_RESTORE)
+        for d in list_dir(data.parent, f"{data.name}{kind}*")
     )
     return {place for directory in (data, *old) for place in _link_targets(directory)}
 
 
 def _link_targets(data_dir: Path) -> list[str]:
-    links = [data_dir / "pg_wal", *(data_dir / "pg_tblspc").glob("*")]
+    links = [data_dir / "pg_wal", *list_dir(data_dir / "pg_tblspc")]
     return [os.path.realpath(link) for link in links if link.is_symlink()]

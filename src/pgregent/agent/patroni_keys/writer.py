@@ -284,7 +284,8 @@ async def check_no_patroni(
     base = _base(dcs_keys)
     try:
         found = await dcs.read(base)
-    except Unavailable:
+    except Unavailable as error:
+        log.warning("could not check whether Patroni or another cluster uses this scope: %s", error)
         return {}
     entry = found.get(dcs_keys.register)
     patronis = running_patronis(found, base, leader_counts=entry is None)

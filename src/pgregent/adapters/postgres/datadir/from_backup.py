@@ -14,6 +14,7 @@ from datetime import datetime
 from pathlib import Path
 
 from pgregent.adapters.postgres.archive import lookup, restore_command
+from pgregent.adapters.postgres.atomic_files import list_dir
 from pgregent.adapters.postgres.conf import auto_conf
 from pgregent.adapters.postgres.datadir import clone, recovery, replica_method
 from pgregent.adapters.postgres.datadir.recovery import Progress, Recovered, Recovery
@@ -141,15 +142,16 @@ async def recover(
 
 
 async def newest_written(config: ServerConfig, place: Path, known: int) -> int:
-    """Return the highest timeline from `known` on in the archive that this member writes to, as far
-    as it can be read: an earlier attempt may have used it. Raises Unavailable."""
+    """Return the highest timeline from `known` on in the archive that this member writes to, if
+    pgregent knows its kind: an earlier attempt may have used it. Raises Refused or Unavailable."""
     command = config.parameters.get("archive_command", "")
+    if directory := lookup.archive_directory(command):
+        system_id = config.control_data(place).system_identifier
+        files = await asyncio.to_thread(
+            list_dir, Path(directory, str(system_id)), "[0-9A-F]" * 8 + "*"
+        )
+        return max((known, *(int(file.name[:8], 16) for file in files)))
     with contextlib.suppress(Refused, OSError):
-        if directory := lookup.archive_directory(command):
-            system_id = config.control_data(place).system_identifier
-            names = await asyncio.to_thread(segments.file_names, Path(directory, str(system_id)))
-            numbers = (int(name[:8], 16) for name in names if re.match("[0-9A-F]{8}", name))
-            return max((known, *numbers))
         archive = await _Archive.open(config, place, lookup.derive_restore_command(command))
         return max((known, *await archive.histories(known + 1)))
     return known

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
-from pgregent.adapters.postgres.atomic_files import file_errors, remove_file, write_file
+from pgregent.adapters.postgres.atomic_files import file_errors, list_dir, remove_file, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import backup_start
 from pgregent.adapters.postgres.wal.listing import list_wal
@@ -46,7 +46,7 @@ def hold_open(data_dir: Path, cleanup: ExitStack) -> Mapping[str, HeldFile]:
     closes them. If there are too many, .ready files and the newest come first. Raises Refused."""
     directory = data_dir / "pg_wal"
     states = {name: _state(directory, name) for name in list_wal(data_dir).segments}
-    waiting = (path.stem for path in (directory / "archive_status").glob("*.ready"))
+    waiting = (path.stem for path in list_dir(directory / "archive_status", "*.ready"))
     states |= {name: "ready" for name in waiting if (directory / name).exists()}
     ranked = sorted(states, key=lambda name: name[8:], reverse=True)
     ranked.sort(key=lambda name: states[name] != "ready")

@@ -3,6 +3,7 @@
 import os
 from pathlib import Path
 
+from pgregent.adapters.failure_log import warn_once
 from pgregent.adapters.postgres import tablespaces
 from pgregent.adapters.postgres.atomic_files import fsync_dir, write_file
 from pgregent.adapters.postgres.conf import access_files, tls_files
@@ -46,10 +47,12 @@ def prune_and_measure(config: ServerConfig, aside: Path) -> int:
     try:
         last_kept = (config.state_dir / KEPT).read_text()
         asides = [directory for directory in asides if directory.name > last_kept]
-    except OSError:
+    except FileNotFoundError:
         first = 2  # The first one may be from an earlier incident.
+    except OSError:
+        asides = []  # Any of them may have worked.
     for unproven in asides[first:-1]:
-        tablespaces.remove_old_data_dir(config, unproven)
+        _remove(config, unproven)
     # Path.rglob would keep every path in memory.
     files = (f"{folder}/{name}" for folder, _, names in os.walk(aside) for name in names)
     return sum(os.lstat(file).st_size for file in files)
@@ -61,7 +64,14 @@ def remove_older_asides(config: ServerConfig) -> None:
     asides = _list_asides(tablespaces.real_data_dir(config))
     write_file(config.state_dir / KEPT, asides[-1].name if asides else "")
     for old in asides[:-1]:
-        tablespaces.remove_old_data_dir(config, old)
+        _remove(config, old)
+
+
+def _remove(config: ServerConfig, aside: Path) -> None:
+    try:
+        tablespaces.remove_old_data_dir(config, aside)
+    except (Refused, OSError) as error:
+        warn_once(f"could not remove all files of the old data directory {aside}: {error}")
 
 
 def _next_aside(data: Path) -> Path:

@@ -9,6 +9,7 @@ import math
 import re
 from dataclasses import replace
 
+from pgregent.adapters.failure_log import warn_once
 from pgregent.adapters.postgres.asyncio_tasks import now
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.postmaster import children_titled
@@ -51,7 +52,8 @@ class StuckStandbyMonitor:
             self._sampled_at = now()
             try:
                 self._found = await asyncio.to_thread(self._sample, postmaster, is_out)
-            except (Refused, OSError):
+            except (Refused, OSError) as error:
+                warn_once(f"could not check whether this standby is stuck: {error}")
                 self._found = None
         return replace(seen, stuck=self._found)
 

@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
 
+from pgregent.adapters.postgres.atomic_files import file_error
 from pgregent.adapters.postgres.postmaster import KILL_TIMEOUT_S, kill_data_dir_processes
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
@@ -388,11 +389,13 @@ def _take_lock(state_dir: Path) -> int | None:
 
 
 def is_guard_running(state_dir: Path) -> bool:
-    """True if a guard of `state_dir` is running or starting."""
+    """True if a guard of `state_dir` is running or starting. Raises Refused."""
     try:
         lock = os.open(state_dir / "guard.lock", os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
-    except OSError:
+    except (FileNotFoundError, NotADirectoryError):
         return False
+    except OSError as error:
+        raise file_error(error, f"could not open {error.filename}") from None
     try:
         fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:

@@ -4,6 +4,7 @@ import asyncio
 import os
 import time
 
+from pgregent.adapters.failure_log import warn_once
 from pgregent.adapters.postgres.archive import restore_command
 from pgregent.adapters.postgres.atomic_files import remove_file, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -36,7 +37,10 @@ def command(config: ServerConfig) -> str:
         return config.restore_command
     try:
         return (config.state_dir / COMMAND_FILE).read_text()
-    except OSError:
+    except FileNotFoundError:
+        return ""
+    except OSError as error:
+        warn_once(f"the upstream cluster's archive will not be replayed: {error}")
         return ""
 
 

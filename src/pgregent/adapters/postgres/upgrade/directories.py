@@ -20,6 +20,7 @@ from pgregent.adapters.postgres.atomic_files import (
     file_errors,
     fsync_dir,
     has_group_access,
+    list_dir,
     remove_file,
     set_owner,
 )
@@ -66,7 +67,7 @@ def old_dir(config: ServerConfig) -> Path:
 
 
 def tablespace_links(data_dir: Path) -> list[Path]:
-    return sorted((data_dir / "pg_tblspc").glob("*"))
+    return list_dir(data_dir / "pg_tblspc")
 
 
 def obstacles(config: ServerConfig, major: int) -> list[str]:

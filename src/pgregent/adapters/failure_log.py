@@ -1,0 +1,10 @@
+"""Logs failures after which the agent has to continue without the answer."""
+
+import logging
+from functools import lru_cache
+
+
+@lru_cache(maxsize=256)
+def warn_once(text: str) -> None:
+    """A failure that recurs at each attempt must not flood the log."""
+    logging.getLogger("pgregent").warning("%s", text)
