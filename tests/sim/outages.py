@@ -10,6 +10,9 @@ LOOK_EVERY = 0.5
 PRIMARY_WITHIN = 60.0
 """Seconds in which survivors that can go on have to acknowledge a commit. A shutdown or a promotion
 that began during the faults may take 30 s, and an asynchronous primary's lease 20 s."""
+AFTER_TWO_LEASES = 20.0
+"""With a longer lease, the limit is two leases and these seconds. A silent voter that has the most
+WAL is elected, because it may return, and then its lease has to expire too."""
 NOTICED_WITHIN = 8.0
 """Seconds for which `why` may be wrong. A member renews its record in the DCS only every 5 s."""
 OPERATOR_AFTER = NOTICED_WITHIN + 2 * LOOK_EVERY
@@ -28,7 +31,7 @@ class OutageWatch:
         self.chaos, self.cluster, self.world = chaos, chaos.cluster, chaos.world
         self.checker, self.accepts_loss = self.cluster.checker, accepts_loss
         self.could_go_on_at = self.could_not_at = self.world.now
-        self.acked = self.checker.acked
+        self.acked, self.limit = self.checker.acked, PRIMARY_WITHIN
         self.wrong_since: dict[tuple[SimAgent, str], float] = {}
         self.remedy, self.remedy_at = "", 0.0
         """What the operator has done about the present lack of a primary, and when."""
@@ -48,10 +51,12 @@ class OutageWatch:
             self.could_go_on_at = now
         else:
             self.could_not_at = now
-        if now - max(self.could_not_at, self.cluster.gates["gate"].acked_at) > PRIMARY_WITHIN:
+        if (register := self.checker.register) and register.electing:
+            self.limit = max(self.limit, 2 * register.longest_lease + AFTER_TWO_LEASES)
+        if now - max(self.could_not_at, self.cluster.gates["gate"].acked_at) > self.limit:
             names = ", ".join(node.name for node in chaos.nodes())
             self.checker.broken(
-                f"L11: no writes for {PRIMARY_WITHIN:.0f} s, although {names} can go on safely"
+                f"L11: no writes for {self.limit:.0f} s, although {names} can go on safely"
             )
         elif (chaos.lost or chaos.emptied) and now - self.could_go_on_at > OPERATOR_AFTER:
             self._operate()

@@ -69,6 +69,19 @@ def test_a_primary_that_returns_late_without_the_dcs_is_asked_for_its_wal() -> N
     assert not story.register.terms[-1].lossy
 
 
+@pytest.mark.parametrize(("lost", "survivor"), [("n2", "n3"), ("n3", "n2")])
+def test_a_voter_that_dies_during_the_lease_is_not_elected(lost: str, survivor: str) -> None:
+    """Its election would make the survivor wait for a second lease."""
+    story = cluster(3)
+    settle_on(story, short_lease=False)
+    story.run(2.0)
+    story["n1"].kill(silently=True)
+    story.run(5.0)
+    story[lost].kill(silently=True)
+    story.until("an election", lambda: story.register.term == 2, 40.0)
+    assert story.register.primary.name == survivor
+
+
 @sizes
 @pytest.mark.parametrize("silently", [True, False])
 def test_a_dead_host_is_replaced_soon_after_the_tolerance(members: int, silently: bool) -> None:

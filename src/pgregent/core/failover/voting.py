@@ -136,6 +136,7 @@ def elect_winner(state: State, register: Register) -> Register | None:
     winner at once, the others in turn."""
     cast = without_silent_primaries(state, register, votes(state, register))
     cast = prefer_slots(state, register, cast)
+    cast = _prefer_responsive(state, cast)
     cast = prefer_replayed(state, register, cast)
     counted, waits = required_sync_sets(state, register, cast)
     if waits is not None:
@@ -166,6 +167,13 @@ def elect_winner(state: State, register: Register) -> Register | None:
     if lacks_reserve or lacks_remote_vote(state, elected.sync_set, cast):
         turn += HEARD_WITHIN
     return elected if state.now - state.dcs.register_seen_at >= turn else None
+
+
+def _prefer_responsive(state: State, cast: Mapping[Incarnation, Vote]) -> dict[Incarnation, Vote]:
+    """The votes, with the lowest priority for each voter that has fallen silent during a long
+    election. Such a voter wins only if it has more WAL than the others."""
+    silent = {m for m in cast if m != state.me and state.silent_for(m.name) > STEP_TIMEOUT}
+    return {m: replace(vote, priority=-1) if m in silent else vote for m, vote in cast.items()}
 
 
 def _why_no_winner(state: State, register: Register, cast: Mapping[Incarnation, Vote]) -> Reason:
