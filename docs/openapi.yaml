@@ -716,6 +716,33 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
+  /unapplied-settings:
+    post:
+      tags: [actions]
+      summary: wait until this member has applied a change, and name the settings that are not in effect; changes nothing
+      security: [{basic: []}, {}]
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                dynamic: {type: boolean, description: also wait for the dynamic configuration that the DCS has now}
+      responses:
+        "200": {description: "`unapplied`, a list of objects with `kind`, `setting`, `text` and `remedy`"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "503": {$ref: "#/components/responses/Error"}
+  /pgregent/unapplied-settings:
+    post:
+      tags: [signed]
+      summary: as `POST /unapplied-settings`
+      security: [{signature: []}]
+      responses:
+        "200": {description: as for `POST /unapplied-settings`}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "503": {$ref: "#/components/responses/Error"}
   /pgregent/edit-config:
     post:
       tags: [signed]

@@ -210,7 +210,12 @@ class DynamicConfig:
         found = (await self._dcs.read(self._key)).get(self._key)
         if found is None:
             await run_in_parse_thread(parse_stored, ours, where)
-            await self._dcs.cas(self._key, 0, ours.encode())
+            if isinstance(await self._dcs.cas(self._key, 0, ours.encode()), CasDone):
+                log.info(
+                    "the DCS had no dynamic configuration: stored the one from %s; `pgregent "
+                    "edit-config` changes it",
+                    where,
+                )
             found = (await self._dcs.read(self._key)).get(self._key)
         if found is None:
             raise Unavailable("dcs", f"could not store {self._key}")
@@ -241,6 +246,12 @@ def _read_copy(*paths: Path | None) -> tuple[str, str] | None:
             text = ""
         with suppress(ValueError):
             if isinstance(parse_json(text.encode()), dict):
+                if path != paths[0]:
+                    log.warning(
+                        "%s is missing or damaged: using %s in its place, which may be older; "
+                        "check the settings with `pgregent show-config`",
+                        *(paths[0], path),
+                    )
                 return text, str(path)
         damaged = damaged or (text, str(path))
     return damaged

@@ -23,7 +23,7 @@ from pgregent.api.tls import client_context, server_context
 from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded
 from pgregent.config.schema import AgentConfig
-from pgregent.core.doctor.probes import Catalog, Probes
+from pgregent.core.doctor.probes import Catalog, Probes, Unapplied
 from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Refused
 from pgregent.core.events import CheckPoolers, Event
@@ -48,6 +48,7 @@ async def run_probes(
     load_config: Callable[[], Loaded],
     *,
     post: Callable[[Event], None],
+    find_unapplied: Callable[[], Awaitable[list[Unapplied]]],
 ) -> Probes:
     """Return the results within STEP_S and twice FILES_S. `config` is the one in force."""
     if state.is_kept:
@@ -79,20 +80,25 @@ async def run_probes(
         refusal = await _refusal(from_file, server) if from_file else ""
         return "", refusal, await step("whether libraries load", find_load_error(server)) or ""
 
-    starts, failed, shared, databases, poolers = await asyncio.gather(
+    starts, failed, shared, databases, poolers, unapplied = await asyncio.gather(
         step("whether PostgreSQL would start", try_starts()),
         step("logins", try_logins(logins, unchecked)),
         step("roles, checksums, defaults and plugins", read_catalog(server)),
         step("the databases", visit_databases(server, unchecked)),
         _ask_poolers(state, post, unchecked),
+        step("the settings in effect", find_unapplied()),
     )
     catalog: Catalog | None
     catalog, archive_command = shared or (None, "")
     scripts = {f"the callback {k}": v for k, v in config.postgresql.callbacks.commands.items()}
     scripts |= {PRE_PROMOTE: state.settings.pre_promote, BEFORE_STOP: state.settings.before_stop}
-    programs = await read_files(
-        "the programs of commands", lambda: missing_programs(server, archive_command, scripts)
-    )
+    programs, unreadable = await read_files(
+        "the programs of commands, and the data directory's files",
+        lambda: (
+            missing_programs(server, archive_command, scripts),
+            start.unreadable_files(server, FILES_S / 2),
+        ),
+    ) or (None, ())
     start_error, refusal, load_error = starts or ("", "", "")
     return Probes(
         start_error=start_error,
@@ -100,6 +106,8 @@ async def run_probes(
         load_error=load_error,
         missing_programs=programs or {},
         missing_tablespaces=tablespaces,
+        unreadable_files=unreadable,
+        unapplied=tuple(unapplied or ()),
         failed_logins=failed or (),
         catalog=catalog,
         databases=databases,

@@ -23,6 +23,7 @@ APPLY_TIMEOUT_S = 20.0
 START_TIMEOUT_MIN = 5.0
 """Seconds that a server gets to respond even if primary_start_timeout is shorter: an agent that
 takes over a running server has to query it first."""
+_NOT_APPLIED = "the agent has not applied the changed configuration; see its log"
 
 Pending = Mapping[str, tuple[str, str]]
 Reconfigure = Callable[[], Awaitable[None]]
@@ -51,7 +52,10 @@ class Reload:
     def __init__(
         self, config: AgentConfig, dynamic: Dcs, load: Callable[[], Loaded], member: Member
     ) -> None:
-        self.config, self._dynamic = config, dynamic
+        self.config, self.dynamic = config, dynamic
+        self.failure: tuple[Dcs, str] | None = None
+        """The newest dynamic configuration and the error, if it could not be applied."""
+        self.file_is_rejected = False
         self._started = config
         self._load, self._member = load, member
         self._one_at_a_time = asyncio.Condition()
@@ -83,9 +87,12 @@ class Reload:
         before = self.config
         try:
             async with self._one_at_a_time:
+                self._one_at_a_time.notify_all()
+                self.file_is_rejected = True
                 loaded = await asyncio.to_thread(self._load)
                 changes = unapplied_changes(self._started, self.config, loaded.config)
-                await self._apply(loaded.config, self._dynamic, files=True)
+                await self._apply(loaded.config, self.dynamic, files=True)
+                self.file_is_rejected = False
         except (Refused, Unavailable) as error:
             what = "could not reload the configuration, keeping the previous one"
             if self.config is not before:
@@ -109,33 +116,54 @@ class Reload:
     async def apply_dynamic(self, dynamic: Dcs) -> None:
         """Apply a changed dynamic configuration. Raises Refused if PostgreSQL would not start with
         it."""
-        try:
-            async with self._one_at_a_time:
+        async with self._one_at_a_time:
+            self._one_at_a_time.notify_all()
+            self.failure = None
+            try:
                 await self._apply(self.config, dynamic, files=False)
-            log.info("applied the changed dynamic configuration")
-        except Unavailable as error:
-            log.error("could not apply the changed configuration to PostgreSQL: %s", error)
+                log.info("applied the changed dynamic configuration")
+            except (Refused, Unavailable) as error:
+                self.failure = dynamic, str(error)
+                if isinstance(error, Refused):
+                    raise
+                log.error("could not apply the changed configuration to PostgreSQL: %s", error)
 
     async def _apply(self, config: AgentConfig, dynamic: Dcs, *, files: bool) -> None:
         reconfigure = await self._member.prepare(config, dynamic, files=files)
         self._member.apply(config, dynamic)
-        self.config, self._dynamic = config, dynamic
-        self._one_at_a_time.notify_all()
+        self.config, self.dynamic = config, dynamic
         await reconfigure()
+        if self._has_failed(dynamic):
+            self.failure = None
         self._check_now.set()
+
+    def _has_failed(self, dynamic: Dcs | None) -> bool:
+        return self.failure is not None and self.failure[0] == dynamic
+
+    async def wait_for_change(self, stored: Mapping[str, Any] | None) -> bool:
+        """Wait for the end of requested reloads, and of the attempt to apply this dynamic
+        configuration, if any. Return whether the agent uses it. Raises Refused."""
+        wanted = None
+        if stored is not None:
+            text = json.dumps(stored)
+            wanted = (await asyncio.to_thread(parse_stored, text, "the dynamic configuration")).dcs
+
+        def has_ended() -> bool:
+            is_tried = wanted in (None, self.dynamic) or self._has_failed(wanted)
+            return is_tried and not self._requested.is_set()
+
+        try:
+            async with asyncio.timeout(time_limit(APPLY_TIMEOUT_S)), self._one_at_a_time:
+                await self._one_at_a_time.wait_for(has_ended)
+        except TimeoutError:
+            raise Refused(_NOT_APPLIED, "not_applied") from None
+        return wanted == self.dynamic
 
     async def wait_for_pending_restart(self, stored: Mapping[str, Any]) -> Pending:
         """Wait until this dynamic configuration is applied, and return the parameters that need a
         restart. Raises Refused, Unavailable."""
-        text = json.dumps(stored)
-        wanted = (await asyncio.to_thread(parse_stored, text, "the dynamic configuration")).dcs
-        try:
-            async with asyncio.timeout(time_limit(APPLY_TIMEOUT_S)), self._one_at_a_time:
-                await self._one_at_a_time.wait_for(lambda: self._dynamic == wanted)
-        except TimeoutError:
-            raise Refused(
-                "the agent has not applied the dynamic configuration; see its log", "not_applied"
-            ) from None
+        if not await self.wait_for_change(stored):
+            raise Refused(_NOT_APPLIED, "not_applied")
         return await self._member.pending_restart()
 
     async def _poll_pending_restart(self) -> None:

@@ -39,6 +39,7 @@ from pgregent.agent.reload import Reload
 from pgregent.agent.saved_key import keep_key_saved, open_keyring
 from pgregent.agent.settings import build_settings
 from pgregent.agent.state_file import StateFile
+from pgregent.agent.unapplied import check_change, find_unapplied
 from pgregent.api import app
 from pgregent.api import server as rest
 from pgregent.api.access import Access
@@ -142,7 +143,13 @@ async def serve(
     watch = BackupWatch(server, node, is_playground=config.local is not None)
     routes = app.routes(
         SignedOperations(node, key, agent.post, restarts, switchovers),
-        SignedConfig(key, dynamic_config, reload.reload_file, reload.wait_for_pending_restart),
+        SignedConfig(
+            key,
+            dynamic_config,
+            reload.reload_file,
+            reload.wait_for_pending_restart,
+            partial(check_change, reload, dynamic_config, server, state),
+        ),
         site,
         SignedUpgrade(node, key, server, agent.post),
         backup=(backup_jobs := SignedBackup(node, server, forward)),
@@ -242,7 +249,13 @@ async def _run_probes(
     from pgregent.agent.probes import run_probes
 
     return await run_probes(
-        reload.config, dynamic.current, server.config, agent.state, load_config, post=agent.post
+        reload.config,
+        dynamic.current,
+        server.config,
+        agent.state,
+        load_config,
+        post=agent.post,
+        find_unapplied=partial(find_unapplied, reload, server, agent.state),
     )
 
 

@@ -19,6 +19,7 @@ BACKUP = "/pgregent/backup"
 SHOW_CONFIG = "/pgregent/show-config"
 EDIT_CONFIG = "/pgregent/edit-config"
 RELOAD = "/pgregent/reload"
+UNAPPLIED = "/pgregent/unapplied-settings"
 RESTART = "/pgregent/restart"
 REINITIALIZE = "/pgregent/reinitialize"
 SCHEDULE = "/pgregent/schedule"
@@ -36,7 +37,7 @@ BIN_DIR = "/pgregent/bin-dir"
 SIGNED = frozenset(
     {SWITCHOVER, ACCEPT_LOSS, REMOVE, RESTORE_DCS, SHOW_CONFIG, EDIT_CONFIG, RELOAD, RESTART}
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
-    | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP}
+    | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
 )
 """The paths of all signed requests."""
 

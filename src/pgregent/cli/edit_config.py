@@ -3,6 +3,7 @@
 import json
 import sys
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, cast
 
@@ -10,9 +11,18 @@ import click
 
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
-from pgregent.client.dynamic_config import difference, read_stored, store_config
+from pgregent.client.dynamic_config import (
+    StoredConfig,
+    as_patch,
+    difference,
+    find_unapplied,
+    format_unapplied,
+    read_stored,
+    store_config,
+)
 from pgregent.client.output import as_yaml
 from pgregent.client.target import Target
+from pgregent.core.doctor.probes import LOCAL, OVERRIDDEN, Unapplied
 from pgregent.core.errors import Refused
 
 _TIMEOUT_S = 30.0
@@ -47,6 +57,18 @@ def show_config(target: Target) -> None:
     help="Set a PostgreSQL parameter, such as work_mem=8MB. Repeatable.",
 )
 @click.option(
+    "--add-hba",
+    multiple=True,
+    metavar="LINE",
+    help="Put this line at the top of postgresql.pg_hba. Repeatable.",
+)
+@click.option(
+    "--remove-hba",
+    multiple=True,
+    metavar="LINE",
+    help="Remove this line from postgresql.pg_hba. Repeatable.",
+)
+@click.option(
     "--apply",
     "apply_file",
     metavar="FILE|-",
@@ -65,6 +87,8 @@ def edit_config(
     *,
     settings: tuple[str, ...],
     parameters: tuple[str, ...],
+    add_hba: tuple[str, ...],
+    remove_hba: tuple[str, ...],
     apply_file: str | None,
     replace_file: str | None,
     quiet: bool,
@@ -76,6 +100,9 @@ def edit_config(
     --apply, --set, --pg. The value `null` removes a key. An agent validates the result before
     storing it. If someone else has changed the configuration in the meantime, nothing is stored.
     Parameters that need a restart take effect after `pgregent restart --pending`.
+
+    The command then checks each member, and warns of whatever overrides or delays the change. The
+    exit code is still 0, but 1 if --add-hba or --remove-hba may not be in effect on every member.
     """
     from pgregent.agent.dynamic_config import merge_patch
 
@@ -85,18 +112,68 @@ def edit_config(
     if apply_file is not None:
         after = merge_patch(after, read_mapping(apply_file))
     after = with_settings(after, pairs)
-    if not pairs and apply_file is None and replace_file is None:
+    if add_hba or remove_hba:
+        after = _with_hba(after, add_hba, remove_hba)
+    elif not pairs and apply_file is None and replace_file is None:
         after = merge_patch({}, _open_editor(after))
     if after == stored.config:
         click.echo("Not changed")
-        return
-    if not quiet:
-        click.echo(difference(stored.config, after), nl=False)
-    if not force and "-" in (apply_file, replace_file):
-        raise Refused("nothing was changed: cannot prompt when the file is on stdin; add --force")
-    confirm("Apply these changes?", force)
-    store_config(target, stored, after, _TIMEOUT_S)
-    click.echo("Configuration changed")
+    else:
+        if not quiet:
+            click.echo(difference(stored.config, after), nl=False)
+        if not force and "-" in (apply_file, replace_file):
+            raise Refused(
+                "nothing was changed: cannot prompt when the file is on stdin; add --force"
+            )
+        confirm("Apply these changes?", force)
+        store_config(target, stored, after, _TIMEOUT_S)
+        click.echo("Configuration changed")
+    found = _report_result(target, stored, after)
+    if (add_hba or remove_hba) and any(one.setting in ("", "pg_hba") for one in found):
+        raise SystemExit(1)
+
+
+def _report_result(target: Target, stored: StoredConfig, after: dict[str, Any]) -> list[Unapplied]:
+    """Warn of what is not in effect, except for overrides that the change does not concern."""
+    from pgregent.config.load import parse_stored
+
+    with suppress(Refused):  # The agent has accepted it, and may be of a newer release.
+        old, new = (
+            parse_stored(json.dumps(one), "the dynamic configuration").warnings
+            for one in (stored.config, after)
+        )
+        for warning in (one for one in new if one not in old):
+            click.echo(warning, err=True)
+    patch = as_patch(stored.config, after)
+    section: dict[str, Any] = patch.get("postgresql") or {}
+    parameters: dict[str, Any] = section.get("parameters") or {}
+    changed = {name.lower() for name in (*section, *parameters)}
+    found = find_unapplied(target, stored.answering, dynamic=True)
+    for one, members in found.items():
+        if one.kind not in (LOCAL, OVERRIDDEN) or one.setting in changed or not patch:
+            click.echo(format_unapplied(one, members), err=True)
+    return list(found)
+
+
+def _with_hba(config: dict[str, Any], add: Sequence[str], remove: Sequence[str]) -> dict[str, Any]:
+    """New lines come first, because PostgreSQL uses the first line that matches. Raises Refused."""
+    try:
+        section: dict[str, Any] = config.get("postgresql") or {}
+        lines: list[str] = section.get("pg_hba") or []
+        present = [line.split() for line in lines]
+    except (AttributeError, TypeError):
+        raise Refused("postgresql.pg_hba: expected a list of lines") from None
+    if not all(map(str.strip, add)):
+        raise Refused("--add-hba: found an empty line, expected a line of pg_hba.conf")
+    for line in remove:
+        if line.split() not in present:
+            raise Refused(
+                "--remove-hba: the dynamic configuration has no such line; see `pgregent "
+                "show-config`, and the members' files"
+            )
+    named = [line.split() for line in (*add, *remove)]
+    kept = [line for line in lines if line.split() not in named]
+    return _with_value(config, ("postgresql", "pg_hba"), [*map(str.strip, add), *kept] or None)
 
 
 def _open_editor(config: Mapping[str, Any]) -> dict[str, Any]:

@@ -6,6 +6,7 @@ from pgregent.api.signing import RELOAD
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import role_option, target_options
 from pgregent.client.agent_requests import call_agent
+from pgregent.client.dynamic_config import find_unapplied, format_unapplied
 from pgregent.client.members import select_members
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
@@ -23,14 +24,19 @@ def command(target: Target, names: tuple[str, ...], role: str, force: bool) -> N
     """Reload the agents' configuration files. PostgreSQL is not restarted.
 
     Without MEMBER, all agents reload. The command prints each agent's result, and what each changed
-    setting still needs. Exit code 1 if an agent does not answer, or rejects its file and keeps its
-    previous settings.
+    setting still needs. It then warns of settings and passwords that are not in effect. Exit code 1
+    if an agent does not answer, or rejects its file and keeps its previous settings.
     """
     statuses = poll_agents_or_fail(target)
     members = select_members(target, statuses, names, role)
     confirm(f"{target.scope}: reload {', '.join(members)}?", force)
-    failed = [name for name in members if not _reload(target, name)]
-    if failed:
+    reloaded = {name: True for name in members if _reload(target, name)}
+    found = find_unapplied(target, reloaded, dynamic=False)
+    for one, where in found.items():
+        # The answer to a signed request has named the pending restarts.
+        if one.kind != "pending_restart" or not target.has_secret:
+            click.echo(format_unapplied(one, where), err=True)
+    if set(members) - reloaded.keys() or any(one.kind == "config_invalid" for one in found):
         raise SystemExit(1)
 
 

@@ -1,15 +1,21 @@
-"""Reads and replaces the dynamic configuration through an agent."""
+"""Reads and replaces the dynamic configuration through an agent, and checks a change's effect."""
 
 import difflib
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
-from pgregent.api.signing import EDIT_CONFIG, SHOW_CONFIG
+from pgregent.api.signing import EDIT_CONFIG, SHOW_CONFIG, UNAPPLIED
 from pgregent.client.agent_requests import TIMEOUT_S, call_agent
 from pgregent.client.output import as_yaml
 from pgregent.client.rest import call_rest
 from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.core.doctor.probes import Unapplied
+from pgregent.core.errors import Refused, Unavailable
+
+_CHECK_S = 40.0
+"""Seconds to wait for an agent to apply a change, and to compare the result."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +25,8 @@ class StoredConfig:
     config: dict[str, Any]
     version: int
     agent: str
+    answering: Mapping[str, bool]
+    """Whether each member's agent has answered."""
 
 
 def read_stored(target: Target) -> StoredConfig:
@@ -27,7 +35,8 @@ def read_stored(target: Target) -> StoredConfig:
     reaching = (n for n, s in statuses.by_node.items() if s is not None and s["dcs"]["ok"])
     agent = next(reaching, None) or str(statuses.best_name)
     answer = call_agent(target, agent, SHOW_CONFIG, {})
-    return StoredConfig(answer["config"], answer["version"], agent)
+    answering = {name: status is not None for name, status in statuses.by_node.items()}
+    return StoredConfig(answer["config"], answer["version"], agent, answering)
 
 
 def store_config(
@@ -36,20 +45,55 @@ def store_config(
     """Replace the configuration, unless it has changed since `stored` was read. Patroni's route has
     no such condition, so it gets only the keys that differ."""
     if not target.has_secret:
-        call_rest(target, stored.agent, "PATCH", "/config", _patch(stored.config, config))
+        call_rest(target, stored.agent, "PATCH", "/config", as_patch(stored.config, config))
         return
     request = {"config": config, "version": stored.version}
     call_agent(target, stored.agent, EDIT_CONFIG, request, limit)
 
 
-def _patch(before: Mapping[str, Any], after: Mapping[str, Any]) -> dict[str, Any]:
+def find_unapplied(
+    target: Target, answering: Mapping[str, bool], *, dynamic: bool
+) -> dict[Unapplied, list[str]]:
+    """Wait until these members have applied a change of the dynamic configuration or of their
+    files. Return what is not in effect, or could not be checked, and on which members."""
+
+    def ask(name: str) -> list[Unapplied]:
+        why, remedy = "the agent does not answer", "run `pgregent doctor` later"
+        try:
+            if answering[name]:
+                found = call_agent(target, name, UNAPPLIED, {"dynamic": dynamic}, _CHECK_S)
+                return [
+                    Unapplied(one["kind"], one["setting"], one["text"], one["remedy"])
+                    for one in found["unapplied"]
+                ]
+        except Unavailable as error:
+            why = error.reason
+        except Refused:
+            why = "the agent is of an older release, or denies access"
+            remedy = "look at pg_settings and pg_hba_file_rules there"
+        return [Unapplied("not_checked", "", f"could not check the result: {why}", remedy)]
+
+    members: dict[Unapplied, list[str]] = {}
+    names = sorted(answering)
+    with ThreadPoolExecutor(max(1, len(names))) as pool:
+        for name, found in zip(names, pool.map(ask, names), strict=True):
+            for one in found:
+                members.setdefault(one, []).append(name)
+    return members
+
+
+def format_unapplied(one: Unapplied, members: Collection[str]) -> str:
+    return f"warning: {', '.join(members)}: {one.text}; {one.remedy}"
+
+
+def as_patch(before: Mapping[str, Any], after: Mapping[str, Any]) -> dict[str, Any]:
     """Return the JSON Merge Patch that turns `before` into `after`."""
     patch: dict[str, Any] = dict.fromkeys(before.keys() - after.keys())
     for key, new in after.items():
         old = before.get(key)
         if new != old:
             sections: tuple[Any, Any] = old, new
-            patch[key] = _patch(*sections) if all(isinstance(s, dict) for s in sections) else new
+            patch[key] = as_patch(*sections) if all(isinstance(s, dict) for s in sections) else new
     return patch
 
 

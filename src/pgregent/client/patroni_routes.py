@@ -26,6 +26,9 @@ def call_patroni_route(
         case signing.RELOAD:
             call_rest(target, name, "POST", "/reload")
             return {"remarks": []}
+        case signing.UNAPPLIED:
+            route = "/unapplied-settings"
+            return call_rest(target, name, "POST", route, payload, limit=limit).document
         case signing.RESTART:
             call_rest(target, name, "POST", "/restart", limit=_RESTART_S)
         case signing.REINITIALIZE:

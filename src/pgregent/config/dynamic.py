@@ -21,6 +21,9 @@ from pgregent.config.types import DURATION, SITES, choice, integer, seconds
 from pgregent.config.yaml_document import NO_EFFECT
 from pgregent.core.types.settings import CrossSite
 
+DYNAMIC_HBA = "# include the dynamic pg_hba"
+"""The entry of a member's pg_hba after which the dynamic configuration's lines go. It is a comment,
+so that older releases and Patroni accept the file."""
 _INTEGER = re.compile(r"0|[1-9][0-9]{0,17}")
 
 
@@ -38,7 +41,9 @@ class DcsPostgresql(Section):
     )
     parameters: Parameters = Field(default={}, description="PostgreSQL parameters of all members")
     pg_hba: Lines = Field(
-        default=(), description="lines of pg_hba.conf, unless postgresql.pg_hba is set"
+        default=(),
+        description="lines of pg_hba.conf, if postgresql.pg_hba is unset or [includes "
+        "them](#who-may-log-in)",
     )
     pg_ident: Lines = Field(
         default=(), description="lines of pg_ident.conf, unless postgresql.pg_ident is set"

@@ -19,7 +19,7 @@ from pydantic import (
 )
 
 from pgregent.config.closest_name import nearest
-from pgregent.config.dynamic import Dcs
+from pgregent.config.dynamic import DYNAMIC_HBA, Dcs
 from pgregent.config.parameters import Parameters, RecoveryConf, merge
 from pgregent.config.sections.backup import BackupSchedule
 from pgregent.config.sections.base import (
@@ -577,7 +577,11 @@ class AgentConfig(Section):
 
     def server_hba(self, dcs: Dcs) -> tuple[str, ...]:
         """Return the lines of this member's pg_hba.conf; () if none are configured."""
-        return self.postgresql.pg_hba or dcs.postgresql.pg_hba
+        own, shared = self.postgresql.pg_hba, dcs.postgresql.pg_hba
+        if DYNAMIC_HBA not in own:
+            return own or shared
+        at = own.index(DYNAMIC_HBA) + 1
+        return (*own[:at], *shared, *own[at:])
 
     def server_ident(self, dcs: Dcs) -> tuple[str, ...]:
         """Return the lines of this member's pg_ident.conf."""

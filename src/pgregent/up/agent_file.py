@@ -5,6 +5,7 @@ from typing import Any
 
 import yaml
 
+from pgregent.config.dynamic import DYNAMIC_HBA
 from pgregent.config.schema import Pgregent
 from pgregent.ports.time_limits import timeout_factor
 from pgregent.up.cluster_dir import HOST, REPLICATION_USER, SUPERUSER, ClusterDir
@@ -59,8 +60,9 @@ def agent_yaml(cluster: ClusterDir, name: str) -> str:
             },
             "parameters": {"unix_socket_directories": ""},
             "pg_hba": [
-                f"host all all {HOST}/32 scram-sha-256",
                 f"host replication {REPLICATION_USER} {HOST}/32 scram-sha-256",
+                DYNAMIC_HBA,
+                f"host all all {HOST}/32 scram-sha-256",
             ],
         },
         "pgregent": {

@@ -113,6 +113,10 @@ KINDS = {
     "setting_differs": Kind(
         WARNING, "set it with `pgregent edit-config --pg`, and remove it from the members' files"
     ),
+    "setting_not_applied": Kind(WARNING, "run `pgregent reload`"),
+    "setting_overridden": Kind(WARNING, "remove what overrides it"),
+    "setting_local": Kind(NOTE, "unless that is intended, remove what overrides it"),
+    "file_unreadable": Kind(WARNING, "move them elsewhere, or chown them to PostgreSQL's user"),
     "postgres_outdated": Kind(WARNING, "run `pgregent upgrade --to BIN_DIR`"),
     "upgrade_unfinished": Kind(NOTE, "take a base backup, then run `pgregent upgrade --finish`"),
     "member_kept": Kind(

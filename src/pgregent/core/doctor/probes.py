@@ -8,6 +8,20 @@ from dataclasses import dataclass, field
 
 from pgregent.core.doctor.unchecked import Unchecked
 
+NOT_APPLIED, OVERRIDDEN, LOCAL = "setting_not_applied", "setting_overridden", "setting_local"
+"""Kinds of `Unapplied`. LOCAL is an exception to the configuration that is often intended."""
+
+
+@dataclass(frozen=True, slots=True)
+class Unapplied:
+    """A setting that is not in effect. `setting` is empty if it may be any. The text leaves out the
+    values, which may contain secrets."""
+
+    kind: str
+    setting: str
+    text: str
+    remedy: str
+
 
 @dataclass(frozen=True, slots=True)
 class FailedLogin:
@@ -74,6 +88,8 @@ class Probes:
     missing_programs: Mapping[str, str] = field(default_factory=dict[str, str])
     """Each program that cannot be run, and the setting that names it."""
     missing_tablespaces: tuple[str, ...] = ()
+    unreadable_files: tuple[str, ...] = ()
+    unapplied: tuple[Unapplied, ...] = ()
     failed_logins: tuple[FailedLogin, ...] = ()
     catalog: Catalog | None = None
     databases: Databases | None = None

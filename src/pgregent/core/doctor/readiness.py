@@ -14,7 +14,7 @@ from pgregent.core.doctor.findings import (
     format_list,
 )
 from pgregent.core.doctor.maintenance import RENEW_WITHIN
-from pgregent.core.doctor.probes import Catalog, ReadOnly
+from pgregent.core.doctor.probes import LOCAL, NOT_APPLIED, OVERRIDDEN, Catalog, ReadOnly
 
 
 def check_starts(cluster: Cluster) -> Iterator[Finding]:
@@ -35,6 +35,12 @@ def check_starts(cluster: Cluster) -> Iterator[Finding]:
         if places := probes.missing_tablespaces:
             text = f"the files of a tablespace are not in {format_list(places)}"
             yield finding("tablespace_missing", name, text)
+        if files := probes.unreadable_files:
+            text = f"backups, clones and rewinds fail on unreadable files: {format_list(files)}"
+            yield finding("file_unreadable", name, text)
+        for one in probes.unapplied:
+            if one.kind in (NOT_APPLIED, OVERRIDDEN, LOCAL):  # Other checks report the other kinds.
+                yield finding(one.kind, name, one.text, remedy=one.remedy)
     for name, catalog in _catalogs(cluster).items():
         if errors := catalog.file_errors:
             yield finding("reload_would_fail", name, f"a reload would fail: {format_list(errors)}")

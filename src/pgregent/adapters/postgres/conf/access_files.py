@@ -24,7 +24,7 @@ from pgregent.adapters.postgres.atomic_files import (
     temporary_path,
     write_file,
 )
-from pgregent.adapters.postgres.conf import hba
+from pgregent.adapters.postgres.conf import hba, manual_edits
 from pgregent.adapters.postgres.conf_format import HBA_CONF, HEADER, IDENT_CONF
 from pgregent.adapters.postgres.server_config import DEFAULT_HBA, ServerConfig
 
@@ -47,6 +47,7 @@ def write_hba(config: ServerConfig, *, open_to_clients: bool) -> None:
         block = "" if open_to_clients else _closing_block(config, config.pg_hba, "")
         text = conf_format.records_conf(config.pg_hba).replace(HEADER, HEADER + block, 1)
         _back_up_operator_file(config, file)
+        text = manual_edits.with_checksum(text)
         write_file(file, text, config.owner, durably=False, mode=file_mode(config.data_dir))
         return
     with file_errors(f"could not read or write {file}"):
@@ -55,9 +56,10 @@ def write_hba(config: ServerConfig, *, open_to_clients: bool) -> None:
 
 def _back_up_operator_file(config: ServerConfig, file: Path) -> None:
     """Back up a file that has records and that no agent wrote, as *.base.conf, *.base.2.conf and so
-    on. Raises Refused."""
+    on, or an agent's file that was edited. Raises Refused."""
     with file_errors("could not read", name_file=True):
         if not file.exists() or conf_format.is_written_by_agent(file):
+            manual_edits.save_and_log(file, config.state_dir)
             return
         text = _without_block(config, _read(file))
         if not any(line.partition("#")[0].strip() for line in text.splitlines()):
@@ -66,7 +68,12 @@ def _back_up_operator_file(config: ServerConfig, file: Path) -> None:
         names = map(file.with_suffix, suffixes)
         backup = next(path for path in names if not path.exists() or _read(path) == text)
     _write(config, backup, text)
-    log.warning("replacing %s with the configured lines; the old file is %s", file, backup.name)
+    log.warning(
+        "replacing %s with the configured lines; the old file is %s; %s",
+        file,
+        backup.name,
+        manual_edits.how_to_keep(file),
+    )
 
 
 def _update_operator_hba(config: ServerConfig, file: Path, open_to_clients: bool) -> None:
@@ -100,8 +107,8 @@ def _roles(config: ServerConfig) -> tuple[str, str]:
 
 
 def _without_block(config: ServerConfig, text: str) -> str:
-    """Return the text without the closing block and without pgregent's header."""
-    own = _BLOCK.sub("", text)
+    """Return the text without the closing block and without pgregent's header and checksum."""
+    own = manual_edits.CHECKSUM.sub("", _BLOCK.sub("", text))
     if own.startswith(HEADER) and hba.is_legacy_closed_file(own.splitlines(), _roles(config)):
         return _text(config.bootstrap_hba or DEFAULT_HBA)  # What 0.1.0 would have written.
     return own.removeprefix(HEADER)
@@ -134,13 +141,13 @@ def write_ident(config: ServerConfig) -> None:
     file = config.conf_dir / IDENT_CONF
     if config.pg_ident:
         _back_up_operator_file(config, file)
-        _write(config, file, conf_format.records_conf(config.pg_ident))
+        _write(config, file, manual_edits.with_checksum(conf_format.records_conf(config.pg_ident)))
         return
     with file_errors(f"could not read or write {file}"):
         if not file.exists():
             _write(config, file, _read_copy(config, IDENT_CONF) or "")
         if (current := _read(file)).startswith(HEADER):
-            _replace(file, current.removeprefix(HEADER))
+            _replace(file, manual_edits.CHECKSUM.sub("", current.removeprefix(HEADER)))
         _copy_for_clones(config, file, current, linked=file.is_symlink())
 
 

@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Mapping
 from dataclasses import dataclass
+from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, slot_files, sql
 from pgregent.adapters.postgres.atomic_files import (
@@ -18,6 +19,7 @@ from pgregent.adapters.postgres.conf import (
     access_files,
     auto_conf,
     logging_collector,
+    manual_edits,
     operator_pgpass,
     post_bootstrap,
     socket_dirs,
@@ -138,7 +140,8 @@ def write_static(
     sizes = wal_sizes.defaults(segment_size or wal_sizes.segment_size(config))
     defaults = {**DEFAULT_PARAMETERS, **sizes}
     text = conf_format.postgresql_conf(parameters, defaults=defaults, include=include)
-    _write(config, conf_format.POSTGRESQL_CONF, text)
+    manual_edits.save_and_log(config.conf_file, config.state_dir)
+    _write(config, conf_format.POSTGRESQL_CONF, manual_edits.with_checksum(text))
     access_files.write_ident(config)
     return raised
 
@@ -160,15 +163,15 @@ def _socket_directories(config: ServerConfig) -> str:
     return ", ".join(filter(None, (config.outside_data_dir(own), given)))
 
 
-def strip_auto_conf(config: ServerConfig, *also: str) -> None:
+def strip_auto_conf(config: ServerConfig, *also: str, state_dir: Path | None = None) -> None:
     """Undo ALTER SYSTEM for the parameters that the agent manages, and for `also`."""
-    backup = config.state_dir / REMOVED_CONF
+    backup = (state_dir or config.state_dir) / REMOVED_CONF
     stripped = auto_conf.strip_auto_conf(config.data_dir, config.owner, backup, also)
     if stripped:
         names = ", ".join(dict.fromkeys(name for name, _ in stripped))
         log.warning(
             "ALTER SYSTEM cannot set %s under pgregent: moved the lines from %s to %s; set "
-            "cluster-wide parameters in the dynamic configuration",
+            "cluster-wide parameters with `pgregent edit-config --pg`",
             *(names, conf_format.AUTO_CONF, backup),
         )
 
@@ -224,8 +227,9 @@ def write_role(
             synchronous_standby_names=given.names,
         )
     text = conf_format.role_conf(role)
+    manual_edits.save_and_log(config.conf_dir / conf_format.ROLE_CONF, config.state_dir)
     try:
-        _write(config, conf_format.ROLE_CONF, text, durably=False)
+        _write(config, conf_format.ROLE_CONF, manual_edits.with_checksum(text), durably=False)
     except Refused:
         # On a full disk a standby must still be able to seal: an election may need its vote.
         if not overwrite_in_place(config.conf_dir / conf_format.ROLE_CONF, text):

@@ -17,7 +17,6 @@ from typing import TypeVar
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.atomic_files import file_errors, remove_file, write_file
 from pgregent.adapters.postgres.conf import conf_files, hba
-from pgregent.adapters.postgres.conf.auto_conf import strip_auto_conf
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import segments, timelines
@@ -244,7 +243,7 @@ def _write_config(restored: ServerConfig, recovery: Recovery, state_dir: Path) -
     remove_file(place / "postmaster.pid")
     conf_format.ensure_base_conf(place, place, owner)
     # Settings in postgresql.auto.conf would override all others.
-    strip_auto_conf(place, owner, state_dir / conf_files.REMOVED_CONF)
+    conf_files.strip_auto_conf(restored, state_dir=state_dir)
     conf_files.write_static(restored, restored.control_data())
     settings = {
         **recovery.settings,

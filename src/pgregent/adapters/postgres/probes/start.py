@@ -5,14 +5,17 @@ import os
 import re
 import shutil
 import socket
+import time
+from contextlib import suppress
 from pathlib import Path
 
 from pgregent.adapters.postgres.conf import dry_run
 from pgregent.adapters.postgres.process import installation
-from pgregent.adapters.postgres.process.environment import may_write
+from pgregent.adapters.postgres.process.environment import has_access, may_write
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 
+_MAX_UNREADABLE = 100
 _MIN_FREE = 128 << 20
 """Bytes that a disk must have left for a trial, which writes a WAL segment."""
 
@@ -91,3 +94,25 @@ def missing_tablespaces(config: ServerConfig) -> tuple[str, ...]:
     links = sorted((config.data_dir / "pg_tblspc").iterdir())
     pattern = f"PG_{config.major}_*"
     return tuple(os.path.realpath(link) for link in links if not any(link.glob(pattern)))
+
+
+def unreadable_files(config: ServerConfig, seconds: float) -> tuple[str, ...]:
+    """Return some of the paths that pg_basebackup could not read. The upper levels come first, and
+    the search ends after `seconds`: a database may have millions of files. Blocks."""
+    found: list[str] = []
+    until = time.monotonic() + seconds
+    folders = [config.data_dir, *config.data_dir.glob(f"pg_tblspc/*/PG_{config.major}_*")]
+    for folder in folders:
+        with suppress(FileNotFoundError), os.scandir(folder) as entries:
+            for entry in entries:
+                if time.monotonic() > until or len(found) >= _MAX_UNREADABLE:
+                    return tuple(found)
+                if entry.is_symlink() or entry.name == "pg_wal":
+                    continue
+                path, is_dir = Path(entry), entry.is_dir()
+                with suppress(FileNotFoundError):
+                    if not has_access(path, config.owner, os.R_OK | os.X_OK * is_dir):
+                        found += [entry.path] if path.exists() else []
+                    elif is_dir:
+                        folders.append(path)
+    return tuple(found)

@@ -48,7 +48,7 @@ def working_directory(owner: Owner | None) -> Path:
     """Return the directory for the operator's commands: the agent's, if `owner` can enter it."""
     try:
         here = Path.cwd()
-        if all(_has_access(directory, owner, os.X_OK) for directory in (here, *here.parents)):
+        if all(has_access(directory, owner, os.X_OK) for directory in (here, *here.parents)):
             return here
     except OSError:
         pass
@@ -57,10 +57,10 @@ def working_directory(owner: Owner | None) -> Path:
 
 def may_write(directory: Path, owner: Owner | None) -> bool:
     """True if a process of `owner` can create files in the directory. Raises OSError."""
-    return _has_access(directory, owner, os.W_OK | os.X_OK)
+    return has_access(directory, owner, os.W_OK | os.X_OK)
 
 
-def _has_access(directory: Path, owner: Owner | None, wanted: int) -> bool:
+def has_access(directory: Path, owner: Owner | None, wanted: int) -> bool:
     if owner is None:
         return os.access(directory, wanted)
     found = directory.stat()

@@ -1,5 +1,6 @@
 """Queries and changes replication slots. Every query can raise Refused or Unavailable."""
 
+import logging
 from dataclasses import dataclass
 from typing import LiteralString
 
@@ -11,6 +12,10 @@ from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.adapters.postgres.wal.segment_files import extra_time
 from pgregent.adapters.postgres.wal.segments import format_lsn
 
+log = logging.getLogger("pgregent")
+
+HOW_TO_KEEP = "to keep a slot, list it under `slots` or `ignore_slots` with `pgregent edit-config`"
+LOST_WAL = "it has lost WAL, and is created again; to prevent that, raise max_slot_wal_keep_size"
 MIN_SKIPPED, MAX_SKIPPED = 32 << 20, 1 << 30
 """Bounds, in bytes, on the WAL that a new primary skips. Two segments are always allowed."""
 _FINISH_IF_ABANDONED = "SET client_connection_check_interval = 0"
@@ -98,17 +103,19 @@ async def create_slot(conn: sql.Connection, name: str, *, timeout: float = 1.0) 
     )
 
 
-async def drop_slot(conn: sql.Connection, name: str) -> None:
-    """Drop the slot if it exists. Raises Refused if it is in use."""
-    await sql.fetch(conn, _DROP, (name,))
+async def drop_slot(conn: sql.Connection, name: str, why: str = "") -> None:
+    """Drop the slot if it exists, and log `why`, which only the routine work on the agent's own
+    slots may omit. Raises Refused if the slot is in use."""
+    if await sql.fetch(conn, _DROP, (name,)) and why:
+        log.warning("dropped replication slot %s: %s", name, why)
 
 
-async def drop_idle(conn: sql.Connection, name: str) -> bool:
+async def drop_idle(conn: sql.Connection, name: str, why: str) -> bool:
     """Drop the slot unless it is in use. Return True if it is gone."""
     query = "SELECT active FROM pg_replication_slots WHERE slot_name = %s"
     if await sql.value(conn, query, name):
         return False
-    await drop_slot(conn, name)
+    await drop_slot(conn, name, why)
     return True
 
 
@@ -179,7 +186,8 @@ async def advance_copy(conn: sql.Connection, name: str, lsn: int) -> None:
 
 async def drop_copy(conn: sql.Connection, name: str) -> None:
     """Like `drop_slot`, but do nothing after promotion."""
-    await sql.fetch(conn, _DROP + " AND pg_is_in_recovery()", (name,))
+    if await sql.fetch(conn, _DROP + " AND pg_is_in_recovery()", (name,)):
+        log.info("dropped the copy of logical slot %s: it is unusable or no longer needed", name)
 
 
 async def advance_idle(conn: sql.Connection, slot: Slot, lsn: int) -> None:

@@ -6,15 +6,12 @@ removed members. Patroni drops them at once. Here they stay for `member_slots_tt
 program that reads from this standby comes back.
 """
 
-import logging
 import time
 from collections.abc import Set
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
-
-log = logging.getLogger("pgregent")
 
 
 class IdleSlots:
@@ -35,10 +32,6 @@ class IdleSlots:
             idle.clear()
         self._since = {name: self._since.get(name, now) for name in idle}
         for name, since in sorted(self._since.items()):
-            if now - since >= config.slot_ttl and await slot_queries.drop_idle(conn, name):
-                log.warning(
-                    "dropped replication slot %s: unused on this standby for %.0f s (list a slot "
-                    "in `ignore_slots` to keep it)",
-                    name,
-                    now - since,
-                )
+            if now - since >= config.slot_ttl:
+                why = f"unused on this standby for {now - since:.0f} s; {slot_queries.HOW_TO_KEEP}"
+                await slot_queries.drop_idle(conn, name, why)

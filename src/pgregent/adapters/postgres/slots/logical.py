@@ -25,6 +25,7 @@ from pgregent.ports.time_limits import timeout_factor
 
 _TABLE_SYNC_SLOT = re.compile(r"pg_\d+_sync_\d+_\d+")
 """The short-lived slots that a subscription uses for the initial copy of its tables."""
+_UNUSABLE = "this copy cannot be used after the promotion; resynchronize its consumer"
 COPIES_REPLAY_TIMEOUT = 5.0
 UNREPORTED_BYTES = 16 << 20
 """Bytes of WAL that an old primary may have sent to consumers without reporting it."""
@@ -158,7 +159,7 @@ class LogicalSlots:
                     await self._skip_discarded_lsns(conn, config, noted)
                     slots = slots_to_preserve(config, await slot_queries.logical_slots(conn))
                     for name in slots.keys() & noted.unusable:
-                        await slot_queries.drop_slot(conn, name)
+                        await slot_queries.drop_slot(conn, name, _UNUSABLE)
             # A prepared transaction can block a new slot for ever, and clients wait meanwhile.
             await self.maintain(config, timeout=1.0 / timeout_factor())
         except (Refused, Unavailable) as error:
@@ -211,7 +212,7 @@ async def drop_copies_beyond_wal(conn: sql.Connection, config: ServerConfig) -> 
         await asyncio.sleep(0.01)
     for name, slot in slots.items():
         if slot.restart_lsn > end:
-            await slot_queries.drop_slot(conn, name)
+            await slot_queries.drop_slot(conn, name, _UNUSABLE)
 
 
 def are_in_use(config: ServerConfig) -> bool:

@@ -59,6 +59,7 @@ async def maintain(
     if status.in_recovery:
         for name in sorted(droppable & member_slots - downstream):
             await slot_queries.drop_slot(conn, name)
+            log.info("dropped replication slot %s: its member does not stream from here", name)
         for name in sorted(downstream - set(existing)) if config.use_slots else ():
             await slot_queries.create_slot(conn, name)
         await _advance(conn, cascaded_lsns, {n: existing[n] for n in idle & downstream})
@@ -66,7 +67,8 @@ async def maintain(
     wanted = (member_slots if config.use_slots else set[str]()) | config.permanent_slots
     lost = {name for name in wanted & idle if existing[name].wal_status == "lost"}
     for name in sorted(lost | (droppable - wanted)):
-        await slot_queries.drop_slot(conn, name)
+        why = f"it is inactive, and no member needs it; {slot_queries.HOW_TO_KEEP}"
+        await slot_queries.drop_slot(conn, name, slot_queries.LOST_WAL if name in lost else why)
     for name in sorted((wanted - set(existing)) | lost):
         await slot_queries.create_slot(conn, name)
     await _advance(conn, cascaded_lsns, {n: existing[n] for n in idle & wanted - lost})
@@ -99,6 +101,6 @@ async def _drop_unconfigured(conn: sql.Connection, config: ServerConfig, files: 
     for name in sorted(left - config.logical_slots.keys() - config.permanent_slots):
         # A standby refuses to drop a copy that PostgreSQL's own synchronization has made.
         with suppress(Refused):
-            if await slot_queries.drop_idle(conn, name):
+            if await slot_queries.drop_idle(conn, name, "it is no longer listed under `slots`"):
                 left -= {name}
                 await files(slot_files.write_created, config, left)

@@ -38,7 +38,7 @@ class PhysicalCopies:
         async with config.local_session() as own:
             for slot in await slot_queries.physical_slots(own):
                 if slot.name in config.permanent_slots and slot.wal_status == "lost":
-                    await slot_queries.drop_idle(own, slot.name)
+                    await slot_queries.drop_idle(own, slot.name, slot_queries.LOST_WAL)
             if source.name == FOLLOWED:
                 await self._sync_as_leader(own, config, source, idle_since)
                 return
@@ -98,7 +98,7 @@ async def _sync_slots(
     there = {s.name: s for s in await slot_queries.physical_slots(upstream)}
     here = {s.name: s for s in await slot_queries.physical_slots(own)}
     if (left := config.slot_of(source)) in config.permanent_slots & here.keys() - there.keys():
-        await slot_queries.drop_idle(own, left)
+        await slot_queries.drop_idle(own, left, f"this member now follows {source}")
     for name in sorted(config.permanent_slots & there.keys()):
         copy, original = here.get(name), there[name]
         if copy is None:

@@ -1,0 +1,120 @@
+"""Compares a running server's parameters, pg_hba.conf and passwords with its configuration."""
+
+import asyncio
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any, LiteralString
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.conf import manual_edits
+from pgregent.adapters.postgres.conf_format import AUTO_CONF, HBA_CONF, IDENT_CONF, ROLE_CONF
+from pgregent.adapters.postgres.queries import roles
+from pgregent.adapters.postgres.server_config import LOGICAL_PARAMETERS, ServerConfig
+from pgregent.core.doctor.probes import LOCAL, NOT_APPLIED, OVERRIDDEN, Unapplied
+
+_TIMEOUT_S = 2.0
+_RELOAD = "run `pgregent reload`"
+_BOOLEANS = {"true": "on", "yes": "on", "1": "on", "false": "off", "no": "off", "0": "off"}
+
+# The agent's sessions set some parameters themselves, so pg_settings alone does not tell. For a
+# parameter of the postmaster, an error in the file only means that a restart is pending.
+_PARAMETERS: LiteralString = """
+SELECT DISTINCT ON (1) lower(f.name) AS name, f.setting, f.sourcefile,
+       s.source = 'command line' AND f.setting NOT IN (s.setting, current_setting(s.name))
+           AS from_command_line,
+       NOT f.applied AND s.context <> 'postmaster' AS rejected
+FROM pg_file_settings f LEFT JOIN pg_settings s ON lower(s.name) = lower(f.name)
+ORDER BY 1, f.seqno DESC
+"""
+_OF_ROLES: LiteralString = """
+SELECT lower(split_part(entry, '=', 1)) AS name
+FROM pg_db_role_setting, unnest(setconfig) entry WHERE NOT pg_is_in_recovery() GROUP BY 1
+"""
+_HBA_ERRORS: LiteralString = """
+SELECT line_number, type, error FROM pg_hba_file_rules WHERE error IS NOT NULL OR type IS NULL
+"""
+_UNLOADED: LiteralString = """
+SELECT FROM pg_stat_file(current_setting('config_file')) WHERE modification > pg_conf_load_time()
+"""
+
+
+async def compare(config: ServerConfig) -> list[Unapplied]:
+    """Return what is not in effect, except for pending restarts. Raises OSError, Refused,
+    Unavailable."""
+    async with config.local_session() as conn:
+        parameters, of_roles, hba_errors, unloaded = [
+            await sql.fetch(conn, query, timeout=_TIMEOUT_S)
+            for query in (_PARAMETERS, _OF_ROLES, _HBA_ERRORS, _UNLOADED)
+        ]
+        found = await _compare_passwords(conn, config)
+    found += _compare_parameters(config, {row["name"]: row for row in parameters})
+    found += await asyncio.to_thread(lambda: list(_compare_files(config)))
+    for name in sorted(config.parameters.keys() & {row["name"] for row in of_roles}):
+        text = f"ALTER ROLE or ALTER DATABASE overrides {name} for some sessions"
+        found.append(Unapplied(LOCAL, name, text, "psql's \\drds shows where to RESET it"))
+    for row in hba_errors:
+        invalid = "hba_invalid", "it is invalid, so PostgreSQL keeps all its previous rules"
+        kind, why = (LOCAL, row["error"]) if row["type"] else invalid
+        text = f"line {row['line_number']} of pg_hba.conf has no effect: {why}"
+        found.append(Unapplied(kind, "pg_hba", text, "correct or remove the line"))
+    if unloaded:
+        text = "PostgreSQL has not read its changed postgresql.conf"
+        found.append(Unapplied(NOT_APPLIED, "", text, _RELOAD))
+    return found
+
+
+def _compare_parameters(config: ServerConfig, rows: Mapping[str, Any]) -> Iterator[Unapplied]:
+    for name in sorted(config.unknown_parameters):
+        text = f"this version of PostgreSQL does not know {name}"
+        yield Unapplied(LOCAL, name, text, "correct or remove the parameter")
+    if rejected := [n for n in config.parameters if n not in rows or rows[n]["rejected"]]:
+        text = f"PostgreSQL has not applied {', '.join(rejected)}"
+        remedy = f"correct any errors that pg_file_settings shows, then {_RELOAD}"
+        yield Unapplied(NOT_APPLIED, "", text, remedy)
+    # The agent adds its own directory to unix_socket_directories.
+    for name in sorted(config.parameters.keys() & rows.keys() - {"unix_socket_directories"}):
+        row, kind = rows[name], OVERRIDDEN
+        file = Path(row["sourcefile"])
+        if row["from_command_line"]:
+            source, remedy = "PostgreSQL's command line", "run `pgregent restart`"
+        elif is_same(row["setting"], config.parameters[name]) or file.name == ROLE_CONF:
+            continue
+        elif file.name == AUTO_CONF:
+            source = "ALTER SYSTEM"
+            remedy = f"run `ALTER SYSTEM RESET {name}` on this member, then {_RELOAD}"
+        elif row["setting"] == LOGICAL_PARAMETERS.get(name):
+            kind, source = LOCAL, "the agent"
+            remedy = f"set it to {row['setting']}, which logical slots need"
+        else:
+            source, remedy = str(file), f"{_RELOAD}; if that does not help, see the agent's log"
+        yield Unapplied(kind, name, f"{source} overrides the configured {name}", remedy)
+
+
+def is_same(one: str, other: str) -> bool:
+    """Whether two values of a parameter are equal, apart from the spelling of a Boolean."""
+    return _BOOLEANS.get(one, one) == _BOOLEANS.get(other, other)
+
+
+def _compare_files(config: ServerConfig) -> Iterator[Unapplied]:
+    written = {HBA_CONF: config.pg_hba, IDENT_CONF: config.pg_ident}
+    for file in (config.conf_file, *(config.conf_dir / n for n in written if written[n])):
+        lines = "".join(f"\n{line}" for line in written.get(file.name, ()))
+        if manual_edits.is_edited(file):
+            text = f"{file} has manual changes, which the agent will overwrite"
+            yield Unapplied(NOT_APPLIED, "", text, manual_edits.how_to_keep(file))
+        elif lines not in file.read_text("utf-8", "surrogateescape"):
+            yield Unapplied(NOT_APPLIED, "", f"{file} lacks configured lines", _RELOAD)
+
+
+async def _compare_passwords(conn: sql.Connection, config: ServerConfig) -> list[Unapplied]:
+    """Only changed passwords count: with LDAP, for example, pg_authid's may be out of use."""
+    found: list[Unapplied] = []
+    for user, role in {role.user: role for role in config.roles if role.other_password}.items():
+        stored = await roles.stored_password(conn, user)
+        if stored and not roles.is_stored_as(stored, user, role.new_password or role.password):
+            remedy = "set it with psql's \\password on the primary"
+            if role.new_password:
+                remedy = "reload all members with it; the primary's agent logs whom it waits for"
+            text = f"role {user} does not have the configured password yet"
+            found.append(Unapplied("password_pending", "password", text, remedy))
+    return found

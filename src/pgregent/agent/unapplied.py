@@ -1,0 +1,82 @@
+"""Finds the settings that are not in effect on this member, for commands and `pgregent doctor`."""
+
+from collections.abc import Iterator
+
+from pgregent.adapters.postgres.conf import in_effect
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.agent.dynamic_config import DynamicConfig
+from pgregent.agent.reload import Reload
+from pgregent.api.polling import wait_until
+from pgregent.config.dynamic import DYNAMIC_HBA, Dcs
+from pgregent.config.schema import AgentConfig
+from pgregent.core.doctor.probes import LOCAL, NOT_APPLIED, OVERRIDDEN, Unapplied
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.state import State
+
+SETTLE_S = 5.0
+"""Seconds to wait for new passwords and a new synchronous_mode, which involve other members."""
+
+
+async def check_change(
+    reload: Reload, stored: DynamicConfig, server: LocalServer, state: State, is_dynamic: bool
+) -> list[Unapplied]:
+    """Wait for a reload, or for the dynamic configuration that the DCS has now, and return what is
+    not in effect. Raises Unavailable."""
+
+    def has_old_mode() -> bool:
+        if state.register is None or not state.is_primary or server.config.upstream_cluster:
+            return False
+        return state.settings.synchronous and state.register.sync_set.asynchronous
+
+    def is_settled() -> bool:
+        return not has_old_mode() and not any(role.new_password for role in server.config.roles)
+
+    try:
+        await reload.wait_for_change((await stored.read())[0] if is_dynamic else None)
+        await wait_until(is_settled, SETTLE_S)
+        remedy = "run `pgregent restart --pending`"
+        found = [
+            Unapplied("pending_restart", name, f"{name} needs a restart of PostgreSQL", remedy)
+            for name in await server.pending_restart()
+        ]
+        found += await find_unapplied(reload, server, state)
+    except (OSError, Refused) as error:
+        raise Unavailable("settings", str(error)) from error
+    if has_old_mode():
+        text = "replication is still asynchronous"
+        found.append(Unapplied(NOT_APPLIED, "synchronous_mode", text, "see `pgregent why`"))
+    if reload.file_is_rejected and not is_dynamic:
+        text = "the agent could not reload its file"
+        found.append(Unapplied("config_invalid", "", text, "see the agent's log"))
+    return found
+
+
+async def find_unapplied(reload: Reload, server: LocalServer, state: State) -> list[Unapplied]:
+    """Raises OSError, Refused, Unavailable."""
+    found = list(_overridden_by_file(reload.config, reload.dynamic))
+    if reload.failure is not None:
+        text = f"the agent could not apply the dynamic configuration: {reload.failure[1]}"
+        remedy = "correct it with `pgregent edit-config`, or remove the cause and restart the agent"
+        found.append(Unapplied(NOT_APPLIED, "", text, remedy))
+    if not state.running:
+        text = "PostgreSQL is not running, and gets the settings when it starts"
+        remedy = "run `pgregent resume`" if state.settings.paused else "see `pgregent why`"
+        return [*found, Unapplied("postgres_down", "", text, remedy)]
+    return found + await in_effect.compare(server.config)
+
+
+def _overridden_by_file(config: AgentConfig, dynamic: Dcs) -> Iterator[Unapplied]:
+    own, shared, used = config.postgresql, dynamic.postgresql, config.server_parameters(dynamic)
+    names = [n for n, value in shared.parameters.items() if not in_effect.is_same(used[n], value)]
+    for key in ("pg_hba", "pg_ident", "recovery_conf", "basebackup", "pg_ctl_timeout"):
+        ours, theirs = getattr(own, key), key in shared.model_fields_set and getattr(shared, key)
+        if ours and theirs and ours != theirs and not (key == "pg_hba" and DYNAMIC_HBA in ours):
+            names.append(key)
+    for name in names:
+        text = f"{name} in the member's file overrides the dynamic configuration"
+        if name == "pg_hba":
+            remedy = f'add the entry "{DYNAMIC_HBA}" there; see docs/operations.md'
+            yield Unapplied(OVERRIDDEN, name, text, f"{remedy}#admit-an-application")
+        else:
+            remedy = "unless that is intended, remove it there, then run `pgregent reload`"
+            yield Unapplied(LOCAL, name, text, remedy)
