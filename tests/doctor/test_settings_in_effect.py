@@ -7,7 +7,10 @@ from typing import Any
 
 import psycopg
 import pytest
+import yaml
+from click.testing import CliRunner, Result
 
+from pgregent.cli.patroni_names.patronictl import command
 from pgregent.client.dynamic_config import find_unapplied
 from pgregent.client.target import find_target
 from pgregent.config.dynamic import DYNAMIC_HBA
@@ -26,8 +29,8 @@ def cluster(bin_dir: Path) -> Iterator[Cluster]:
         yield found
 
 
-def warnings(cluster: Cluster, *command: str, code: int = 0) -> list[str]:
-    done = cluster.cli(*command, "--force")
+def warnings(cluster: Cluster, *arguments: str, code: int = 0) -> list[str]:
+    done = cluster.cli(*arguments, "--force")
     assert done.code == code, done.message
     return done.err.splitlines()
 
@@ -119,3 +122,36 @@ def test_the_agent_logs_what_it_undoes(cluster: Cluster) -> None:
         copy = Path(f"{data}.pgregent/{name}.conf.edited")
         assert line in copy.read_text() and has(log_of(cluster, primary), copy.name, "edit-config")
     until("the slot's message", lambda: has(log_of(cluster, primary), "barman", "ignore_slots"))
+    assert not edit(cluster, "--set", "slots.barman.type=physical")
+    kept = "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'barman'"
+    for name in cluster.members:
+        cluster.wait_sql(name, kept, [(1,)])
+
+
+def test_a_change_of_the_mode_is_checked(cluster: Cluster) -> None:
+    with edited(cluster, "n2", lambda file: file["pgregent"].update(suspect_after=5, lease=10)):
+        found = edit(cluster, "-s", "synchronous_mode=off", "-s", "ttl=300")
+        assert has(found, "n2", "primary_silence_timeout")
+        edit(cluster, "-s", "synchronous_mode=quorum")
+
+
+def test_patronictl_checks_without_the_clusters_secret(cluster: Cluster) -> None:
+    file = cluster.dir / "nodes/n2/agent.yml"
+    own = yaml.safe_load(before := file.read_text())
+    login = {"authentication": own["restapi"]["authentication"]}
+    (ctl := cluster.base / "ctl.yml").write_text(
+        yaml.safe_dump({"local": own["local"], "ctl": login})
+    )
+
+    def patronictl(name: str, *options: str) -> Result:
+        return CliRunner().invoke(
+            command, ["-c", str(ctl), name, own["scope"], "--force", *options]
+        )
+
+    with altered(cluster, "n2", work_mem="5MB"):
+        done = patronictl("edit-config", "-p", "work_mem=11MB")
+        assert done.exit_code == 0 and has(done.stderr.splitlines(), "n2", "work_mem"), done.output
+    file.write_text("scope: [")
+    assert patronictl("reload", "n2").exit_code == 1
+    file.write_text(before)
+    assert patronictl("reload", "n2").exit_code == 0

@@ -12,6 +12,7 @@ from pgregent.config.schema import AgentConfig
 from pgregent.core.doctor.probes import LOCAL, NOT_APPLIED, OVERRIDDEN, Unapplied
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state import State
+from pgregent.core.timing import replaced_after
 
 SETTLE_S = 5.0
 """Seconds to wait for new passwords and a new synchronous_mode, which involve other members."""
@@ -45,6 +46,13 @@ async def check_change(
     if has_old_mode():
         text = "replication is still asynchronous"
         found.append(Unapplied(NOT_APPLIED, "synchronous_mode", text, "see `pgregent why`"))
+    timing = state.settings
+    is_fast = not timing.synchronous and not timing.silence_timeout
+    if is_fast and replaced_after(timing) < timing.damped_timeout:
+        # `config check` has this warning too, but knows only the mode in bootstrap.dcs.
+        text = "suspect_after or lease in the member's file lets short network faults lose commits"
+        remedy = "set primary_silence_timeout with `pgregent edit-config`"
+        found.append(Unapplied(LOCAL, "synchronous_mode", text, remedy))
     if reload.file_is_rejected and not is_dynamic:
         text = "the agent could not reload its file"
         found.append(Unapplied("config_invalid", "", text, "see the agent's log"))
