@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from tests import workflows
-from tests.docs import check, command_tables, config_tables, messages, state_parts, words
+from tests.docs import check, command_tables, config_tables, messages, recipes, state_parts, words
 from tests.mutants.catalogue import MUTANTS
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -49,6 +49,7 @@ def mistakes() -> Iterator[str]:
     yield from outdated_tables()
     yield from undescribed_keys()
     yield from messages.mistakes()
+    yield from recipes.mistakes(ROOT)
     yield from state_parts.mistakes()
     yield from outdated_mutants()
     yield from workflows.mistakes()

@@ -17,11 +17,16 @@ _CACHE = Path("/var/tmp", f"pgregent-tests-{os.geteuid()}")
 _INSTALL_S = 600
 
 
-def bin_dir(packages: tuple[str, ...]) -> Path:
-    """Return the directory with the programs of these packages. The test needs "micromamba"."""
+def cache() -> Path:
+    """Return the directory for what tests install once."""
     _CACHE.mkdir(mode=0o755, exist_ok=True)
     assert _CACHE.lstat().st_uid == os.geteuid(), f"{_CACHE} belongs to another user"
-    prefix = _CACHE / hashlib.sha256(" ".join(packages).encode()).hexdigest()[:12]
+    return _CACHE
+
+
+def bin_dir(packages: tuple[str, ...]) -> Path:
+    """Return the directory with the programs of these packages. The test needs "micromamba"."""
+    prefix = cache() / hashlib.sha256(" ".join(packages).encode()).hexdigest()[:12]
     with prefix.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (done := prefix / ".installed").exists():

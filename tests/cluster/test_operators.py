@@ -9,7 +9,7 @@ import pytest
 from tests.cluster.command import Finished
 from tests.cluster.faults import kill_node
 from tests.cluster.pair import Pair
-from tests.cluster.production.page import DOCS, blocks, output_differences
+from tests.cluster.production.page import DOCS, blocks, output_differences, recipe
 from tests.conformance.zookeeper_servers import operator
 from tests.waiting import until
 
@@ -69,7 +69,8 @@ def test_failover_with_accepted_loss(cluster: Pair) -> None:
     assert cluster.writable([new]) == []
 
     [page] = [b for b in blocks(DOCS / "operations.md") if "--accept-loss" in b.text]
-    _, *command = page.text.replace("db2", new).split()
+    text = recipe("operations.md", "Accept the loss of commits", "--accept-loss")
+    _, *command = text.replace("db2", new).split()
     done = cluster.cli_of(new, *command, typed="y\n")
     assert done.code == 0, f"{done.message}\n{cluster.tail()}"
     said = done.out.replace("[y/N]: ", "[y/N]: y\n")
@@ -83,6 +84,7 @@ def test_failover_with_accepted_loss(cluster: Pair) -> None:
     (aside,) = cluster.events.named("set_aside", member=old)
     assert (Path(str(aside.body["path"])) / "PG_VERSION").exists()
     assert not cluster.events.named("rejoin", member=old, how="rewind")
+    check_failover(cluster, "kept")
 
 
 def test_dcs_restore_promotes_a_standby_that_lacks_commits(cluster: Pair) -> None:
@@ -104,14 +106,25 @@ def test_dcs_restore_promotes_a_standby_that_lacks_commits(cluster: Pair) -> Non
         client.delete(f"/service/{cluster.scope}/pgregent/register", recursive=True)  # pyright: ignore
     until("the loss is seen", lambda: (cluster.status(new) or {})["dcs"]["lost"])
 
-    shown = cluster.cli_of(new, "dcs", "restore")
+    check, accept = recipe("troubleshooting.md", "The DCS was wiped").splitlines()
+    shown = cluster.cli_of(new, *check.split()[1:])
     assert shown.code == 2 and "[loss_not_accepted]" in shown.err, shown.message
     assert cluster.writable([new]) == []
 
-    done = cluster.cli_of(new, "dcs", "restore", "--accept-loss")
+    done = cluster.cli_of(new, *accept.split()[1:])
     assert done.code == 0, f"{done.message}\n{cluster.tail()}"
     cluster.sql(new, "INSERT INTO replicated VALUES (1)")
     assert f"{new} would be promoted" in shown.out
     assert f"the old primary {old} does not answer: it has to be stopped" in shown.out
     cluster.start(old)
     assert cluster.wait_healthy() == new
+    check_failover(cluster, "replicated")
+
+
+def check_failover(cluster: Pair, table: str) -> None:
+    old = cluster.wait_healthy()
+    (new,) = cluster.standbys()
+    kill_node(cluster, old)
+    until("the standby takes over", lambda: cluster.writable([new]))
+    cluster.sql(new, f"INSERT INTO {table} VALUES (2)")
+    cluster.start(old)

@@ -9,7 +9,6 @@ written but not synced survives it.
 import socket
 import time
 from contextlib import closing
-from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -18,6 +17,7 @@ from pgregent.drill.history import acknowledged
 from tests.cluster.faults import HeldSession
 from tests.cluster.processes import command_line
 from tests.cluster.production import packages, privileges, refusals, second_month
+from tests.cluster.production.debian import DEBIAN_12
 from tests.cluster.production.demo import Applications, Demo, agent, postmaster
 from tests.cluster.production.hosts import NEEDS, Host
 from tests.cluster.production.installed import INSTALL, installed, manual
@@ -26,18 +26,6 @@ from tests.waiting import LIMIT_S, until
 
 FOURTH = {"db4": 14}
 CHANGE = "Change the hosts' files"
-ELSEWHERE = {
-    "test_cli.py": (
-        *("pgregent edit-config --pg max_connections=250 --force", "pgregent reload --force"),
-        *("pgregent restart --pending --force", "pgregent restart --pg-version 15.13 --force"),
-        *("pgregent pause --wait", "pgregent resume --wait"),
-    ),
-    "production/renewal.py": (
-        ". /etc/pgregent/env; psql -c SELECT && pgregent doctor --ignore no_backup",
-    ),
-    "test_operators.py": ("pgregent failover --candidate db2 --accept-loss",),
-}
-"""Commands of operations.md that other tests run and compare with the page."""
 
 
 def test_every_code_block_has_a_marker() -> None:
@@ -78,7 +66,7 @@ def test_what_a_page_shows_is_compared() -> None:
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> packages.Packages:
-    return packages.build(tmp_path_factory.mktemp("packages"))
+    return packages.build(tmp_path_factory.mktemp("packages"), DEBIAN_12)
 
 
 @pytest.mark.needs(*NEEDS)
@@ -138,7 +126,6 @@ def follow_the_pages(demo: Demo) -> None:
     assert len(acknowledged(applications.history)) > 100
     violations = applications.violations()
     assert not violations, "\n".join(violations[:20])
-    assert {block.text.strip() for block in demo.not_run} == {*chain(*ELSEWHERE.values())}
 
 
 def check_security(demo: Demo) -> None:
@@ -301,7 +288,8 @@ def disk_is_lost(demo: Demo, _: Applications) -> None:
 
 
 def dcs_is_changed(demo: Demo, _: Applications) -> None:
-    primary, timeline, section = demo.primary(), demo.timeline(), "Move to another DCS"
+    primary, timeline = demo.primary(), demo.timeline()
+    section = "Move to another DCS"
     demo.run(section, "pause")
     demo.admin.sh("sed -i 's/^dcs: etcd/dcs: zookeeper/' pgregent-hosts/cluster.yml")
     demo.follow(CHANGE)

@@ -13,6 +13,7 @@ AREAS: Mapping[str, tuple[str, ...]] = {
     "compose": ("compose/*", "cli/test_compose*"),
     "mutants": ("mutants/*",),
     "simulator": ("sim/*", "stories/*", "conformance/fakes/*"),
+    "debian-13": ("cluster/test_production_debian_13*",),
     "hosts": ("cluster/test_production*", "cli/test_init*", "packaging/test_units*"),
     "patroni": ("patroni/*", "*/test_adopt*", "*/test_patroni*", "*/test_public_files*"),
     "releases": ("*/test_*release*",),
@@ -42,6 +43,9 @@ the areas in this order, so those with long files come first."""
 
 SHARED_CLUSTER = "cluster/test_first_failovers.py"
 """The only file whose servers `make test` starts."""
+
+NOT_IN_CI = frozenset({"debian-13"})
+"""Building this area's root would take too much of the time of `.ci/run`."""
 
 IN_CI = (
     # Fixed seeds, the stories' further variants, and the mutants of the safety rules.
@@ -80,8 +84,8 @@ IN_CI = (
     "scenario/test_scenario.py::test_backup_and_consumers_survive_a_switchover",
     "suites/test_plugins.py::test_a_failed_test_leaves_nothing_for_the_next",
 )
-"""The beginnings of node ids below tests/. Every area has one. `.ci/run` leaves out their tests
-that are `exhaustive`, and those that `make test` has run."""
+"""The beginnings of node ids below tests/. Every other area has one. `.ci/run` leaves out their
+tests that are `exhaustive`, and those that `make test` has run."""
 
 
 def area_of(path: str) -> str | None:

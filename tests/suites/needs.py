@@ -69,6 +69,7 @@ NEEDS: Mapping[str, Need] = {
     ),
     "logrotate": Need({"logrotate": "logrotate"}),
     "micromamba": Need({"micromamba": ""}, problem=_micromamba_problem),
+    "mmdebstrap": Need({"mmdebstrap": "mmdebstrap", "apt-get": "apt", "gpg": "gpg"}, root=True),
     "namespaces": Need(
         {
             "fsfreeze": "util-linux",

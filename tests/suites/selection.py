@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.suites.areas import AREAS, IN_CI, SHARED_CLUSTER, area_of
+from tests.suites.areas import AREAS, IN_CI, NOT_IN_CI, SHARED_CLUSTER, area_of
 from tests.suites.needs import NEEDS, why_unmet
 
 _MARKS = {
@@ -57,9 +57,10 @@ def _is_in(suite: str, item: pytest.Item) -> bool:
 def _check_ci(items: list[pytest.Item]) -> None:
     """A test that was renamed must not drop out of `.ci/run` unnoticed."""
     chosen = [item for item in items if _is_in("ci", item)]
+    untested = AREAS.keys() - NOT_IN_CI - set(map(_area, chosen))
     problems = [
         *(f"{one} selects no test" for one in IN_CI if not _has_prefix(chosen, one)),
-        *(f"the area {area} has no test" for area in AREAS.keys() - set(map(_area, chosen))),
+        *(f"the area {area} has no test" for area in untested),
     ]
     if problems:
         raise pytest.UsageError(f"IN_CI of tests/suites/areas.py: {'; '.join(problems)}")

@@ -5,10 +5,10 @@ import shlex
 
 from tests.cluster.production.demo import Demo
 from tests.cluster.production.hosts import Host
-from tests.cluster.production.page import DOCS, unmarked_blocks
+from tests.cluster.production.page import recipe
 from tests.waiting import until
 
-_PAGE = DOCS / "backup.md"
+_PAGE = "backup.md"
 
 
 def _as_postgres(host: Host, script: str) -> str:
@@ -17,8 +17,7 @@ def _as_postgres(host: Host, script: str) -> str:
 
 def back_up(demo: Demo) -> None:
     """Set up archiving, wait for the first scheduled backup, and test it."""
-    init, turn_on, *_ = unmarked_blocks(_PAGE, "pgBackRest")
-    demo.admin.sh(init)
+    demo.admin.sh(recipe(_PAGE, "pgBackRest", "pgregent init"))
     demo.copy_folders()
     demo.on_each(
         lambda host: host.sh(f"""
@@ -26,7 +25,7 @@ def back_up(demo: Demo) -> None:
             install -d -o postgres /var/log/pgbackrest
             pgregent install --force {host.name}""")
     )
-    demo.standby().sh(turn_on)
+    demo.standby().sh(recipe(_PAGE, "pgBackRest", "edit-config"))
     demo.wait_healthy()
     host = demo.standby()
 
@@ -34,8 +33,7 @@ def back_up(demo: Demo) -> None:
         return [b["type"] for b in json.loads(host.sh("pgregent backup list -f json"))["backups"]]
 
     assert until("the scheduled backup is complete", types, timeout=300, every=5) == ["full"]
-    for commands in unmarked_blocks(_PAGE, "List, take and test backups"):
-        print(host.sh(commands))
+    print(host.sh(recipe(_PAGE, "List, take and test backups")))
 
 
 def take(demo: Demo) -> None:
@@ -59,9 +57,10 @@ def rows(demo: Demo) -> int:
 
 def restored_rows(demo: Demo) -> int:
     """Restore the backup beside a standby, and return how many rows that table has there."""
-    restore, use = unmarked_blocks(_PAGE, "Get one table back")
+    restore = recipe(_PAGE, "Get one table back", "--copy")
+    use = recipe(_PAGE, "Get one table back", "pg_dump").replace("orders app", "drill postgres")
     count = "psql -h /var/lib/postgresql/copy -p 5432 -Atc 'SELECT count(*) FROM drill'"
-    standby, remove = demo.standby(), use.partition("\n")[2]
+    standby = demo.standby()
     archive_newest_wal(demo)
     standby.sh(restore.partition(" --time")[0])
-    return int(_as_postgres(standby, f"{count}\n{remove}").split()[0])
+    return int(_as_postgres(standby, f"{count}\n{standby.debian.adapted(use)}").split()[0])

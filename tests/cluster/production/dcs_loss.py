@@ -3,12 +3,13 @@
 import time
 
 from tests.cluster.production.demo import Applications, Demo, type_lines
-from tests.cluster.production.page import DOCS, unmarked_blocks
+from tests.cluster.production.page import recipe
 
 
 def dcs_is_rebuilt(demo: Demo, applications: Applications) -> None:
     """The surviving server has missed a change of the configuration and a switchover."""
-    rebuild, rejoin = unmarked_blocks(DOCS / "troubleshooting.md", "The DCS has lost its majority")
+    rebuild = recipe("troubleshooting.md", "The DCS has lost its majority", "rebuild")
+    rejoin = recipe("troubleshooting.md", "The DCS has lost its majority", "rejoin")
     survivor = demo.standby()
     lost = [host for host in demo.hosts.values() if host is not survivor]
     survivor.sh("systemctl stop pgregent-etcd")

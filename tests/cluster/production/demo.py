@@ -45,8 +45,7 @@ _STANDBY = ("quorum_standby", "streaming")
 
 
 class Demo:
-    """The hosts of the manual, and which of its blocks were not run yet. `hosts`: the members'.
-    `known`: those that may become members, too."""
+    """The hosts of the manual. `hosts`: the members'. `known`: also those that may become one."""
 
     def __init__(
         self, hosts: Hosts, admin: Admin, pages: Iterable[Block], members: Iterable[str]
@@ -56,7 +55,6 @@ class Demo:
         self.known = hosts.by_name
         self.hosts = {name: hosts.by_name[name] for name in members}
         self._pages = [block for block in pages if block.kind in RUN]
-        self.not_run = list(self._pages)
 
     # --- the manual ----------------------------------------------------------------------------
 
@@ -73,18 +71,12 @@ class Demo:
         return self._run_block(self.block(section, phrase), on)
 
     def block(self, section: str, phrase: str) -> Block:
-        """Return the section's only block that contains the phrase, and mark it as run."""
+        """Return the section's only block that contains the phrase."""
         [found] = [b for b in self._pages if b.section == section and phrase in b.text]
-        self._mark_as_run(found)
         return found
-
-    def _mark_as_run(self, block: Block) -> None:
-        if block in self.not_run:
-            self.not_run.remove(block)
 
     def _run_block(self, block: Block, on: Host | None) -> str:
         """Run the block on its hosts or on `on`. Raises AssertionError for unexpected output."""
-        self._mark_as_run(block)
         place, _, how = block.where.partition(", ")
         script = block.shell + block.text
         if block.kind == "file":

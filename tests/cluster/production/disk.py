@@ -1,17 +1,17 @@
-"""Builds the disk of a fresh Debian host. Its programs come from this machine: host.sh mounts them.
-apt has no sources there, so it can install only a package file, or what this machine has.
+"""Builds the disk of a fresh Debian host. Its programs are those of a root: host.sh mounts them.
+apt has no sources there, so it can install only a package file, or what that root has.
 """
 
+import os
 import re
 import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
 from tests.cluster.chaos.net import run
-from tests.cluster.plain import own
+from tests.cluster.production.debian import Debian
 from tests.patience import member_environment
 
-_UNITS = Path("/lib/systemd/system")
 UNITS = (
     *("etcd.service", "haproxy.service", "nftables.service", "postgresql@.service"),
     *("sysinit.target", "basic.target", "multi-user.target", "network-pre.target"),
@@ -34,14 +34,14 @@ Environment="JAVA_TOOL_OPTIONS=-XX:-UsePerfData -XX:-UseContainerSupport"
 """
 
 
-def make_disk(disk: Path, name: str, addresses: Mapping[str, str]) -> None:
+def make_disk(disk: Path, name: str, addresses: Mapping[str, str], debian: Debian) -> None:
     """Fill `disk`, an empty directory, for the host `name`."""
     for folder in _FOLDERS:
         (disk / folder).mkdir(parents=True)
     for link in ("bin", "sbin", "lib", "lib64"):
         (disk / link).symlink_to(f"usr/{link}")
     (disk / "var/run").symlink_to("/run")
-    run("cp", "-a", "/etc", str(disk))
+    run("cp", "-a", str(debian.root / "etc"), str(disk))
     for folder in _THIS_MACHINE:
         shutil.rmtree(disk / "etc" / folder, ignore_errors=True)
     for folder in ("apt/apt.conf.d", "apt/preferences.d", "apt/sources.list.d", "systemd/system"):
@@ -51,22 +51,28 @@ def make_disk(disk: Path, name: str, addresses: Mapping[str, str]) -> None:
     _replace(disk / "etc/hosts", f"127.0.0.1 localhost\n{known}")
     _replace(disk / "etc/hostname", f"{name}\n")
     _replace(disk / "etc/resolv.conf", "")
-    own(disk / "var/lib/postgresql")
-    run("install", "-d", "-o", "etcd", "-m", "0700", str(disk / "var/lib/etcd"))
-    _write_dpkg_database(disk / "var/lib/dpkg")
+    os.chown(disk / "var/lib/postgresql", *debian.owner("postgres"))
+    (disk / "var/lib/etcd").mkdir(0o700)
+    os.chown(disk / "var/lib/etcd", *debian.owner("etcd"))
     (disk / "units/service.d").mkdir()
     variables = "".join(f"Environment={k}={v}\n" for k, v in member_environment().items())
     (disk / "units/service.d/tests.conf").write_text(_EVERY_SERVICE + variables)
+    register_packages(disk, debian)
+
+
+def register_packages(disk: Path, debian: Debian) -> None:
+    """Give the disk the units and the list of packages of this release."""
+    _write_dpkg_database(disk / "var/lib/dpkg", debian)
     for unit in UNITS:
-        shutil.copy(_UNITS / unit, disk / "units")
+        shutil.copy(debian.root / "lib/systemd/system" / unit, disk / "units")
 
 
-def _write_dpkg_database(folder: Path) -> None:
-    """List this machine's packages without their files, which dpkg would read in every run."""
+def _write_dpkg_database(folder: Path, debian: Debian) -> None:
+    """List the root's packages without their files, which dpkg would read in every run."""
     kept = re.compile(r"(?m)^(?:Package|Version|Architecture|Conffiles):.*(?:\n /.*)*\n")
     packages = {
         entry.split()[1]: "".join(kept.findall(f"{entry}\n"))
-        for entry in Path("/var/lib/dpkg/status").read_text().split("\n\n")
+        for entry in (debian.root / "var/lib/dpkg/status").read_text().split("\n\n")
         if "Status: install ok installed" in entry and not entry.startswith("Package: pgregent")
     }
     rest = "Status: install ok installed\nMaintainer: -\nDescription: -\n\n"
@@ -76,5 +82,5 @@ def _write_dpkg_database(folder: Path) -> None:
 
 
 def _replace(file: Path, text: str) -> None:
-    file.unlink()  # It may be a link to this machine's own.
+    file.unlink(missing_ok=True)  # It may be a link to this machine's own.
     file.write_text(text)

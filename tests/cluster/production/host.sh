@@ -1,14 +1,14 @@
 #!/bin/bash
-# Becomes the init of a host, inside new namespaces: systemd, on a root of the host's own. Of this
-# machine only /usr is there, and what the host changes in it stays on the host's disk.
-# $1: the host's disk.
+# Becomes the init of a host, inside new namespaces: systemd, on a root of the host's own. It shares
+# only /usr, and what the host changes in it stays on the host's disk.
+# $1: the host's disk. $2: the layers of /usr, separated by colons, the top one first.
 set -eu
 disk=$1
 
 mount --make-rprivate /
 mount --bind "$disk" "$disk"
 cd "$disk"
-mount -t overlay -o "lowerdir=/usr,upperdir=$disk/usr.upper,workdir=$disk/usr.work" overlay usr
+mount -t overlay -o "lowerdir=$2,upperdir=$disk/usr.upper,workdir=$disk/usr.work" overlay usr
 mount --bind units usr/lib/systemd/system
 mount -t tmpfs tmpfs usr/lib/systemd/system-generators
 mount --bind local usr/local

@@ -15,7 +15,8 @@ from tests import patience, places
 from tests.cluster.chaos import leftovers, net
 from tests.cluster.chaos.disks import remove_base
 from tests.cluster.processes import alive
-from tests.cluster.production.disk import make_disk
+from tests.cluster.production.debian import DEBIAN_12, Debian
+from tests.cluster.production.disk import make_disk, register_packages
 from tests.waiting import LIMIT_S, until
 
 CLIENT = "client"
@@ -63,7 +64,9 @@ def _remove_cgroup(folder: Path) -> bool:
 class Host:
     """One host. Its disk outlives its power: off() is a power cut, on() boots."""
 
-    def __init__(self, place: net.Host, disk: Path) -> None:
+    def __init__(self, place: net.Host, disk: Path, debian: Debian) -> None:
+        self.debian = debian
+        self._usr = str(debian.root / "usr")
         self.name, self.address = place.name, place.address
         self._place = place
         self._disk = disk
@@ -87,7 +90,7 @@ class Host:
                 [
                     *(*self._place.prefix, "sh", "-c", enter, "sh"),
                     *("setpriv", "--pdeathsig=KILL", *_NAMESPACES, "--kill-child"),
-                    *("bash", str(_SCRIPT), str(self._disk)),
+                    *("bash", str(_SCRIPT), str(self._disk), self._usr),
                 ],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -119,6 +122,15 @@ class Host:
         gone = f"no control group is left of {self.name}"
         until(gone, lambda: _remove_cgroup(self._cgroup))
         net.run(*self._place.prefix, "nft", "flush", "ruleset")
+
+    def reboot_into(self, debian: Debian) -> None:
+        """Stand in for `apt full-upgrade`: a newer release's programs cover the old ones, and those
+        without a successor stay. No package's scripts run, and /etc does not change."""
+        self.off()
+        self.debian, self._usr = debian, f"{debian.root / 'usr'}:{self._usr}"
+        register_packages(self._disk, debian)
+        self.on()
+        self.wait_booted()
 
     def _link(self, state: str) -> None:
         net.run("ip", "-n", self._place.namespace, "link", "set", "eth0", state)
@@ -196,7 +208,8 @@ class Hosts:
     `numbers`, `client`: the last number of each address; they are of 192.0.2.0/24.
     """
 
-    def __init__(self, numbers: Mapping[str, int], client: int) -> None:
+    def __init__(self, numbers: Mapping[str, int], client: int, debian: Debian = DEBIAN_12) -> None:
+        self._debian = debian
         self._numbers = numbers
         self._client = client
         self._stack = ExitStack()
@@ -215,8 +228,8 @@ class Hosts:
             addresses = {name: place.address for name, place in added.items()}
             for name, place in added.items():
                 (base / name).mkdir()
-                make_disk(base / name, name, addresses)
-                self.by_name[name] = Host(place, base / name)
+                make_disk(base / name, name, addresses, self._debian)
+                self.by_name[name] = Host(place, base / name, self._debian)
                 stack.callback(self.by_name[name].off)
                 self.by_name[name].on()
             net.enter(network.add(CLIENT, self._client))

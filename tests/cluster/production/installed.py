@@ -2,6 +2,7 @@
 
 from collections.abc import Generator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 from tests.cluster.production import packages, refusals
@@ -24,8 +25,9 @@ def installed(
 ) -> Generator[Demo]:
     """`spare` are further hosts, which have the package but are no members."""
     assert what_is_missing() == ""
-    with Hosts({**MEMBERS, **spare}, CLIENT) as hosts:
-        demo = Demo(hosts, Admin(directory), manual(), MEMBERS)
+    with Hosts({**MEMBERS, **spare}, CLIENT, built.debian) as hosts:
+        pages = [replace(block, text=built.debian.adapted(block.text)) for block in manual()]
+        demo = Demo(hosts, Admin(directory), pages, MEMBERS)
         for host in demo.known.values():
             host.receive(built.program)
             host.receive(built.patroni_names)
@@ -33,8 +35,10 @@ def installed(
             # What Debian's packages start by themselves.
             refusals.start_debian_cluster(demo.hosts["db1"])
             demo.hosts["db1"].sh("systemctl enable --now etcd haproxy")
-            for section in ("1. Prepare", "2. Install", "3. Connect", "Firewall"):
-                demo.follow(section)
+            demo.follow("1. Prepare")
+            demo.follow("2. Install")
+            demo.follow("3. Connect")
+            demo.follow("Firewall")
             yield demo
         except AssertionError as error:
             raise AssertionError(f"{error}\n{demo.logs()}") from error

@@ -7,12 +7,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.cluster.faults import HeldSession
+from tests.cluster.production.debian import DEBIAN_12, Debian
 from tests.cluster.production.demo import DATA_DIR, Applications, Demo, agent, postmaster, retry
 from tests.cluster.production.hosts import Admin, Host
 from tests.cluster.production.page import DOCS
 
 ROOT = DOCS.parent
 _UPGRADE = "Upgrade pgregent"
+# This machine's /etc stays, because it tells pip how to reach its index.
+_BUILD_IN_ROOT = 'mount --bind -o ro "$1/usr" /usr; /usr/bin/python3 -m venv v; v/bin/python "$2" .'
 # Another release: the same program in another directory, with a higher version.
 _REPACK = r"""
 dpkg-deb --raw-extract pgregent_*.deb tree
@@ -44,13 +47,19 @@ dpkg --install patroni.deb
 class Packages:
     program: Path
     patroni_names: Path
+    debian: Debian
 
 
-def build(directory: Path) -> Packages:
-    """Build them as `make deb` does."""
-    Admin(directory).sh(shlex.join((sys.executable, str(ROOT / "deploy/debian/build.py"), ".")))
+def build(directory: Path, debian: Debian) -> Packages:
+    """Build them as `make deb` does on that release."""
+    script = str(ROOT / "deploy/debian/build.py")
+    if debian == DEBIAN_12:
+        command = (sys.executable, script, ".")
+    else:
+        command = ("unshare", "-m", "sh", "-ec", _BUILD_IN_ROOT, "sh", str(debian.root), script)
+    Admin(directory).sh(shlex.join(command))
     [program], [names] = directory.glob("pgregent_*.deb"), directory.glob("pgregent-patroni_*.deb")
-    return Packages(program, names)
+    return Packages(program, names, debian)
 
 
 def _release(host: Host) -> str:
@@ -103,7 +112,8 @@ def package_is_removed(demo: Demo, applications: Applications) -> None:
         assert session.intact() and postmaster(host) == server
     host.sh("systemctl stop pgregent")
     demo.wait_another_primary(host)
-    state = host.sh(f"/usr/lib/postgresql/15/bin/pg_controldata {DATA_DIR} | grep 'cluster state'")
+    bin_dir = f"/usr/lib/postgresql/{host.debian.postgresql}/bin"
+    state = host.sh(f"{bin_dir}/pg_controldata {DATA_DIR} | grep 'cluster state'")
     assert "shut down" in state
     demo.follow("2. Install", host)
     assert host.sh("find /run/systemd/system -name 'pgregent*'") == ""

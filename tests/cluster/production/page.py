@@ -12,7 +12,10 @@ import re
 import textwrap
 from collections import Counter
 from dataclasses import dataclass, replace
+from functools import cache
 from pathlib import Path
+
+from markdown_it import MarkdownIt
 
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 _HEADING = re.compile(r"(?m)^## (.*)")
@@ -75,6 +78,31 @@ def unmarked_blocks(page: Path, *sections: str) -> list[str]:
         for match in _BLOCK.finditer(text)
         if not match["above"] and ["", *_HEADING.findall(text, 0, match.start())][-1] in sections
     ]
+
+
+@cache
+def all_blocks(page: Path) -> list[Block]:
+    """Return the page's blocks, also fenced ones and those in lists. Without a comment above it, a
+    block's `kind` is ""."""
+    text, section = page.read_text(), ""
+    lines = ["", *text.split("\n")]
+    found: list[Block] = []
+    for token in MarkdownIt("commonmark").parse(text):
+        line = token.map[0] + 1 if token.map else 0
+        if token.type == "heading_open" and token.tag == "h2":
+            section = lines[line].removeprefix("## ")
+        elif token.type in ("fence", "code_block"):
+            marker = _MARKER.fullmatch(lines[line - 1])
+            kind, where = marker.groups("") if marker else ("", "")
+            found.append(Block(section, f"{page.name}:{line}", kind, where, token.content))
+    return found
+
+
+def recipe(page: str, section: str, phrase: str = "") -> str:
+    """Return the section's only block that contains the phrase, for a test that runs it. Pass
+    constants, because tests/docs/recipes.py reads the calls."""
+    [found] = [b for b in all_blocks(DOCS / page) if b.section == section and phrase in b.text]
+    return found.text
 
 
 def output_differences(shown: str, said: str) -> list[str]:

@@ -11,8 +11,10 @@ def _refusal(host: Host, folder: str) -> str:
 
 
 def start_debian_cluster(host: Host) -> None:
-    """Do what Debian's package postgresql-15 does."""
-    host.sh("pg_createcluster 15 main -- --no-sync; systemctl enable --now postgresql@15-main")
+    """Do what Debian's package of PostgreSQL does."""
+    major = host.debian.postgresql
+    host.sh(f"pg_createcluster {major} main -- --no-sync")
+    host.sh(f"systemctl enable --now postgresql@{major}-main")
 
 
 def check_before_installation(demo: Demo, host: Host) -> None:
@@ -23,11 +25,12 @@ def check_before_installation(demo: Demo, host: Host) -> None:
 
     start_debian_cluster(host)
     host.sh(_SQL.format("CREATE TABLE precious ()"))
-    assert "your PostgreSQL cluster 15/main" in _refusal(host, host.name)
+    assert f"your PostgreSQL cluster {host.debian.postgresql}/main" in _refusal(host, host.name)
     host.sh(_SQL.format("DROP TABLE precious"))
 
-    assert "stop and mask postgresql@15-main" in host.sh(f"! pgregent install {host.name}", "n\n")
-    host.sh("test ! -e /etc/pgregent; systemctl is-active postgresql@15-main")
+    unit = f"postgresql@{host.debian.postgresql}-main"
+    assert f"stop and mask {unit}" in host.sh(f"! pgregent install {host.name}", "n\n")
+    host.sh(f"test ! -e /etc/pgregent; systemctl is-active {unit}")
 
     host.sh("mkdir /etc/pgregent; echo mine > /etc/pgregent/haproxy.cfg")
     assert "pgregent did not write it" in _refusal(host, host.name)

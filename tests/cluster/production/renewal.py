@@ -4,7 +4,7 @@ import time
 
 from tests.cluster.production.demo import Applications, Demo, retry, type_lines
 from tests.cluster.production.hosts import Host
-from tests.cluster.production.page import DOCS, unmarked_blocks
+from tests.cluster.production.page import recipe
 from tests.waiting import until
 
 CHANGE = "Change the hosts' files"
@@ -41,8 +41,8 @@ def _log_in_through_pgbouncer(host: Host) -> str:
 
 
 def _add_pgbouncer(demo: Demo) -> None:
-    init, install = unmarked_blocks(DOCS / "pgbouncer.md", "Set it up")
-    demo.admin.sh(init)
+    install = recipe("pgbouncer.md", "Set it up", "apt-get")
+    demo.admin.sh(recipe("pgbouncer.md", "Set it up", "pgregent init"))
     demo.copy_folders()
     host = demo.hosts["db1"]
     host.sh("systemctl enable --now pgbouncer")
@@ -94,9 +94,19 @@ def expired_certificates_are_renewed(demo: Demo, applications: Applications) -> 
     assert (demo.primary(), demo.timeline()) == (primary, timeline)
 
 
+def use_own_ca(demo: Demo) -> None:
+    """It has no keyUsage, which Python requires by default from 3.13 on."""
+    files = "-keyout pgregent-hosts/ca.key -out pgregent-hosts/ca.crt"
+    demo.admin.sh(f"openssl req -x509 -newkey rsa:2048 -noenc -days 3650 -subj /CN=own {files}")
+    for command in recipe("security.md", "Renew certificates").splitlines():
+        demo.admin.sh(command)
+        demo.copy_folders()
+        for host in demo.hosts.values():
+            _install(host)
+
+
 def ca_is_replaced(demo: Demo, _: Applications) -> None:
-    [block] = unmarked_blocks(DOCS / "security.md", "Renew certificates")
-    first, *others = block.splitlines()
+    first, *others = recipe("security.md", "Renew certificates").splitlines()
     host = demo.primary()
 
     def init(command: str) -> None:

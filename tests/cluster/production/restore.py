@@ -6,12 +6,12 @@ from datetime import UTC, datetime
 
 from tests.cluster.production import backup
 from tests.cluster.production.demo import Applications, Demo
-from tests.cluster.production.page import DOCS, unmarked_blocks
+from tests.cluster.production.page import recipe
 from tests.cluster.production.replacement import AS_NEW
 
 
 def _restore(demo: Demo, target: datetime) -> None:
-    [commands] = unmarked_blocks(DOCS / "backup.md", "Recover to a point in time")
+    commands = recipe("backup.md", "Recover to a point in time")
     demo.standby().sh(re.sub("'.*'", f"'{target}'", commands), "y\n")
 
 
