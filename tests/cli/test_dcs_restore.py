@@ -8,6 +8,7 @@ import pytest
 from pgregent.api.client import Statuses
 from pgregent.client import restored_primary
 from pgregent.client.output import Steps
+from pgregent.client.rest import NoAnswer
 from pgregent.client.restored_primary import PrimarySearch
 from pgregent.client.target import Target
 from pgregent.core.codec import plain
@@ -28,6 +29,7 @@ def status(me: Incarnation, sync_set: SyncSet, **changed: Any) -> dict[str, Any]
     own = {"name": me.name, "incarnation": me.id, "state": "running", "serving": False, "why": ""}
     loss = {"refusal": "", "under_way": False, "given_up": "", "timeline": 1, "lsn": "0/9"}
     loss = {**loss, "missing": [{"name": "n1"}]}
+    loss |= {k: changed[k] for k in ("given_up_code", "is_needed") if k in changed}
     return {
         "name": me.name,
         "register": plain(register),
@@ -85,6 +87,12 @@ def test_the_member_with_the_most_wal_is_promoted(agents: Agents, sync_set: Sync
     assert set(agents.asked) == {"n3"}
 
 
+@pytest.mark.parametrize(("is_needed", "why"), [(True, "reworded"), (False, LAG)])
+def test_the_agent_tells_whether_a_loss_is_needed(agents: Agents, is_needed: bool, why: str):
+    agents.failure(*(status(n, ASYNCHRONOUS, why=why, is_needed=is_needed) for n in (N2, N3)))
+    assert bool(agents.asked) == is_needed
+
+
 def test_too_few_voters(agents: Agents):
     missing = [{"name": "n1"}, {"name": "n3"}]
     agents.failure(status(N2, ANY_1, missing=missing), given_up=("n1", "n3"))
@@ -132,6 +140,40 @@ def test_an_ineligible_member_with_more_wal_is_not_passed_over(agents: Agents):
 def test_a_live_primarys_objection_stands(agents: Agents, why: str):
     said = agents.failure(status(N2, ALONE, given_up=why))
     assert why in said and PROMOTE_N2 in said and agents.asked == ["n2"]
+
+
+@pytest.mark.parametrize(
+    "code", ["still_running", "election_ended", "timed_out", "better_candidate", "newer", ""]
+)
+def test_a_canceled_promotion_is_not_repeated(agents: Agents, code: str):
+    agents.failure(status(N2, ALONE, given_up="run the command again", given_up_code=code))
+    assert agents.asked == ["n2"]
+
+
+def test_a_promotion_that_never_began_is_repeated(agents: Agents):
+    agents.failure(status(N2, ALONE, given_up="reworded", given_up_code="state_changed"))
+    assert len(agents.asked) > 1
+
+
+def test_a_better_candidate_is_promoted_instead(agents: Agents, monkeypatch: pytest.MonkeyPatch):
+    def vote(_target: Target, name: str, *_request: object) -> None:
+        agents.asked.append(name)
+        agents.statuses["n2"] = status(N2, ALONE, given_up="n3", given_up_code="better_candidate")
+        agents.statuses["n3"] = status(N3, ALONE, lsn="1/0")
+
+    monkeypatch.setattr(restored_primary, "call_agent", vote)
+    agents.failure(status(N2, ALONE), status(N3, ALONE))
+    assert agents.asked == ["n2", "n3"]
+
+
+def test_a_request_without_answer_is_not_repeated(agents: Agents, monkeypatch: pytest.MonkeyPatch):
+    def lose(_target: Target, name: str, *_request: object) -> None:
+        agents.asked.append(name)
+        raise NoAnswer(name, "timed out")
+
+    monkeypatch.setattr(restored_primary, "call_agent", lose)
+    agents.failure(status(N2, ALONE))
+    assert agents.asked == ["n2"]
 
 
 def test_a_paused_cluster_is_reported_early(agents: Agents):

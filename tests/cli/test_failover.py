@@ -143,6 +143,23 @@ def test_the_work_of_a_standby_counts_only_if_it_can_become_primary(
     assert result.exit_code == (0 if standby == "candidate" else 1), result.output
 
 
+@pytest.mark.parametrize("recovers", [False, True])
+def test_the_new_primary_has_to_commit(
+    agent: Agent, place: Path, monkeypatch: pytest.MonkeyPatch, recovers: bool
+):
+    monkeypatch.setattr("pgregent.client.follow.time", agent)
+    monkeypatch.setattr("pgregent.client.follow._COMMITS_S", 0.1)
+    after = {**SERVING, "primary": "n3", "term": 4}
+    verdict = {"code": "waiting_for_standby", "reason": "no standby", "remedy": "bring back n1"}
+    blocked = {**after, "verdict": {"condition": "commits_blocked", **verdict}}
+    result = failover(
+        agent, place, *[SERVING] * 3, blocked, blocked, after if recovers else blocked
+    )
+    assert result.exit_code == (0 if recovers else 1), result.output
+    if not recovers:
+        assert_names(result.stderr, "n3", *verdict.values())
+
+
 def test_another_member_became_primary(agent: Agent, place: Path):
     after = {**SERVING, "primary": "n2", "term": 4}
     result = failover(agent, place, SERVING, SERVING, after)

@@ -181,6 +181,7 @@ def test_all_members_are_restored_from_backups() -> None:
     assert not any(map(story.serves, names))
     agent = story["n1"].agent
     assert agent is not None and agent.state.why.code == "all_lost_wal"
+    assert estimate_loss(agent.state)["is_needed"]
     assert ask(story, "n1") == ""
     story.primary_is("n1", within=8.0)
     story.acknowledges("n1")

@@ -12,13 +12,14 @@ from dataclasses import dataclass
 from typing import Any, cast
 
 from pgregent.adapters import dns
+from pgregent.core.older_agents import is_forecast
+from pgregent.core.types.status import MemberStatus, Status, VerdictStatus
 from pgregent.ports.time_limits import time_limit
 
 TIMEOUT_S = 1.0
 EVENTS_PATH = "/pgregent/events"
 _BYTES_MAX = 4 << 20
 _CODE_HEADER = re.compile(rb"\r\nPgregent-Code: *(\w+)", re.IGNORECASE)
-Status = Mapping[str, Any]
 Event = Mapping[str, Any]
 
 
@@ -42,11 +43,16 @@ class Statuses:
     @property
     def judged(self) -> Status:
         """The best status, with a `verdict` from agents of any release; empty if none answers."""
-        best = self.best or {}
+        best = self.best or cast(Status, {})
         own = self.by_node.get(self.primary or "")
         if own and "verdict" not in own and _condition(best) == "writable":
             return _with_verdict(best)  # An older primary does not report blocked commits.
         return best if "verdict" in best or not best else _with_verdict(best)
+
+    @property
+    def condition(self) -> str | None:
+        """The `Condition` of the verdict; None if no agent answers."""
+        return _condition(self.judged)
 
     @property
     def primary(self) -> str | None:
@@ -64,7 +70,7 @@ class Statuses:
         with the newest register may not reach it, or may be too old to pass problems on."""
         found = {name: m.get("problems", []) for name, m in _members(self.best).items()}
         for name, status in self.by_node.items():
-            if "problems" in (own := _members(status).get(name, {})):
+            if (own := _members(status).get(name)) and "problems" in own:
                 found[name] = own["problems"]
         return found
 
@@ -74,7 +80,7 @@ class Statuses:
         return [name for name, status in self.by_node.items() if status is None]
 
 
-def _members(status: Status | None) -> dict[str, dict[str, Any]]:
+def _members(status: Status | None) -> dict[str, MemberStatus]:
     return {member["name"]: member for member in (status or {}).get("members") or ()}
 
 
@@ -91,14 +97,15 @@ def _condition(status: Status) -> str | None:
 
 def _is_serving(status: Status) -> bool:
     """Older releases repeat the primary's last record, however old it is."""
-    state = _members(status).get(status.get("primary") or "", {}).get("state")
+    primary = _members(status).get(status.get("primary") or "")
+    state = primary.get("state") if primary else None
     return bool(status.get("serving")) and ("verdict" in status or state != "not answering")
 
 
 def _with_verdict(status: Status) -> Status:
     """Return the status with the verdict that follows from the fields of older releases."""
     states = {name: member.get("state") for name, member in _members(status).items()}
-    register: Status = status.get("register") or {}
+    register: Mapping[str, Any] = status.get("register") or {}
     condition, why, reason = "writable", status.get("why"), ""
     if leader := status.get("standby_leader"):
         condition = "standby_cluster"
@@ -108,7 +115,7 @@ def _with_verdict(status: Status) -> Status:
         condition = "no_primary"
         if status.get("serving"):
             why = f"no primary: {status['primary']} sends no heartbeats"
-        if not (succession := status.get("succession") or "").startswith("if "):
+        if not is_forecast(succession := status.get("succession") or ""):
             reason = succession
     elif rules := register.get("rules"):
         # A standby streams on when only its agent is down.
@@ -117,8 +124,9 @@ def _with_verdict(status: Status) -> Status:
         count = sum(member["name"] in able for member in last.get("members", ()))
         if last.get("strict") or count < last.get("k", 0):
             condition, reason = "commits_blocked", "too few synchronous standbys stream"
-    unknown: Status = {"since": None, "code": "", "needed": [], "remedy": ""}
-    verdict = {"condition": condition, "summary": why, "reason": reason, **unknown}
+    verdict = VerdictStatus(
+        condition=condition, summary=why, reason=reason, since=None, code="", needed=[], remedy=""
+    )
     return {**status, "why": why, "serving": _is_serving(status), "verdict": verdict}
 
 
@@ -134,7 +142,7 @@ async def _fetch_status(
     name: str, host: str, port: int, tls: ssl.SSLContext | None
 ) -> Status | None:
     status = await _get_json(host, port, "/pgregent/status", tls)
-    return status if status.get("name") == name else None
+    return cast(Status, status) if status.get("name") == name else None
 
 
 async def _get_json(

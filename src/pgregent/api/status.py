@@ -1,7 +1,6 @@
 """GET /pgregent/status: the cluster as this agent sees it, served from memory."""
 
 from collections.abc import Callable, Mapping
-from typing import Any
 
 from aiohttp import web
 
@@ -30,13 +29,14 @@ from pgregent.core.state.roles import Primary
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import CANCELLED, Register
+from pgregent.core.types.status import MemberStatus, Status, UpgradeStatus, WorkStatus
 
 VERSION = 1
 
 Processes = Callable[[], Mapping[str, int | None]]
 
 
-def status(node: Node, processes: Processes) -> dict[str, Any]:
+def status(node: Node, processes: Processes) -> Status:
     """Return the cluster as this member sees it."""
     state = node.state
     own = record_of(state)
@@ -83,12 +83,14 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "switchover": state.operations.switchover is not None,
         "switchovers_ended": state.operations.last.switchovers,
         "switchover_failure": state.operations.last.switchover_failure,
+        "switchover_failure_code": code_of(state.operations.last.switchover_failure),
         "finds_unlogged_tables": True,
         "loss": estimate_loss(state),
         "removing": sorted(state.operations.removals),
         "paused": state.settings.paused,
         "restarting": state.operations.restart is not None,
         "restart_failure": state.operations.last.restart_failure,
+        "restart_failure_code": code_of(state.operations.last.restart_failure),
         "poolers": sorted(state.poolers.reports),
         "reinitializing": state.operations.reinit is not None or isinstance(state.pg, Clone),
         "clone_failure": state.rejoining.clone_failure,
@@ -106,17 +108,19 @@ def status(node: Node, processes: Processes) -> dict[str, Any]:
         "rollback": {
             "under_way": state.operations.upgrade_work.rollback is not None,
             "failure": state.operations.upgrade_work.rollback_failure,
+            "failure_code": code_of(state.operations.upgrade_work.rollback_failure),
         },
         "restore": {
             "under_way": state.operations.restore_work.request is not None,
             "failure": state.operations.restore_work.failure,
+            "failure_code": code_of(state.operations.restore_work.failure),
         },
         "work": _work(state),
         "processes": dict(processes()),
     }
 
 
-def _work(state: State) -> dict[str, Any]:
+def _work(state: State) -> WorkStatus:
     """Return what commands wait for without counting the time: a step that grows with the database
     and that the agent gives up if it hangs, and the replay of WAL that this member already has."""
     is_local = state.postgres.state is PgState.STANDBY and not (
@@ -131,7 +135,7 @@ def _work(state: State) -> dict[str, Any]:
     }
 
 
-def _upgrade(node: Node) -> dict[str, Any] | None:
+def _upgrade(node: Node) -> UpgradeStatus | None:
     """Return the last major upgrade, and this member's part in it."""
     register, own = node.state.register, node.state.operations.upgrade_work
     if register is None or (upgrade := register.upgrade) is None:
@@ -166,7 +170,7 @@ def require_same_run(state: State, started_at: str) -> None:
         raise Refused(why, "state_changed")
 
 
-def _member(state: State, record: Record, register: Register | None, end: int) -> dict[str, Any]:
+def _member(state: State, record: Record, register: Register | None, end: int) -> MemberStatus:
     name = record.incarnation.name
     mine = name == state.me.name
     received_at = state.now if mine else state.peers[name].heard_at
@@ -192,7 +196,7 @@ def _member(state: State, record: Record, register: Register | None, end: int) -
         "replay_lsn": format_lsn(replay),
         "replay_lag": _lag(replay, end),
         "serving": record.serving and not silent,
-        # `pgregent list` compares this text, also in 0.1.0.
+        # `pgregent list` of older releases compares this text.
         "why": "its agent does not answer" if silent else record.why,
         "problems": [] if silent else [{"kind": p.kind, "text": p.text} for p in record.problems],
         "heard_ms_ago": int(ago * 1000) if ago < float("inf") else None,

@@ -2,7 +2,6 @@
 
 import time
 from dataclasses import asdict
-from typing import Any
 
 from pgregent.api.node import Node
 from pgregent.core import explain
@@ -10,6 +9,7 @@ from pgregent.core.reasons import code_of
 from pgregent.core.site_losses import explain_site_losses
 from pgregent.core.tolerance import explain_tolerance
 from pgregent.core.types.record import Record
+from pgregent.core.types.status import VerdictFields
 from pgregent.core.verdict import Condition, Verdict, verdict
 
 _HEADLINES = {
@@ -19,13 +19,22 @@ _HEADLINES = {
 }
 
 
-def verdict_fields(node: Node, own: Record) -> dict[str, Any]:
+def verdict_fields(node: Node, own: Record) -> VerdictFields:
     """Return the fields. Commands of all releases print `why` and `succession`, so in an outage
     these have the whole verdict."""
     state = node.state
     found = verdict(state, own)
     has_primary = found.condition in (Condition.WRITABLE, Condition.COMMITS_BLOCKED)
-    fields: dict[str, Any] = {
+    if found.reason is None:
+        succession = explain.explain_failover(state, own)
+        if_dies = explain.explain_failures(state, own)
+        losses = explain_site_losses(state, own, node.dcs_hosts)
+    else:
+        advice = "; ".join(filter(None, (found.reason, found.remedy)))
+        succession = explain.explain_failover(state, own) if has_primary else advice
+        if_dies = dict.fromkeys(explain.all_records(state, own), "no forecast during an outage")
+        losses = {}
+    return {
         "verdict": {
             "condition": found.condition.value,
             "summary": found.summary,
@@ -39,19 +48,9 @@ def verdict_fields(node: Node, own: Record) -> dict[str, Any]:
         "why": _first_line(node, found),
         "tolerance": explain_tolerance(state) if has_primary else "",
         "candidates": explain.failover_candidates(state, own, frozenset()),
-    }
-    if found.reason is None:
-        losses = explain_site_losses(state, own, node.dcs_hosts)
-        return fields | {
-            "succession": explain.explain_failover(state, own),
-            "if_dies": explain.explain_failures(state, own),
-            "sites": {site: asdict(loss) for site, loss in losses.items()},
-        }
-    advice = "; ".join(filter(None, (found.reason, found.remedy)))
-    return fields | {
-        "succession": explain.explain_failover(state, own) if has_primary else advice,
-        "if_dies": dict.fromkeys(explain.all_records(state, own), "no forecast during an outage"),
-        "sites": {},
+        "succession": succession,
+        "if_dies": if_dies,
+        "sites": {site: asdict(loss) for site, loss in losses.items()},
     }
 
 

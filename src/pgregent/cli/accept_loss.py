@@ -1,19 +1,18 @@
 """`pgregent failover --accept-loss`: show the possible data loss, confirm, and promote."""
 
-from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Any
 
 import click
 
 from pgregent.api.signing import ACCEPT_LOSS
 from pgregent.cli.options import confirm
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.follow import Operation
+from pgregent.client.follow import Operation, require_commits
 from pgregent.client.members import require_member, state_message
 from pgregent.client.succession import longest_lease
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.status import LossStatus, MissingMember, WalEnd
 
 _TIMEOUT_S = 60.0
 """Seconds to wait for the promotion, in addition to the old primary's lease."""
@@ -50,13 +49,14 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
         if status["primary"] == candidate:
             if status["serving"]:
                 break
-        elif promotion.has_ended(status["loss"]["under_way"]):
-            why = status["loss"].get("given_up") or state_message(status)
-            raise Unavailable(f"member {candidate}", f"promotion was canceled: {why}")
+        elif (loss := status["loss"]) and promotion.has_ended(loss["under_way"]):
+            why, code = loss.get("given_up") or state_message(status), loss.get("given_up_code", "")
+            raise Unavailable(f"member {candidate}", f"promotion was canceled: {why}", code)
+    require_commits(target, f"{candidate} is promoted")
     click.echo(f"Successfully failed over to {candidate!r} after {promotion.seconds:.1f} s")
 
 
-def _print_possible_loss(candidate: str, loss: Mapping[str, Any]) -> None:
+def _print_possible_loss(candidate: str, loss: LossStatus) -> None:
     click.echo(f"{candidate} would become the primary; its WAL ends at {_format_position(loss)}")
     if loss["replayed_at"]:
         at = datetime.fromtimestamp(loss["replayed_at"], UTC)
@@ -72,11 +72,11 @@ def _print_possible_loss(candidate: str, loss: Mapping[str, Any]) -> None:
     )
 
 
-def _format_position(position: Mapping[str, Any]) -> str:
+def _format_position(position: WalEnd) -> str:
     return f"{position['lsn']} on timeline {position['timeline']}"
 
 
-def _describe_wal(member: Mapping[str, Any], candidate: str) -> str:
+def _describe_wal(member: MissingMember, candidate: str) -> str:
     if member["lsn"] is None:
         return "its end of WAL is unknown"
     ago = "" if member["seconds"] is None else f", {member['seconds']:.0f} s ago"

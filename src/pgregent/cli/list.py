@@ -9,8 +9,9 @@ import click
 from pgregent.api.client import Statuses
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table, watch_options
 from pgregent.cli.target import cluster_argument, target_options
-from pgregent.client.members import age_note, verdict_lines, warnings
+from pgregent.client.members import age_note, find_member, verdict_lines, warnings
 from pgregent.client.target import Target, poll_agents
+from pgregent.core.types.status import MemberStatus
 from pgregent.up.cluster_dir import HOST
 
 Rows = Sequence[dict[str, Any]]
@@ -20,7 +21,7 @@ _COLUMNS = (
     *("Receive LSN", "Receive Lag", "Replay LSN", "Replay Lag"),
 )
 _OPTIONAL_COLUMNS = ("Pending restart", "Pending restart reason", "Scheduled restart", "Tags")
-NO_ANSWER = "its agent does not answer"  # Must equal what agents report for such a member.
+NO_ANSWER = "its agent does not answer"
 _UNREPORTED_VERSION = "0.1.0"
 """The only release whose agents do not report their version."""
 
@@ -104,10 +105,10 @@ def patroni_columns(rows: Rows, extended: bool) -> list[str]:
 
 def member_rows(target: Target, statuses: Statuses) -> list[dict[str, Any]]:
     """Return one row per member, whether or not its agent answers."""
-    known = {m["name"]: m for m in (statuses.best or {}).get("members") or ()}
+    known = {m["name"] for m in statuses.judged.get("members") or ()}
     expired = expired_members(statuses)
     names = sorted({*target.agents, *known} - expired.keys())
-    return [_row(target, statuses, name, known.get(name) or {}) for name in names]
+    return [_row(target, statuses, name, find_member(statuses.best, name)) for name in names]
 
 
 def expired_members(statuses: Statuses) -> dict[str, str]:
@@ -117,14 +118,14 @@ def expired_members(statuses: Statuses) -> dict[str, str]:
     return {name: why for name, why in expired.items() if statuses.by_node.get(name) is None}
 
 
-def _row(target: Target, statuses: Statuses, name: str, member: dict[str, Any]) -> dict[str, Any]:
+def _row(target: Target, statuses: Statuses, name: str, member: MemberStatus) -> dict[str, Any]:
     is_silent = name in statuses.unreachable
     # Only the member's own agent knows its version, its tags and its pending restart.
     own = statuses.by_node.get(name) or {}
-    pending: dict[str, Sequence[str]] = own.get("pending_restart") or {}
+    pending: Mapping[str, Sequence[str]] = own.get("pending_restart") or {}
     why = str(member.get("why") or "")
     if is_silent:
-        why = f"{NO_ANSWER}; {why}" if why not in ("", NO_ANSWER) else NO_ANSWER
+        why = f"{NO_ANSWER}; {why}" if why and member.get("state") != "not answering" else NO_ANSWER
     return {
         "Cluster": target.scope,
         "Member": name,
@@ -151,7 +152,7 @@ def format_scheduled_restart(restart: dict[str, Any]) -> str:
     return f"{restart.get('schedule', '')}{f' if version < {below}' if below else ''}"
 
 
-def _server_address(target: Target, name: str, member: dict[str, Any]) -> str:
+def _server_address(target: Target, name: str, member: MemberStatus) -> str:
     if member.get("host"):
         return f"{member['host']}:{member.get('port')}"
     return f"{HOST}:{target.directory.node(name).port}" if target.directory else ""

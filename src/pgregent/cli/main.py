@@ -102,7 +102,8 @@ class Commands(click.Group):
             code = f" [{refused.code}]" if refused.code else ""
             self.fail(f"{refused}{code}", _EXIT_BAD_INPUT)
         except Unavailable as unavailable:
-            self.fail(str(unavailable), _EXIT_UNAVAILABLE)
+            code = f" [{unavailable.code}]" if unavailable.code else ""
+            self.fail(f"{unavailable}{code}", _EXIT_UNAVAILABLE)
         except BrokenPipeError:
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
             sys.exit(_EXIT_UNAVAILABLE)

@@ -5,11 +5,13 @@ import click
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.dynamic_config import read_stored, store_config
 from pgregent.client.follow import polls
+from pgregent.client.output import warn
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
 
 _WAIT_S = 15.0
+_LOOK_S = 3.0
 _wait_option = click.option(
     "--wait", is_flag=True, help="Wait until all reachable members apply it."
 )
@@ -40,8 +42,8 @@ def resume(target: Target, wait: bool) -> None:
 
 
 def set_paused(target: Target, paused: bool, wait: bool) -> None:
-    """Pause or resume the cluster. With `wait`, return only when all reachable members have applied
-    the change. Raises Refused, Unavailable."""
+    """Pause or resume the cluster. A reachable member that does not apply the change is an error
+    with `wait`, and otherwise a warning. Raises Refused, Unavailable."""
 
     stored = read_stored(target)
     if bool(stored.config.get("pause")) == paused:
@@ -50,16 +52,30 @@ def set_paused(target: Target, paused: bool, wait: bool) -> None:
     if paused:
         config["pause"] = True
     store_config(target, stored, config)
-    if wait:
-        _wait_for_all(target, paused)
+    _check_members(target, paused, wait)
     click.echo(f"Success: cluster management is {'paused' if paused else 'resumed'}")
 
 
-def _wait_for_all(target: Target, paused: bool) -> None:
-    others: list[str] = []
-    for statuses in polls(target, time_limit(_WAIT_S), matters=lambda _: False):
-        others = [n for n, s in statuses.by_node.items() if s and s["paused"] != paused]
-        if not others:
-            return
-    why = f"{', '.join(sorted(others))} did not apply it within {time_limit(_WAIT_S):g} s"
-    raise Unavailable("members", f"the change is stored, but {why}")
+def _check_members(target: Target, paused: bool, wait: bool) -> None:
+    late: list[str] = []
+    silent: list[str] = []
+    for statuses in polls(
+        target, time_limit(_WAIT_S if wait else _LOOK_S), matters=lambda _: False
+    ):
+        silent = statuses.unreachable
+        late = [
+            f"{name} has not applied it: {own['dcs']['why'] or 'see the log of its agent'}"
+            for name, own in statuses.by_node.items()
+            if own and own["paused"] != paused
+        ]
+        if statuses.best is None:
+            late = ["no agent answers any more"]
+        if not late:
+            break
+    for name in silent:
+        warn(f"warning: {name} does not answer; it applies the change when its agent reads the DCS")
+    if late:
+        why = f"the change is stored, but {'; '.join(late)}"
+        if wait:
+            raise Unavailable("members", why, "timed_out")
+        warn(f"warning: {why}")

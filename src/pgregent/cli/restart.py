@@ -1,8 +1,7 @@
 """`pgregent restart`: restart PostgreSQL through its agent."""
 
 import random
-from collections.abc import Callable, Mapping
-from typing import Any
+from collections.abc import Callable
 
 import click
 
@@ -15,6 +14,7 @@ from pgregent.cli.schedule import (
 )
 from pgregent.cli.target import role_option, target_options
 from pgregent.client.members import select_members
+from pgregent.client.output import warn
 from pgregent.client.restart import (
     Pending,
     fetch_pending_restart,
@@ -23,6 +23,7 @@ from pgregent.client.restart import (
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.config.types import duration, version_number
 from pgregent.core.errors import Refused
+from pgregent.core.types.status import Status
 
 _TIMEOUT = "86400"
 
@@ -70,7 +71,8 @@ def command(
 
     A server that fails a trial start, as in `doctor`, is not stopped. The trial needs a file with
     the agents' key. After a failed trial or restart, the remaining members are not restarted. The
-    exit code is then 2 if no member was stopped, otherwise 1.
+    exit code is then 2 if no member was stopped, otherwise 1. It is also 1 if afterwards the
+    primary does not commit, or a standby that could take over does not stream again.
 
     With --scheduled, all selected members restart at the same time, without a trial start, and
     --pending and --pg-version are evaluated then. A member can have one scheduled restart; --force
@@ -87,6 +89,8 @@ def command(
         members = [
             n for n in members if _is_older(status_of[n], below) and (waiting[n] or not pending)
         ]
+        for name in (n for n, own in status_of.items() if own is None and n not in members):
+            warn(f"warning: {name} may need a restart too, but its agent does not answer; start it")
     if one:
         members = random.sample(members, min(1, len(members)))
     if not members:
@@ -110,7 +114,7 @@ def _parse(option: str, text: str, parser: Callable[[str], float]) -> float:
         raise Refused(f"{option} {text}: expected {error}") from None
 
 
-def _is_older(status: Mapping[str, Any] | None, below: float | None) -> bool:
+def _is_older(status: Status | None, below: float | None) -> bool:
     """True if the member matches --pg-version. An unknown version does not match."""
     version = (status or {}).get("server_version")
     return below is None or (version is not None and version < below)

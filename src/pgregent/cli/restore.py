@@ -4,7 +4,6 @@ from typing import Any
 
 import click
 
-from pgregent.adapters.postgres.archive.flush import IS_OFF
 from pgregent.adapters.postgres.restore.request import RestoreRequest
 from pgregent.cli import restore_report
 from pgregent.cli.options import confirm, force_option
@@ -12,6 +11,7 @@ from pgregent.cli.target import target_options
 from pgregent.client.restore import Restore, choose_member, standbys_to_prefer
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.reasons import code_of
 
 
 def _not_empty(context: click.Context, option: click.Parameter, value: str | None) -> str:
@@ -160,7 +160,7 @@ def command(
     failure = restore.archive(name)
     restore_report.print_archiving(failure)
     restore.wait_for_standbys()
-    if failure and failure != IS_OFF:
+    if failure and code_of(failure) != "archiving_off":
         raise Unavailable(
             f"member {name}", f"the data is restored, but WAL is not archived: {failure}"
         )

@@ -2,20 +2,23 @@
 
 import re
 import time
-from typing import Any
+from typing import Any, Literal
 
 import click
 
+from pgregent.api.client import Statuses
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.dynamic_config import read_stored, store_config
-from pgregent.client.follow import polls
+from pgregent.client.follow import polls, remaining_problem, require_commits
 from pgregent.client.members import find_member, warnings
-from pgregent.client.target import Target, poll_agents
+from pgregent.client.output import warn
+from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 
 KEY = "standby_cluster"
 _WAIT_S = 60.0
+_STREAMS_S = 5.0
 
 
 @click.command("promote-cluster")
@@ -28,7 +31,7 @@ def promote_cluster(target: Target, force: bool) -> None:
     The standby leader becomes the primary. Demote or stop the upstream cluster first: commits made
     there after the promotion do not reach this cluster.
     """
-    statuses = poll_agents(target)
+    statuses = poll_agents_or_fail(target)
     if statuses.standby_leader is None:
         raise Refused(f"{target.scope} is not a standby cluster", "no_change")
     for line in warnings(statuses):
@@ -36,6 +39,7 @@ def promote_cluster(target: Target, force: bool) -> None:
     confirm(f"Promote {target.scope}, so that it accepts writes?", force)
     _set_standby_cluster(target, {})
     _wait_for_role(target, "primary")
+    require_commits(target, "it is promoted")
 
 
 @click.command("demote-cluster")
@@ -69,6 +73,16 @@ def demote_cluster(target: Target, force: bool, **options: object) -> None:
     confirm(f"Demote {target.scope}, so that it stops accepting writes?", force)
     _set_standby_cluster(target, given)
     _wait_for_role(target, "standby_leader")
+    # This is no error, because the upstream cluster is often promoted only afterwards.
+    if "host" in given and (why := remaining_problem(target, _STREAMS_S, _why_not_streaming)):
+        warn(f"warning: {why}; check the upstream's address, pg_hba.conf and replication password")
+
+
+def _why_not_streaming(statuses: Statuses) -> str:
+    name = statuses.standby_leader or "the standby leader"
+    leader = find_member(statuses.best, name)
+    why = f"{name} does not stream from the upstream cluster yet: {leader.get('why', 'unknown')}"
+    return "" if leader.get("state") == "streaming" else why
 
 
 def _set_standby_cluster(target: Target, section: dict[str, Any]) -> None:
@@ -76,11 +90,11 @@ def _set_standby_cluster(target: Target, section: dict[str, Any]) -> None:
     store_config(target, stored, {**stored.config, KEY: section})
 
 
-def _wait_for_role(target: Target, role: str) -> None:
+def _wait_for_role(target: Target, role: Literal["primary", "standby_leader"]) -> None:
     """Wait until a member has the role, and print its name. Raises Unavailable."""
     last_message, began = "", time.monotonic()
     for statuses in polls(target, _WAIT_S):
-        best = statuses.best or {}
+        best = statuses.judged
         name, why = best.get(role), str(best.get("why") or "")
         runs = find_member(best, name or "").get("state") in ("running", "streaming")
         if name and runs and (best.get("serving") or role != "primary"):
@@ -93,5 +107,6 @@ def _wait_for_role(target: Target, role: str) -> None:
             click.echo(why)
     raise Unavailable(
         "members",
-        f"still in progress after {time.monotonic() - began:.0f} s; check with `pgregent list`",
+        f"still in progress after {time.monotonic() - began:.0f} s: {last_message}; "
+        "see `pgregent why`",
     )

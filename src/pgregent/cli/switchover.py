@@ -12,7 +12,7 @@ from pgregent.cli.schedule import (
     terminate_option,
 )
 from pgregent.cli.target import cluster_argument, target_options
-from pgregent.client.members import find_member
+from pgregent.client.members import find_member, require_member
 from pgregent.client.output import Steps
 from pgregent.client.switchover import is_asynchronous_election, switch_over, wait_for_election
 from pgregent.client.target import Target, poll_agents_or_fail
@@ -62,7 +62,7 @@ def switchover(
     if candidate and site:
         raise Refused("--candidate cannot be used with --site: omit one of them")
     at, statuses = parse_scheduled(scheduled, terminate), poll_agents_or_fail(target)
-    status = statuses.best or {}
+    status = statuses.judged
     primary = status.get("primary") or status.get("standby_leader")
     if primary is None:
         raise Unavailable(f"cluster {target.scope}", f"there is no primary: {status.get('why')}")
@@ -72,6 +72,8 @@ def switchover(
         raise Refused(
             f"--candidate {candidate}: this member is already the primary", "already_primary"
         )
+    if at and candidate and not find_member(status, candidate):
+        require_member("--candidate", candidate, statuses)  # The agent checks only at that time.
     if site and find_member(status, primary).get("site") is None:
         why = f"the agent of {primary} is of a release that ignores sites; use --candidate"
         raise Refused(f"--site {site}: {why}", "unknown_site")
@@ -118,10 +120,10 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
         if statuses.primary == candidate:
             click.echo(f"Successfully failed over to {candidate!r} after {steps.seconds:.1f} s")
             return
-    status: Any = statuses.best or {}
+    status = statuses.judged
     primary = status.get("primary") or status.get("standby_leader")
     register: dict[str, Any] = status.get("register") or {}
-    is_stuck = not status.get("serving") and status.get("verdict", {}).get("remedy")
+    is_stuck = not status.get("serving") and status["verdict"]["remedy"]
     if primary is None or register.get("electing") or is_stuck:
         why = f"{status.get('why')}; {status.get('succession')}"
         raise Unavailable(f"cluster {target.scope}", f"waiting for a primary to be elected: {why}")

@@ -6,16 +6,18 @@ from collections.abc import Callable, Iterator
 
 from pgregent.adapters.attempts import attempts
 from pgregent.api.client import Status, Statuses
-from pgregent.client.members import state_message
-from pgregent.client.output import Steps
+from pgregent.client.members import is_outage, state_message, verdict_lines
+from pgregent.client.output import Steps, warn
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Unavailable
+from pgregent.core.reasons import Reason, code_of
 from pgregent.ports.time_limits import time_limit
 
 _POLL_S = 0.1
 _BEGIN_S = 2.0
 """Seconds after which an agent has certainly begun the requested operation."""
 _NO_ANSWER_S = 10.0
+_COMMITS_S = 30.0
 _OBSERVED_WITHIN_S = 1.0
 """Seconds within which an agent reports further replay."""
 
@@ -27,7 +29,7 @@ def leads_or_may_lead(status: Status) -> bool:
     """True if a change of the primary or standby leader can depend on this member's work."""
     if status["name"] in (status.get("primary"), status.get("standby_leader")):
         return True
-    tags: Status = status.get("tags") or {}
+    tags = status.get("tags") or {}
     is_barred = tags.get("nofailover") or int(tags.get("failover_priority", 1)) <= 0
     return not (is_barred or status["work"].get("rewinding"))
 
@@ -68,6 +70,33 @@ def polls(
         yield (statuses := poll_agents(target))
         if clock.advance(statuses) >= timeout:
             return
+
+
+def remaining_problem(target: Target, timeout: float, find: Callable[[Statuses], str]) -> str:
+    """Wait until `find` returns no problem, and print what it is waiting for after a second. Return
+    the problem that is left after `timeout` seconds in which no member works, or nothing."""
+    steps, problem = Steps(), ""
+    for statuses in polls(target, time_limit(timeout), matters=lambda _: True):
+        if not (problem := find(statuses) if statuses.best else "no agent answers: start them"):
+            break
+        if steps.seconds > time_limit(1.0) and not steps.last:
+            warn(f"waiting: {problem}")
+            steps.last = problem
+    return problem
+
+
+def require_commits(target: Target, done: str) -> None:
+    """Wait until the primary commits, or the leader of a standby cluster runs. A primary can be
+    open to clients while their commits hang. Raises Unavailable, which begins with `done`."""
+
+    def outage(statuses: Statuses) -> str:
+        if not is_outage(statuses):
+            return ""
+        code = statuses.judged["verdict"]["code"]
+        return Reason(code, "; ".join(verdict_lines(statuses)) or "there is no primary")
+
+    if why := remaining_problem(target, _COMMITS_S, outage):
+        raise Unavailable(f"cluster {target.scope}", f"{done}, but {why}", code_of(why))
 
 
 class Operation(Steps):

@@ -1,11 +1,12 @@
 """Reads the members' roles and states from the agents' statuses."""
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
+from typing import cast
 
 from pgregent.api.client import Statuses
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.status import MemberStatus, Status
 
 
 def select_members(
@@ -29,12 +30,13 @@ def select_members(
     return chosen
 
 
-def find_member(status: Mapping[str, Any], name: str) -> Mapping[str, Any]:
+def find_member(status: Status | None, name: str) -> MemberStatus:
     """Return the entry for member `name` in an agent's status, or an empty one."""
-    return next((m for m in status.get("members") or () if m["name"] == name), dict[str, Any]())
+    found = (m for m in (status or {}).get("members") or () if m["name"] == name)
+    return next(found, cast(MemberStatus, {}))
 
 
-def state_message(status: Mapping[str, Any]) -> str:
+def state_message(status: Status) -> str:
     """Return the sentence in which the member explains its own state."""
     return str(find_member(status, status["name"]).get("why", ""))
 
@@ -46,7 +48,7 @@ def require_member(option: str, name: str, statuses: Statuses) -> None:
         raise Refused(f"{option} {name}: expected one of {known}", "unknown_member")
 
 
-def require_status(name: str, status: Mapping[str, Any] | None) -> Mapping[str, Any]:
+def require_status(name: str, status: Status | None) -> Status:
     """Return the member's status. Raises Unavailable if its agent did not answer."""
     if status is None:
         raise Unavailable(f"agent {name}", "no answer; check that this agent is running")
@@ -76,10 +78,7 @@ def warnings(statuses: Statuses) -> list[str]:
 
 def is_outage(statuses: Statuses) -> bool:
     """True unless the cluster is known to commit, or is a standby cluster with a leader."""
-    return statuses.judged.get("verdict", {}).get("condition") not in (
-        "writable",
-        "standby_cluster",
-    )
+    return statuses.condition not in ("writable", "standby_cluster")
 
 
 def verdict_lines(statuses: Statuses) -> list[str]:
@@ -94,7 +93,7 @@ def verdict_lines(statuses: Statuses) -> list[str]:
 
 def age_note(statuses: Statuses, name: str) -> str:
     """Return what to append to the line about a member whose record is old; else nothing."""
-    member = find_member(statuses.best or {}, name)
-    if member.get("state") != "not answering" or member.get("heard_ms_ago") is None:
+    member = find_member(statuses.best, name)
+    if member.get("state") != "not answering" or (ago := member.get("heard_ms_ago")) is None:
         return ""
-    return f" (last heartbeat {member['heard_ms_ago'] // 1000} s ago)"
+    return f" (last heartbeat {ago // 1000} s ago)"

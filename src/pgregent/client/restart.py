@@ -1,22 +1,22 @@
 """Restarts the members' PostgreSQL through their agents, in an order that each can start in."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
 
 from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.api.client import Status, Statuses
 from pgregent.api.signing import RESTART, SHOW_CONFIG
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.follow import Operation
+from pgregent.client.follow import Operation, remaining_problem, require_commits
 from pgregent.client.members import find_member, require_status, state_message
-from pgregent.client.output import say
-from pgregent.client.target import Target
+from pgregent.client.output import say, warn
+from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
 
 _APPLY_TIMEOUT_S = 30.0
 """Seconds to wait for an agent that is still applying a changed configuration."""
 _ACCEPT_TIMEOUT_S = 20.0
 """Seconds to wait for an agent to accept a restart, which it may do after a trial start."""
+_STREAMS_S = 60.0
 _LOWER_ON_PRIMARY_FIRST = frozenset(
     {"max_connections", "max_locks_per_transaction", "max_prepared_transactions"}
     | {"max_wal_senders", "max_worker_processes"}
@@ -58,10 +58,45 @@ def restart_members(
         raise Unavailable(
             "restart", f"incomplete after {', '.join(restarted)}: {refused}"
         ) from None
+    _check_result(target, statuses, members, pending)
+
+
+def _check_result(
+    target: Target, before: Statuses, members: Sequence[str], pending: Mapping[str, Pending]
+) -> None:
+    """Raise Unavailable unless the restarted members commit or stream again. Warn of parameters
+    that are still not in effect."""
+    done = f"restarted {', '.join(members)}"
+    if before.primary in members:
+        require_commits(target, done)
+    # Other standbys may be delayed, and then stream only after their delay.
+    needed = [
+        n for n in before.judged.get("candidates", ()) if n in members and _streams(before, n)
+    ]
+
+    def not_streaming(now: Statuses) -> str:
+        return "; ".join(
+            f"{name} does not stream: {state_message(own) if own else 'its agent does not answer'}"
+            for name, own in now.by_node.items()
+            if name in needed and name != now.primary and not _streams(now, name)
+        )
+
+    if needed and (why := remaining_problem(target, _STREAMS_S, not_streaming)):
+        raise Unavailable("restart", f"{done}, but {why}; see PostgreSQL's log", "not_streaming")
+    after = poll_agents(target)
+    if after.primary not in (None, before.primary):
+        warn(f"warning: {after.primary} has become the primary meanwhile; see `pgregent history`")
+    for name in (name for name in members if pending[name]):
+        if left := fetch_pending_restart(target, name, after.by_node.get(name), needed=False):
+            first = "restart the primary, then " if _lowered(left) else ""
+            warn(
+                f"warning: {name}: not in effect yet: {', '.join(sorted(left))}; {first}run "
+                "`pgregent restart --pending`"
+            )
 
 
 def fetch_pending_restart(
-    target: Target, name: str, status: Mapping[str, Any] | None, needed: bool
+    target: Target, name: str, status: Status | None, needed: bool
 ) -> Pending:
     """Ask the agent which parameters need a restart. `status` may predate the last configuration
     change, so it is only the fallback if the agent cannot be asked or is of an older release.
@@ -98,7 +133,7 @@ def _after_replay(standby: Operation, primary: str, streams: bool) -> Iterator[S
         own = find_member(status, standby.name)
         if status["primary"] != primary:
             yield status
-        elif status["serving"] and own["replay_lag"] is not None:
+        elif status["serving"] and own["replay_lsn"] and own["replay_lag"] is not None:
             replayed = parse_lsn(own["replay_lsn"])
             end = end or replayed + int(own["replay_lag"])
             if replayed >= end:
@@ -114,7 +149,7 @@ def _after_replay(standby: Operation, primary: str, streams: bool) -> Iterator[S
 def restart_member(
     target: Target,
     name: str,
-    before: Mapping[str, Any] | None,
+    before: Status | None,
     limit: float,
     *,
     terminate: bool = False,
@@ -134,7 +169,8 @@ def restart_member(
         # An agent that has restarted meanwhile has forgotten the request.
         if status["processes"]["postmaster"] in (None, old):
             why = status.get("restart_failure") or state_message(status)
-            raise Unavailable(f"member {name}", f"restart failed: {why}")
+            code = status.get("restart_failure_code", "")
+            raise Unavailable(f"member {name}", f"restart failed: {why}", code)
         if status["state"] == "running" and (status["primary"] != name or status["serving"]):
             break
     say(f"{name}: restarted after {restart.seconds:.1f} s")

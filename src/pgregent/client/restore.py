@@ -6,7 +6,6 @@ from contextlib import suppress
 from dataclasses import asdict
 from typing import Any
 
-from pgregent.adapters.postgres.archive.flush import IS_OFF
 from pgregent.adapters.postgres.restore.request import RestoreRequest
 from pgregent.api.client import Status, Statuses
 from pgregent.api.signing import RESTORE
@@ -16,6 +15,8 @@ from pgregent.client.members import find_member, require_member, require_status,
 from pgregent.client.output import Steps, say, warn
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.older_agents import archive_failure
+from pgregent.core.reasons import code_of
 
 _ANSWER_S = 30.0
 """Seconds to wait for an agent's answer. A restore takes hours, and no request is repeated."""
@@ -60,7 +61,7 @@ def choose_member(
 
 def standbys_to_prefer(statuses: Statuses) -> list[str]:
     """Return the standbys in the primary's site that may take its place."""
-    site = find_member(statuses.best or {}, statuses.primary or "").get("site")
+    site = find_member(statuses.best, statuses.primary or "").get("site")
     own = (find_member(s, n) for n, s in statuses.by_node.items() if s and leads_or_may_lead(s))
     return sorted(m["name"] for m in own if (m.get("state"), m.get("site")) == ("streaming", site))
 
@@ -161,7 +162,7 @@ class Restore:
     def archive(self, name: str, *, checkpoint: bool = False, before: bool = False) -> str:
         """Have a primary archive its newest WAL. Return why it has not; empty if it has."""
         try:
-            return self.run(name, "archive", checkpoint=checkpoint, before=before)["failure"]
+            return archive_failure(self.run(name, "archive", checkpoint=checkpoint, before=before))
         except (Refused, Unavailable) as error:
             return str(error)
 
@@ -170,7 +171,7 @@ class Restore:
         primary = statuses.by_node.get(statuses.primary or "")
         if primary is not None and primary["serving"]:
             why = self.archive(primary["name"], checkpoint=checkpoint, before=True)
-            if why and why != IS_OFF:
+            if why and code_of(why) != "archiving_off":
                 self._steps.show(f"the archive lacks the newest WAL of {primary['name']}: {why}")
 
     def prepare(self, name: str) -> Mapping[str, Any]:

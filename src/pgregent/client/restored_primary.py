@@ -16,9 +16,11 @@ from pgregent.client.agent_requests import call_agent
 from pgregent.client.follow import IdleClock, Operation, leads_or_may_lead
 from pgregent.client.members import state_message
 from pgregent.client.output import Steps
+from pgregent.client.rest import NoAnswer
 from pgregent.client.succession import Succession, longest_lease
 from pgregent.client.target import Target, known_agents, poll_agents
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.older_agents import loss_failure_code, loss_refusal_code
 
 _RESTORE_S = 30.0
 _TIMEOUT_S = 60.0
@@ -77,6 +79,8 @@ class PrimarySearch:
         self._target, self._given_up, self._steps = target, frozenset(given_up), steps
         self._promoting: Operation | None = None
         self._canceled = ""
+        self._outranked: dict[str, str] = {}
+        """Why each of these members gave way to another one, which may be promoted instead."""
 
     def run(self) -> Succession:
         """Return the cluster once its primary accepts writes. Raises Unavailable."""
@@ -89,9 +93,9 @@ class PrimarySearch:
                 wait = _Wait("no agent answers", "start the agents", is_stuck=True)
             else:
                 cluster, lease = Succession.of(statuses, best), max(lease, longest_lease(best))
-                if cluster.is_served and not cluster.lacks_standbys:
+                if cluster.is_served and cluster.condition != "commits_blocked":
                     return cluster
-                wait = self._advance(cluster, best)
+                wait = self._advance(cluster, statuses.judged)
                 if self._promoting and not has_promoted:
                     # A promotion gets the full time.
                     clock, has_promoted = IdleClock(leads_or_may_lead), True
@@ -118,8 +122,8 @@ class PrimarySearch:
         name = cluster.register.primary.name
         if cluster.is_served:
             return _Wait(
-                f"{name} is the primary, but its commits wait for a synchronous standby",
-                "start a standby, or turn off synchronous_mode_strict with `pgregent edit-config`",
+                f"{name} is the primary, but its commits are blocked: {best['verdict']['reason']}",
+                best["verdict"]["remedy"] or "start a standby, or turn off synchronous_mode_strict",
                 is_stuck=len(cluster.members) == 1,
             )
         if wait := self._follow_promotion(cluster):
@@ -137,19 +141,22 @@ class PrimarySearch:
         if self._promoting is None:
             return None
         name = self._promoting.name
-        status = cluster.answers.get(name)
-        if status is None:
+        status, loss = cluster.answers.get(name), cluster.losses.get(name)
+        if status is None or loss is None:
             return _Wait(f"the agent of {name} does not answer", "start it")
-        if not self._promoting.has_ended(status["loss"]["under_way"]):
-            step = state_message(status).removeprefix("failover with accepted loss: ")
-            return _Wait(f"promoting {name}: {step}")
+        if not self._promoting.has_ended(loss["under_way"]):
+            return _Wait(f"promoting {name}: {state_message(status)}")
         self._promoting = None
-        why = "" if status["primary"] == name else status["loss"].get("given_up", "")
-        # The votes can show what the statuses did not. Anything else may be a live primary's
-        # objection, which a second attempt must not override.
-        may_repeat = "has more WAL" in why or "run the command again" in why
-        if why and (not may_repeat or "was still alive" in why):
-            self._canceled = f"the promotion of {name} was canceled: {why}"
+        if status["primary"] == name:
+            return None
+        self._given_up = self._given_up.difference(cluster.members)
+        code, why = loss_failure_code(loss), loss.get("given_up") or "its agent gives no reason"
+        canceled = f"the promotion of {name} was canceled: {why}"
+        if code == "better_candidate":  # The votes can show what the statuses did not.
+            self._outranked[name] = canceled
+        elif code not in ("state_changed", "wrong_state"):
+            # This may be a live primary's objection, which a second attempt must not override.
+            self._canceled = canceled
         return None
 
     def _promote(self, cluster: Succession) -> _Wait:
@@ -161,10 +168,10 @@ class PrimarySearch:
             )
         name = cluster.candidates[0]
         status, command = cluster.answers[name], _PROMOTE.format(name)
-        missing = [str(member["name"]) for member in status["loss"]["missing"]]
-        if self._canceled:
+        missing = [member["name"] for member in cluster.losses[name]["missing"]]
+        if canceled := self._canceled or self._outranked.get(name):
             remedy = f"make sure that the old primary is stopped, then run {command}"
-            return _Wait(self._canceled, remedy, is_stuck=True)
+            return _Wait(canceled, remedy, is_stuck=True)
         # One that answers by now is not stopped, as the operator was asked to ensure.
         if others := sorted(set(missing) - self._given_up.difference(cluster.answers)):
             return _Wait(
@@ -177,6 +184,8 @@ class PrimarySearch:
         payload = {"seq": status["register"]["seq"], "missing": missing}
         try:
             call_agent(self._target, name, ACCEPT_LOSS, payload)
+        except NoAnswer:
+            pass  # The agent may have begun, so this counts as an attempt.
         except (Refused, Unavailable) as error:
             return _Wait(f"{name} cannot be promoted yet ({error})", f"run {command}")
         self._promoting = Operation(self._target, name)
@@ -186,9 +195,9 @@ class PrimarySearch:
 def describe_refusals(cluster: Succession) -> str:
     """Return what the members say against an accepted loss."""
     said = (
-        why if why.startswith(f"{name} cannot") else f"{name}: {why}"
-        for name, why in cluster.refusals.items()
-        if why
+        why if loss_refusal_code(loss) == "not_eligible" else f"{name}: {why}"
+        for name, loss in cluster.losses.items()
+        if (why := loss["refusal"])
     )
     return "; ".join(said) or "no member reports the end of its WAL"
 

@@ -1,18 +1,16 @@
 """Requests a switchover, and follows it or an election until there is a new primary."""
 
-from typing import Any
-
 from pgregent.api.client import Statuses
 from pgregent.api.signing import SWITCHOVER
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.follow import IdleClock, leads_or_may_lead, polls
+from pgregent.client.follow import IdleClock, leads_or_may_lead, polls, require_commits
 from pgregent.client.members import find_member, state_message
 from pgregent.client.output import Steps, say
 from pgregent.client.succession import Succession, longest_lease
 from pgregent.client.target import Target
 from pgregent.core.errors import Unavailable
-from pgregent.core.scripts import RUNNING
 from pgregent.core.types.settings import site_key
+from pgregent.core.types.status import Status
 
 _TIMEOUT_S = 60.0
 """Seconds to wait for a new primary, in addition to the old primary's lease."""
@@ -20,18 +18,19 @@ _POLL_S = 0.05
 
 
 def is_asynchronous_election(statuses: Statuses) -> bool:
-    status: Any = statuses.best or {}
+    status = statuses.judged
     return longest_lease(status) > 0 and bool(status["register"].get("electing"))
 
 
 def wait_for_election(target: Target, before: Statuses, steps: Steps) -> Statuses:
     """Return the statuses once the election has led to a primary that serves. Raises Unavailable
     if it takes too long, or cannot end without an accepted loss."""
-    timeout, statuses = _TIMEOUT_S + longest_lease(before.best or {}), before
+    timeout, statuses = _TIMEOUT_S + longest_lease(before.judged), before
     for statuses in polls(target, timeout, _POLL_S):
         if (status := statuses.best) is not None and status.get("register"):
             cluster = Succession.of(statuses, status)
             if cluster.is_served:
+                require_commits(target, f"{status['primary']} was elected")
                 steps.show(f"{status['primary']} accepts writes")
                 return statuses
             said = [state_message(cluster.answers[name]) for name in cluster.candidates]
@@ -45,7 +44,7 @@ def wait_for_election(target: Target, before: Statuses, steps: Steps) -> Statuse
 
 def switch_over(
     target: Target,
-    status: Any,
+    status: Status,
     candidate: str,
     done: str,
     *,
@@ -63,6 +62,9 @@ def switch_over(
     ended = answer.get("switchovers_ended", 0)
     timeout = _TIMEOUT_S + longest_lease(status)
     new = _wait_for_new_primary(target, primary, term, ended, steps, timeout=timeout)
+    require_commits(target, f"{new} has taken over from {primary}")
+    if status["primary"]:
+        steps.show(f"{new} accepts writes")
     if candidate not in ("", new):
         raise Unavailable("candidate", f"{new} became the primary instead of {candidate}")
     if site and site_key(find_member(status, new).get("site") or "") != site_key(site):
@@ -73,17 +75,18 @@ def switch_over(
 def _wait_for_new_primary(
     target: Target, primary: str, term: int, ended: int, steps: Steps, *, timeout: float
 ) -> str:
-    """Wait until a new primary accepts writes, or a standby cluster has a new leader, and return
+    """Wait until a new primary is open, or a standby cluster has a new leader, and return
     its name. `ended` is the number of switchovers that had ended before this one."""
     clock = IdleClock(leads_or_may_lead)
     for statuses in polls(target, every=_POLL_S):
         idle = clock.advance(statuses)
-        status: Any = statuses.best or {}
-        of_primary: Any = statuses.by_node.get(primary) or {}
+        status = statuses.judged
+        of_primary = statuses.by_node.get(primary)
         now, serving = status.get("term", term), status.get("serving")
         leader = str(status.get("primary") or primary)
-        if now <= term + 1 and (why := _primary_message(status, leader)).startswith(RUNNING):
-            steps.show(f"{leader}: {why}")
+        own = statuses.by_node.get(leader)
+        if now <= term + 1 and own and own.get("state_code") == "script":
+            steps.show(f"{leader}: {state_message(own)}")
             timeout = max(timeout, idle + _TIMEOUT_S)  # The agent limits its scripts.
         elif status.get("standby_leader") not in (None, primary):
             return str(status["standby_leader"])
@@ -91,22 +94,22 @@ def _wait_for_new_primary(
             new = str(status["primary"])
             steps.show(f"new primary: {new} for term {now}")
             if serving:
-                steps.show(f"{new} accepts writes")
                 return new
         elif is_asynchronous_election(statuses):
             steps.show(f"write downtime: {state_message(status)}")
         elif not serving and not status.get("standby_leader"):
             steps.show(f"write downtime: {_primary_message(status, primary)}")
-        elif of_primary.get("switchovers_ended", 0) > ended:
+        elif of_primary and of_primary.get("switchovers_ended", 0) > ended:
             why = of_primary["switchover_failure"]
             after = f"after {steps.seconds:.1f} s"
-            raise Unavailable("switchover", f"{primary} is still the primary {after}: {why}")
-        elif of_primary.get("switchover"):
+            code = of_primary.get("switchover_failure_code", "")
+            raise Unavailable("switchover", f"{primary} is still the primary {after}: {why}", code)
+        elif of_primary and of_primary.get("switchover"):
             steps.show(f"in progress: {_primary_message(status, primary)}")
         if idle >= timeout:
             break
     raise Unavailable("switchover", f"not finished after {steps.seconds:.0f} s: {steps.last}")
 
 
-def _primary_message(status: Any, primary: str) -> str:
+def _primary_message(status: Status, primary: str) -> str:
     return find_member(status, primary).get("why") or status.get("why") or "no agent answers"

@@ -72,6 +72,12 @@ def repair_wal(state: State, register: Register) -> float:
     return state.now - repair.since
 
 
+def is_beyond_repair(state: State, register: Register) -> bool:
+    """Whether this standby's WAL is damaged, and no running member has an intact copy."""
+    end = state.postgres.position
+    return bool(end and state.postgres.damaged_wal and not _intact_copies(state, register, end))
+
+
 def _intact_copies(state: State, register: Register, end: Position) -> list[RepairWal]:
     """A repair from each running member that has replayed the damaged record."""
     found: list[RepairWal] = []

@@ -20,9 +20,11 @@ class Refused(Exception):
 
 
 class Unavailable(Exception):
-    """`port` ("dcs", "postgres", "peer", …) failed or did not answer; `reason` says why."""
+    """`port` ("dcs", "postgres", "peer", …) failed or did not answer; `reason` says why.
+    `code` is that of a failed operation, as in `Refused`."""
 
-    def __init__(self, port: str, reason: str) -> None:
+    def __init__(self, port: str, reason: str, code: str = "") -> None:
         super().__init__(f"{port}: {reason}")
         self.port = port
         self.reason = reason
+        self.code = code

@@ -17,8 +17,6 @@ from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
 
 PRE_PROMOTE, BEFORE_STOP = "pre_promote", "before_stop"
-RUNNING = "running the script "
-"""How a member's `why` begins meanwhile."""
 
 
 def ensure_pre_promote(state: State, register: Register) -> bool:
@@ -127,7 +125,7 @@ def _is_wanted(state: State, script: Script, asked_at: float) -> bool:
 
 
 def _running(state: State, script: Script) -> str:
-    return f"{RUNNING}{script.effect.name}, for up to {state.settings.script_timeout:g} s"
+    return f"running the script {script.effect.name}, for up to {state.settings.script_timeout:g} s"
 
 
 def script_steps(state: State) -> int:

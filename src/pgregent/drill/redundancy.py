@@ -11,7 +11,7 @@ Tags = Mapping[str, Any]
 
 def why_not_redundant(statuses: Statuses) -> str:
     """Return why the cluster is not fully redundant, or "" if it is."""
-    best: Any = statuses.best
+    best = statuses.best
     if best is None or statuses.unreachable:
         return f"no answer from the agents of {', '.join(statuses.unreachable)}"
     if best["paused"]:

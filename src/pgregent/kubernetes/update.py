@@ -17,6 +17,7 @@ from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.api.signing import REMOVE, SHOW_CONFIG
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.dynamic_config import difference, read_stored, store_config
+from pgregent.client.follow import require_commits
 from pgregent.client.members import find_member, state_message
 from pgregent.client.output import say
 from pgregent.client.restart import restart_member
@@ -80,6 +81,7 @@ def update_members(
     if not is_stored:
         release.wait_for(partial(_store_config, dynamic_config))
     release.wait_for(partial(_require_sites, release, dynamic_config, goal))
+    require_commits(release.retry(release.members).target, "the members are updated")
 
 
 def _delete_earlier_jobs(release: Release, suffix: str) -> None:
@@ -293,7 +295,7 @@ def _wait_for_replay(release: Release, standbys: Sequence[str]) -> None:
         status = members.leader_status()
         for name in standbys:
             member = find_member(status, name)
-            if member.get("replay_lag") is None:
+            if not member or member["replay_lag"] is None or member["replay_lsn"] is None:
                 raise Unavailable(f"member {name}", "is not streaming")
             replayed = parse_lsn(member["replay_lsn"])
             if replayed < ends.setdefault(name, replayed + member["replay_lag"]):

@@ -9,6 +9,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries import roles as role_queries
 from pgregent.api.client import Status, Statuses
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.older_agents import has_candidate
 from pgregent.ports.time_limits import time_limit
 from pgregent.up.cluster_dir import APP, HOST, SUPERUSER, ClusterDir
 
@@ -29,17 +30,12 @@ def failover_obstacle(statuses: Statuses) -> str | None:
         return "the agent of the primary does not answer"
     if not own["serving"]:
         return own["why"]
-    if not _has_candidate(own):
+    if not has_candidate(own):
         return own["succession"]
     others = [s for s in statuses.by_node.values() if s is not None and s is not own]
-    if any(s["term"] == own["term"] and _has_candidate(s) for s in others):
+    if any(s["term"] == own["term"] and has_candidate(s) for s in others):
         return None
     return "no standby has confirmed that it could take over"
-
-
-def _has_candidate(status: Status) -> bool:
-    # `up` may have taken over agents of an older release, which report only the sentence.
-    return bool(status.get("candidates", status["succession"].startswith("if ")))
 
 
 async def make_writable(cluster: ClusterDir, statuses: Statuses) -> str | None:

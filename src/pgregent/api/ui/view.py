@@ -10,6 +10,7 @@ from pgregent.api.node import Node
 from pgregent.api.status import status
 from pgregent.api.ui.downtime import downtimes
 from pgregent.core.types.register import SyncSet
+from pgregent.core.types.status import MemberStatus
 
 MAX_EVENTS = 60
 MAX_DOWNTIMES = 20
@@ -59,7 +60,7 @@ def _commits(sync_set: SyncSet | None) -> dict[str, Any] | None:
 
 
 def _member(
-    node: Node, member: dict[str, Any], if_dies: dict[str, str], primary: str | None
+    node: Node, member: MemberStatus, if_dies: dict[str, str], primary: str | None
 ) -> dict[str, Any]:
     name, is_primary = member["name"], member["role"] == "leader"
     is_silent = member["state"] == "not answering"

@@ -10,7 +10,7 @@ import os
 import click
 
 from pgregent.agent.open_dcs import keys
-from pgregent.api.client import Status, Statuses
+from pgregent.api.client import Statuses
 from pgregent.cli.options import FORMATS, format_option
 from pgregent.cli.patroni_names.members import print_members
 from pgregent.client.target import Source, opened_dcs, poll_agents, target_from
@@ -68,10 +68,11 @@ def check_restorable(statuses: Statuses) -> None:
             "the others could not replace it afterwards; start it, or stop all agents"
         )
     for name, status in statuses.by_node.items():
-        own: Status = status or {}
-        register: Status = own.get("register") or {}
-        upgrade: Status = own.get("upgrade") or {}
-        if own.get("switchover") or register.get("electing") or upgrade.get("pending"):
+        if status and (
+            status.get("switchover")
+            or (status.get("register") or dict[str, object]()).get("electing")
+            or (status.get("upgrade") or {}).get("pending")
+        ):
             raise Refused(
                 f"nothing was removed: {name} takes part in an election, a switchover or an "
                 "upgrade; wait for its end, or stop the agents"

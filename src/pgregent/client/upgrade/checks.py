@@ -13,6 +13,7 @@ from pgregent.client.output import Steps, listed, say
 from pgregent.client.rest import NoAnswer
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused
+from pgregent.core.types.status import Status
 from pgregent.ports.time_limits import time_limit
 
 _OVERHEAD_S = 3.0
@@ -72,7 +73,7 @@ def _poll_check(
             time.sleep(_AGAIN_S)
 
 
-def _why_unfit(name: str, status: Mapping[str, Any] | None) -> str:
+def _why_unfit(name: str, status: Status | None) -> str:
     if status is None:
         return f"{name}: its agent does not answer: start it, or run `pgregent remove {name}`"
     if "upgrade" not in status:

@@ -2,17 +2,17 @@
 
 import time
 from collections.abc import Callable, Iterator
-from typing import Any
 
 from pgregent.api.client import Status, Statuses
 from pgregent.api.signing import UPGRADE
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.follow import IdleClock, polls
+from pgregent.client.follow import IdleClock, polls, require_commits
 from pgregent.client.members import find_member
 from pgregent.client.output import Steps, say
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import ANALYZING, CANCELLED, FINISHED, PREPARING, UPGRADED
+from pgregent.core.types.status import MemberStatus, UpgradeStatus
 from pgregent.ports.time_limits import time_limit
 
 _POLL_S = 0.2
@@ -24,10 +24,12 @@ _RECOVERY_S = 60.0
 
 def run(target: Target, bin_dir: str, version: str, terminate: bool, keep: str) -> None:
     """Start the upgrade, and follow it to its end. The member `keep` stays on the old version."""
-    status = poll_agents_or_fail(target).best or {}
+    status = poll_agents_or_fail(target).judged
     upgrade_id, major = status["register"]["seq"] + 1, int(version.partition(".")[0])
     asked = {"bin_dir": bin_dir, "major": major, "terminate": terminate, "keep": keep}
-    call_agent(target, status["primary"], UPGRADE, {"action": "start", "id": upgrade_id, **asked})
+    call_agent(
+        target, str(status["primary"]), UPGRADE, {"action": "start", "id": upgrade_id, **asked}
+    )
     _report_end(target, _follow(target, upgrade_id))
 
 
@@ -40,9 +42,11 @@ def abort(target: Target) -> None:
     """Cancel the running upgrade, and wait until the old version accepts writes."""
     status, upgrade = _last_upgrade(target)
     if upgrade["pending"]:
-        call_agent(target, status["primary"], UPGRADE, {"action": "abort", "id": upgrade["id"]})
+        call_agent(
+            target, str(status["primary"]), UPGRADE, {"action": "abort", "id": upgrade["id"]}
+        )
         status = _follow(target, upgrade["id"], until_decided=True)
-        upgrade = status["upgrade"]
+        upgrade = _upgrade_of(status)
     if upgrade.get("is_rollback"):
         raise Refused("nothing to abort: the last upgrade was rolled back")
     if upgrade["phase"] != CANCELLED:
@@ -54,6 +58,7 @@ def abort(target: Target) -> None:
         )
     if not status["serving"]:
         raise Unavailable("upgrade", f"cancelled, but writes still wait: {status['why']}")
+    require_commits(target, "the upgrade is cancelled")
     say("The upgrade is cancelled, and the cluster runs the old version")
 
 
@@ -66,10 +71,12 @@ def finish(target: Target, confirm: Callable[[str], None]) -> None:
         if kept := upgrade.get("kept"):
             say(f"{kept} will be cloned, and `--rollback` will no longer be possible")
         confirm(f"{target.scope}: remove the old version's data directories?")
-        call_agent(target, status["primary"], UPGRADE, {"action": "finish", "id": upgrade["id"]})
+        call_agent(
+            target, str(status["primary"]), UPGRADE, {"action": "finish", "id": upgrade["id"]}
+        )
     steps = Steps()
     for statuses in _polls(target):
-        own = {n: s["upgrade"] for n, s in statuses.by_node.items() if s and s.get("upgrade")}
+        own = {n: one for n, s in statuses.by_node.items() if s and (one := s.get("upgrade"))}
         stored = any(one["phase"] == FINISHED for one in own.values())
         if not stored and steps.seconds > time_limit(_STORED_WITHIN_S):
             raise Unavailable("upgrade", "the primary could not write to the DCS; try again")
@@ -85,13 +92,17 @@ def finish(target: Target, confirm: Callable[[str], None]) -> None:
         steps.show(f"waiting for {', '.join(waiting)}")
 
 
-def _last_upgrade(target: Target) -> tuple[Status, Status]:
-    status = poll_agents_or_fail(target).best or {}
-    if not status.get("upgrade"):
+def _last_upgrade(target: Target) -> tuple[Status, UpgradeStatus]:
+    status = poll_agents_or_fail(target).judged
+    return status, _upgrade_of(status)
+
+
+def _upgrade_of(status: Status) -> UpgradeStatus:
+    if not (upgrade := status.get("upgrade")):
         raise Refused(
             "this cluster has had no major upgrade; --to BIN_DIR starts one", "no_upgrade"
         )
-    return status, status["upgrade"]
+    return upgrade
 
 
 def _polls(target: Target) -> Iterator[Statuses]:
@@ -113,9 +124,9 @@ def _polls(target: Target) -> Iterator[Statuses]:
 def _follow(target: Target, upgrade_id: int, *, until_decided: bool = False) -> Status:
     """Print the steps until the upgrade has ended, or with `until_decided`, is committed. Return
     the last status."""
-    steps, ended_at, status, clock = Steps(), float("inf"), dict[str, Any](), IdleClock()
+    steps, ended_at, status, clock = Steps(), float("inf"), Statuses({}).judged, IdleClock()
     for statuses in _polls(target):
-        status, idle = statuses.best or {}, clock.advance(statuses)
+        status, idle = statuses.judged, clock.advance(statuses)
         upgrade = status.get("upgrade")
         if not upgrade or upgrade["id"] != upgrade_id:
             if status["register"]["seq"] >= upgrade_id or steps.seconds > time_limit(
@@ -133,26 +144,27 @@ def _follow(target: Target, upgrade_id: int, *, until_decided: bool = False) -> 
     return status
 
 
-def _missing_standbys(status: Status) -> list[Status]:
+def _missing_standbys(status: Status) -> list[MemberStatus]:
     """Return the standbys that were upgraded in place, and are not running."""
-    upgrade = status["upgrade"]
+    upgrade = _upgrade_of(status)
     names = () if upgrade["phase"] == CANCELLED else upgrade["members"]
     members = (m for m in status["members"] if m["name"] in names)
     return [m for m in members if m["state"] not in ("running", "streaming")]
 
 
 def _describe(statuses: Statuses, status: Status, phase: str) -> str:
-    own: Status = (statuses.by_node.get(status["primary"]) or {}).get("upgrade") or {}
-    why = str(find_member(status, status["primary"]).get("why", "")).removeprefix("upgrade: ")
+    primary = status["primary"] or ""
+    own = (statuses.by_node.get(primary) or {}).get("upgrade")
+    step = own["step"] if own else ""
     if not status["serving"]:
-        return f"writes wait: {own.get('step') or why}"
+        return f"writes wait: {step or find_member(status, primary).get('why', '')}"
     if phase == PREPARING:
         return "creating the new cluster; writes continue"
-    return f"accepting writes; {own['step']}" if own.get("step") else "accepting writes"
+    return f"accepting writes; {step}" if step else "accepting writes"
 
 
 def _report_end(target: Target, status: Status) -> None:
-    upgrade = status["upgrade"]
+    upgrade = _upgrade_of(status)
     major, phase = upgrade["major"], upgrade["phase"]
     if phase == CANCELLED:
         now = "the old version accepts writes" if status["serving"] else status["why"]
@@ -168,10 +180,11 @@ def _report_end(target: Target, status: Status) -> None:
     problems += filter(None, (upgrade["why"], "" if status["serving"] else status["why"]))
     if problems:
         raise Unavailable("upgrade", f"incomplete: {'; '.join(problems)}")
+    require_commits(target, f"PostgreSQL {major} runs")
 
 
 def _print_next_steps(status: Status) -> None:
-    upgrade = status["upgrade"]
+    upgrade = _upgrade_of(status)
     for member in status["members"]:
         if (name := member["name"]) == upgrade.get("kept"):
             say(f"{name} keeps the old version: `pgregent upgrade --rollback` goes back.")

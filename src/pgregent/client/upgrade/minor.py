@@ -1,12 +1,9 @@
 """A minor update: a rolling restart of the standbys, and one switchover."""
 
-from collections.abc import Mapping
-from typing import Any
-
 from pgregent.api.client import Statuses
 from pgregent.api.signing import BIN_DIR
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.follow import Operation
+from pgregent.client.follow import Operation, require_commits
 from pgregent.client.members import find_member, require_status, state_message
 from pgregent.client.output import say
 from pgregent.client.restart import restart_member
@@ -15,6 +12,7 @@ from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.client.unlogged import warn_of_unlogged_tables
 from pgregent.client.upgrade.checks import Plan
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.status import Status
 
 _TIMEOUT_S = 86400.0
 _REJOIN_S = 600.0
@@ -23,7 +21,7 @@ _REJOIN_S = 600.0
 def warn_of_switchover(target: Target, bin_dir: str, plan: Plan) -> None:
     """Say which rows the update will lose, if it switches over."""
     statuses = poll_agents_or_fail(target)
-    if statuses.primary in plan.members and (statuses.best or {})["candidates"]:
+    if statuses.primary in plan.members and statuses.judged["candidates"]:
         advice = (
             "To keep their rows, use `pgregent restart` instead, which does not switch over. "
             f"If the members do not run from {bin_dir} yet, first set postgresql.bin_dir in their "
@@ -34,7 +32,7 @@ def warn_of_switchover(target: Target, bin_dir: str, plan: Plan) -> None:
 
 def run(target: Target, bin_dir: str, plan: Plan, terminate: bool) -> None:
     """Update the members of `plan`. Whichever is the primary at the time comes last."""
-    waiting, counted = list(plan.members), _sync_set(poll_agents_or_fail(target).best or {})
+    waiting, counted = list(plan.members), _sync_set(poll_agents_or_fail(target).judged)
     try:
         while waiting:
             statuses = poll_agents_or_fail(target)
@@ -42,11 +40,14 @@ def run(target: Target, bin_dir: str, plan: Plan, terminate: bool) -> None:
             name = min(waiting, key=lambda one: one == leader)
             _require_others(statuses, name, counted)
             _update(target, name, statuses, bin_dir, terminate)
-            _wait_until_rejoined(target, name, statuses.by_node[name] or {}, plan.version)
+            _wait_until_rejoined(
+                target, name, require_status(name, statuses.by_node[name]), plan.version
+            )
             waiting.remove(name)
     except (Refused, Unavailable) as error:
         todo = f"run the command again for {', '.join(waiting)}"
         raise Unavailable("upgrade", f"incomplete: {error}; {todo}") from None
+    require_commits(target, "the members are updated")
     say(f"{target.scope} runs PostgreSQL {plan.version}")
 
 
@@ -69,9 +70,7 @@ def _update(target: Target, name: str, statuses: Statuses, bin_dir: str, termina
         restart_member(target, name, status, _TIMEOUT_S, terminate=terminate)
 
 
-def _wait_until_rejoined(
-    target: Target, name: str, before: Mapping[str, Any], version: str
-) -> None:
+def _wait_until_rejoined(target: Target, name: str, before: Status, version: str) -> None:
     """Wait until the member runs the new version, and the cluster can spare the next one."""
     major, minor = map(int, version.split("."))
     own, tags = find_member(before, name), before["tags"]
@@ -81,7 +80,7 @@ def _wait_until_rejoined(
     streamed = was_primary or (needed and own["state"] == "streaming")
     counted = needed and name in _sync_set(before)
 
-    def has_rejoined(status: Mapping[str, Any]) -> bool:
+    def has_rejoined(status: Status) -> bool:
         is_new = status["processes"]["postmaster"] not in (None, before["processes"]["postmaster"])
         if not is_new or status["state"] != "running":
             return False
@@ -97,7 +96,7 @@ def _wait_until_rejoined(
         raise Unavailable(f"member {name}", f"runs version {found} instead of {version}")
 
 
-def _sync_set(status: Mapping[str, Any]) -> set[str]:
+def _sync_set(status: Status) -> set[str]:
     return {
         member["name"] for rule in status["register"]["rules"][-1:] for member in rule["members"]
     }

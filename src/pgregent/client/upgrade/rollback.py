@@ -1,8 +1,7 @@
 """`pgregent upgrade --keep` and `--rollback`: the way back to the old version."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
-from typing import Any
 
 from pgregent.api.signing import UPGRADE
 from pgregent.client.agent_requests import call_agent
@@ -13,6 +12,7 @@ from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.client.upgrade import major
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import ANALYZING, UPGRADED
+from pgregent.core.types.status import UpgradeStatus
 
 _TIMEOUT_S = 86400.0
 """The agent gives up earlier, after primary_start_timeout."""
@@ -39,13 +39,13 @@ def check_kept(target: Target, name: str) -> list[str]:
 def run(target: Target, confirm: Callable[[str], None]) -> None:
     """Say which commits are given up, ask, and make the kept member the primary."""
     statuses = poll_agents_or_fail(target)
-    upgrade: Mapping[str, Any] = (statuses.best or {}).get("upgrade") or {}
-    if upgrade.get("pending"):
+    upgrade = statuses.judged.get("upgrade")
+    if upgrade and upgrade["pending"]:
         raise Refused(
             "the upgrade is not committed yet: `pgregent upgrade --abort` loses nothing",
             "upgrade_in_progress",
         )
-    if not upgrade.get("kept") or upgrade["phase"] not in (ANALYZING, UPGRADED):
+    if not upgrade or not upgrade.get("kept") or upgrade["phase"] not in (ANALYZING, UPGRADED):
         raise Refused(
             "nothing to roll back: no member keeps the old version, as it does between "
             "`upgrade --keep MEMBER` and `--finish`",
@@ -64,15 +64,16 @@ def run(target: Target, confirm: Callable[[str], None]) -> None:
     call_agent(target, name, UPGRADE, {"action": "rollback", "id": upgrade["id"]})
     rollback = Operation(target, name, _TIMEOUT_S)
     for status in rollback:
-        if status["upgrade"]["is_rollback"]:
+        if status["upgrade"] and status["upgrade"]["is_rollback"]:
             break
         if rollback.has_ended(status["rollback"]["under_way"]):
             why = status["rollback"]["failure"] or "the upgrade was finished meanwhile"
-            raise Unavailable("upgrade", f"no rollback is known: {why}; see `pgregent why`")
+            code = status["rollback"].get("failure_code", "")
+            raise Unavailable("upgrade", f"no rollback is known: {why}; see `pgregent why`", code)
     major.show(target)
 
 
-def _print_loss(name: str, upgrade: Mapping[str, Any], unreachable: Sequence[str]) -> None:
+def _print_loss(name: str, upgrade: UpgradeStatus, unreachable: Sequence[str]) -> None:
     since = datetime.fromtimestamp(upgrade["committed_at"], UTC)
     lines = [
         f"A rollback gives up EVERY COMMIT SINCE {since:%Y-%m-%d %H:%M:%S} UTC, when PostgreSQL "

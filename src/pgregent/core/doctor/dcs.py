@@ -3,14 +3,14 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from pgregent.core.doctor.facts import Cluster, DcsFacts, Status
+from pgregent.core.doctor.facts import Cluster, DcsFacts
 from pgregent.core.doctor.findings import CRITICAL, NOTE, Finding, finding, format_size
 from pgregent.core.doctor.storage import CRITICAL_FREE, MIN_FREE
 
 
 def check_dcs(cluster: Cluster) -> Iterator[Finding]:
     for name, status in cluster.answers():
-        dcs: Status = status["dcs"]
+        dcs = status["dcs"]
         if dcs.get("lost"):
             yield finding("dcs_lost", name, f"the DCS has lost the register: {dcs['lost']}")
         elif not dcs["ok"]:

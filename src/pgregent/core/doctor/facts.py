@@ -11,9 +11,9 @@ from pgregent.core.doctor.probes import Probes
 from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.register import Register
+from pgregent.core.types.status import MemberStatus, Status
 from pgregent.core.wraparound import OldestId
 
-Status = Mapping[str, Any]
 """An agent's /pgregent/status, or a member in it. Older releases lack some keys."""
 
 
@@ -154,7 +154,7 @@ class Cluster:
     probes: Mapping[str, Probes] = field(default_factory=dict[str, Probes])
 
     @property
-    def members(self) -> list[Status]:
+    def members(self) -> list[MemberStatus]:
         return list(self.status.get("members") or ())
 
     @property

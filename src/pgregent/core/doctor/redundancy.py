@@ -2,8 +2,10 @@
 
 from collections.abc import Iterator
 
-from pgregent.core.doctor.facts import Cluster, Status
+from pgregent.core.doctor.facts import Cluster
 from pgregent.core.doctor.findings import NOTE, Finding, finding, format_size
+from pgregent.core.older_agents import has_candidate
+from pgregent.core.types.status import MemberStatus, Status
 from pgregent.core.verdict import Condition
 
 MAX_LAG = 100_000_000
@@ -14,7 +16,7 @@ def check_leader(cluster: Cluster) -> Iterator[Finding]:
     status = cluster.status
     if status.get("paused"):
         yield finding("paused", None, "automatic failover is paused")
-    verdict: Status = status["verdict"]
+    verdict = status["verdict"]
     is_blocked = verdict["condition"] == Condition.COMMITS_BLOCKED
     is_missing = verdict["condition"] in (Condition.NO_PRIMARY, Condition.UNKNOWN)
     if is_blocked or is_missing:
@@ -25,13 +27,8 @@ def check_leader(cluster: Cluster) -> Iterator[Finding]:
         running = {m["name"] for m in cluster.members if m["state"] in ("running", "streaming")}
         if running == {leader}:
             yield finding("no_candidate", None, f"no other member could take over from {leader}")
-    elif not (is_missing or _has_candidate(status)):
+    elif not (is_missing or has_candidate(status)):
         yield finding("no_candidate", None, status["succession"])
-
-
-def _has_candidate(status: Status) -> bool:
-    # Older releases have only the sentence.
-    return bool(status.get("candidates", status["succession"].startswith("if ")))
 
 
 def check_commits(cluster: Cluster) -> Iterator[Finding]:
@@ -79,7 +76,7 @@ def check_members(cluster: Cluster) -> Iterator[Finding]:
             yield from _check_standby(cluster, member, own)
 
 
-def _check_standby(cluster: Cluster, member: Status, own: Status) -> Iterator[Finding]:
+def _check_standby(cluster: Cluster, member: MemberStatus, own: Status) -> Iterator[Finding]:
     name = member["name"]
     server = cluster.servers().get(name)
     delayed = server is not None and server.settings.get("recovery_min_apply_delay", "0") != "0"

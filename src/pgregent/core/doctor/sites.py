@@ -1,8 +1,9 @@
 """Finds the sites whose loss would lose commits or stop writes, also through the DCS."""
 
 from collections.abc import Iterator, Mapping
+from typing import Any
 
-from pgregent.core.doctor.facts import Cluster, DcsFacts, Status
+from pgregent.core.doctor.facts import Cluster, DcsFacts
 from pgregent.core.doctor.findings import NOTE, Finding, finding, format_list
 from pgregent.core.site_losses import describe_dcs_loss, place_hosts
 
@@ -10,7 +11,7 @@ _SPREAD = "run the DCS in three sites, with less than half of its servers in eac
 
 
 def check_sites(cluster: Cluster) -> Iterator[Finding]:
-    sites: Mapping[str, Status] = cluster.status.get("sites") or {}
+    sites = cluster.status.get("sites") or {}
     if len(sites) < 2:
         return
     for site, loss in sites.items():
@@ -23,7 +24,9 @@ def check_sites(cluster: Cluster) -> Iterator[Finding]:
         yield from _check_dcs(cluster, dcs, sites)
 
 
-def _check_dcs(cluster: Cluster, dcs: DcsFacts, sites: Mapping[str, Status]) -> Iterator[Finding]:
+def _check_dcs(
+    cluster: Cluster, dcs: DcsFacts, sites: Mapping[str, Mapping[str, Any]]
+) -> Iterator[Finding]:
     """Add what the forecast cannot know: which servers are down, or are not configured."""
     total = max(dcs.ensemble, len(dcs.servers))
     members = {site: loss["members"] for site, loss in sites.items()}

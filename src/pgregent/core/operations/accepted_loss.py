@@ -246,7 +246,7 @@ def plan_accepted_loss(state: State) -> None:
         state.operations.accepted_loss = None
         return
     if register.seq > asked.seq + 1 or (register.seq > asked.seq and not register.electing):
-        _cancel(state, Reason("state_changed", f"the cluster's state has changed: {register.why}"))
+        _cancel(state, Reason("election_ended", f"the cluster's state has changed: {register.why}"))
     elif state.now - operation.since > (limit := GONE_AFTER + register.longest_lease):
         _cancel(state, Reason("timed_out", f"not finished within {limit:.0f} s: {state.why}"))
     elif state.postgres.damaged_wal:

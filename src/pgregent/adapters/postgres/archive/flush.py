@@ -10,11 +10,11 @@ from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.postgres.queries import archive as archive_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.segment_files import extra_time
+from pgregent.core.reasons import Reason
 
 FAILING_AFTER = 5.0
 FLUSH_STALLED_AFTER = 30.0
 """Seconds without progress after which archiving counts as broken: with failures, and without."""
-IS_OFF = "archive_mode is off"
 
 
 async def archive_all(
@@ -28,7 +28,7 @@ async def archive_all(
             await promotion.checkpoint(conn, postmaster_of(config.data_dir))
         status = await archive_queries.status(conn)
         if status.mode == "off":
-            return IS_OFF
+            return Reason("archiving_off", "archive_mode is off")
         await archive_queries.commit_locally(conn)
         await archive_queries.switch_segment(conn, status.segment_size)
         left = set(await asyncio.to_thread(archive_status.ready_files, config))
