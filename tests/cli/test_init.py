@@ -10,7 +10,7 @@ import yaml
 from click.testing import CliRunner
 
 from pgregent.cli.main import main
-from pgregent.config.load import load, load_config
+from pgregent.config.load import load, load_config, parse_dynamic
 from pgregent.hosts.member_files import load_members
 from pgregent.hosts.merge import plan_update
 from tests.cli.refusals import assert_names, refused
@@ -302,3 +302,16 @@ def test_a_bad_shared_setting_changes_nothing(keys: str, message: str, out: Path
     before = contents(out)
     assert message in run("init", FOURTH, code=2)
     assert contents(out) == before
+
+
+def test_only_a_new_cluster_includes_the_dynamic_pg_hba(out: Path) -> None:
+    line = "hostssl all all all reject"
+    dynamic = parse_dynamic(json.dumps({"postgresql": {"pg_hba": [line]}}), "").dcs
+    run("init", *HOSTS)
+    lines = load_config(out / "db1/agent.yml").server_hba(dynamic)
+    roles = [one.split()[2] for one in lines[lines.index(line) + 1 :]]
+    assert roles == ["all"] * 3
+    edit(out / "cluster.yml", "dynamic_pg_hba: true\n", "")
+    run("init", FOURTH)
+    for name in ("db1", "db4"):
+        assert line not in load_config(out / name / "agent.yml").server_hba(dynamic)

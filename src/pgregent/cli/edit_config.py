@@ -147,7 +147,7 @@ def _report_result(target: Target, stored: StoredConfig, after: dict[str, Any]) 
     patch = as_patch(stored.config, after)
     section: dict[str, Any] = patch.get("postgresql") or {}
     parameters: dict[str, Any] = section.get("parameters") or {}
-    changed = {name.lower() for name in (*section, *parameters)}
+    changed = {name.lower() for name in (*patch, *section, *parameters)}
     found = find_unapplied(target, stored.answering, dynamic=True)
     for one, members in found.items():
         if one.kind not in (LOCAL, OVERRIDDEN) or one.setting in changed or not patch:

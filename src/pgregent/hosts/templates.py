@@ -4,6 +4,7 @@ import json
 import shlex
 
 from pgregent.adapters.entry import haproxy, pgbouncer
+from pgregent.config.dynamic import DYNAMIC_HBA
 from pgregent.config.load import check_config, format_errors
 from pgregent.config.schema import AgentConfig
 from pgregent.config.types import HostPort
@@ -103,13 +104,28 @@ def _site_line(cluster: Cluster, name: str) -> str:
     return f"site: {_quoted(cluster.host_sites[name])}\n" if cluster.host_sites else ""
 
 
+def _hba(cluster: Cluster) -> str:
+    def from_members(*logins: str) -> str:
+        return "".join(
+            f"    - hostssl {who} {one}/{128 if ':' in one else 32} scram-sha-256\n"
+            for one in cluster.members.values()
+            for who in logins
+        )
+
+    clients = "    # The members. Clients of HAProxy arrive from these addresses, too.\n"
+    if not cluster.dynamic_pg_hba:
+        return clients + from_members("all all", "replication replicator")
+    return (
+        "    # The agents' roles come first, so that no other line can lock them out.\n"
+        + from_members("all postgres,replicator", "replication replicator")
+        + "    # The lines of `pgregent edit-config --add-hba` go here.\n"
+        + f"    - {_quoted(DYNAMIC_HBA)}\n{clients}"
+        + from_members("all all")
+    )
+
+
 def _agent(cluster: Cluster, name: str) -> str:
     address, passwords = cluster.hosts[name], cluster.passwords
-    hba = "".join(
-        f"    - hostssl {who} {one}/{128 if ':' in one else 32} scram-sha-256\n"
-        for one in cluster.members.values()
-        for who in ("all all", "replication replicator")
-    )
     peers = "".join(
         f"    {_quoted(member)}: {_quoted(HostPort(one, REST_PORT))}\n"
         for member, one in cluster.members.items()
@@ -167,8 +183,7 @@ postgresql:
   pg_hba:
     # For backup tools, which run as postgres and connect through the Unix socket.
     - local all postgres peer
-    # The members. Clients of HAProxy arrive from these addresses, too.
-{hba}
+{_hba(cluster)}
 pgregent:
   key: {_quoted(passwords.key)}
 {auth_file}  peers:
