@@ -14,6 +14,7 @@ from pgregent.client.succession import Succession, longest_lease
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.quorum import satisfies_all
+from pgregent.core.types.status import Status
 
 if TYPE_CHECKING:
     from pgregent.hosts.step import Step
@@ -128,7 +129,7 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
     )
 
 
-def _unreachable_members(status: Any, statuses: Statuses) -> list[str]:
+def _unreachable_members(status: Status, statuses: Statuses) -> list[str]:
     """Return the members that do not answer, including those named only in this copy of the
     register, whose addresses were lost with the DCS."""
     register = status["register"]
@@ -140,7 +141,7 @@ def _unreachable_members(status: Any, statuses: Statuses) -> list[str]:
 
 
 def _print_possible_loss(
-    chosen: str, status: Any, cluster: Succession, unreachable: list[str]
+    chosen: str, status: Status, cluster: Succession, unreachable: list[str]
 ) -> None:
     register = status["register"]
     primary = register["primary"]["name"]
@@ -158,7 +159,7 @@ def _print_possible_loss(
         click.echo("all known members answer: no commit that they acknowledged can be lost")
 
 
-def _print_next_primary(status: Any, cluster: Succession, unreachable: list[str]) -> None:
+def _print_next_primary(status: Status, cluster: Succession, unreachable: list[str]) -> None:
     old = cluster.register.primary.name
     if old in unreachable:
         click.echo(
@@ -172,7 +173,7 @@ def _print_next_primary(status: Any, cluster: Succession, unreachable: list[str]
         click.echo(f"no member could be promoted now ({describe_refusals(cluster)})")
         return
     new = cluster.candidates[0]
-    end = cluster.answers[new]["loss"]
+    end = cluster.losses[new]
     how = "promoted" if cluster.needs_accepted_loss else "elected"
     if not cluster.needs_accepted_loss and (lease := longest_lease(status)):
         how = f"promoted after the lease of {old} (about {lease:.0f} s)"
