@@ -1,0 +1,33 @@
+"""An error is not taken for absence, and is logged once."""
+
+import logging
+from pathlib import Path
+
+import pytest
+
+from pgregent.adapters.postgres import state_files
+from pgregent.adapters.postgres.atomic_files import list_dir
+from pgregent.adapters.postgres.process.guard_client import is_guard_running
+from pgregent.core.errors import Refused
+from pgregent.watchers.subscriber import UnreachableAgents
+
+
+def test_unreadable_is_not_missing(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    path = tmp_path / "directory"
+    assert not (list_dir(path) or is_guard_running(path) or state_files.load(path, int))
+    assert not caplog.records
+    path.symlink_to(path)  # Not even root can read it.
+    for read in (list_dir, is_guard_running):
+        with pytest.raises(Refused):
+            read(path)
+    for _ in range(2):
+        assert state_files.load(path, int) is None
+    assert len(caplog.records) == 1
+
+
+def test_a_watcher_logs_each_reason_once_per_outage(caplog: pytest.LogCaptureFixture) -> None:
+    agents = UnreachableAgents()
+    with caplog.at_level(logging.WARNING):
+        for reason in ("timeout", "no route", "timeout", "no route", "", "timeout"):
+            agents.log({"db1": reason} if reason else {})
+    assert caplog.messages == ["timeout", "no route", "timeout"]
