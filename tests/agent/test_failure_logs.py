@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres import state_files
-from pgregent.adapters.postgres.atomic_files import list_dir
+from pgregent.adapters.postgres.atomic_files import exists, list_dir
 from pgregent.adapters.postgres.process.guard_client import is_guard_running
 from pgregent.core.errors import Refused
 from pgregent.watchers.subscriber import UnreachableAgents
@@ -20,6 +20,8 @@ def test_unreadable_is_not_missing(tmp_path: Path, caplog: pytest.LogCaptureFixt
     for read in (list_dir, is_guard_running):
         with pytest.raises(Refused):
             read(path)
+    with pytest.raises(OSError, match="symbolic links"):
+        exists(path)
     for _ in range(2):
         assert state_files.load(path, int) is None
     assert len(caplog.records) == 1

@@ -8,6 +8,7 @@ from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.conf import hba
 from pgregent.adapters.postgres.conf.hba import Login
+from pgregent.config.hba_syntax import hba_errors
 from pgregent.core.errors import Unavailable
 from tests.conformance import pg
 
@@ -136,3 +137,15 @@ async def can_connect(server: pg.Pg, who: sql.Credentials) -> bool:
         assert "pg_hba.conf" in error.reason
         return False
     return True
+
+
+async def test_malformed_lines_are_those_that_postgresql_rejects(servers: pg.Servers) -> None:
+    addresses = ("10.0.0.1", "10.1/16", "10.0.0.0/33", "10.0.0.300/8", "10.0.0.0 255.0.0.0", "")
+    addresses += ("::1/128", "::1 255.0.0.0", "db.example", "db.example/24", "samenet", '"::/0"')
+    lines = [f"host all all {address} md5" for address in addresses]
+    lines += ["# only a comment", 'local a, "b #c" +d peer map=x # y', "local all all ::/0 md5"]
+    lines += ["hots all all all md5", "host all all all scram", "host all all all md5 x", "local"]
+    server = await servers.primary("a")
+    write_file(server.data_dir / conf_format.HBA_CONF, "\n".join(lines), server.owner)
+    rows = await server.execute("SELECT line_number - 1 FROM pg_hba_file_rules WHERE type IS NULL")
+    assert [(index,) for index, _ in hba_errors(lines)] == rows

@@ -5,7 +5,7 @@ import time
 from pathlib import Path
 
 from pgregent.adapters.postgres.adoption import patroni_files
-from pgregent.adapters.postgres.atomic_files import fsync_dir
+from pgregent.adapters.postgres.atomic_files import exists, fsync_dir
 from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.postgres.process.guard_client import is_guard_running
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -64,7 +64,7 @@ def _shutdown_state(scope: Scope, control: ControlData | None) -> Stopped:
 
 
 def _read_control_file(scope: Scope) -> ControlData | None:
-    if not (scope.data_dir / "PG_VERSION").exists():
+    if not exists(scope.data_dir / "PG_VERSION"):
         return None
     return controldata(scope.bin_dir, scope.data_dir)
 
@@ -89,7 +89,7 @@ def _restore_files(scope: Scope, server: ServerConfig) -> None:
     be run again."""
 
     name, stage = scope.config.name, scope.store.load(scope.config.name).stage
-    has_data = (scope.data_dir / "PG_VERSION").exists()
+    has_data = exists(scope.data_dir / "PG_VERSION")
     if has_data and stage is not Stage.NONE:
         aside = _set_aside(scope.data_dir, "aside")
         say(f"{name} was being rebuilt ({stage.value}): its incomplete data is in {aside}")

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner
+from pgregent.adapters.postgres.atomic_files import Owner, exists
 from pgregent.adapters.postgres.process.installation import reachable_bin_dir, service_owner
 from pgregent.config.load import load_config
 from pgregent.core.errors import Refused
@@ -94,7 +94,7 @@ def _place_nodes(cluster: ClusterDir, owner: Owner | None) -> None:
 def _make_secrets(cluster: ClusterDir) -> None:
     directory = cluster.path / "secrets"
     directory.mkdir(mode=0o700, exist_ok=True)
-    used = any((cluster.data_dir(n.name) / "PG_VERSION").exists() for n in cluster.nodes)
+    used = any(exists(cluster.data_dir(n.name) / "PG_VERSION") for n in cluster.nodes)
     for name in ("superuser", "replication", APP, "restapi"):
         file = cluster.secret_file(name)
         if file.exists():

@@ -79,6 +79,15 @@ def temporary_path(path: Path) -> Path:
     return path.with_name(f".{path.name}.pgregent")
 
 
+def exists(path: Path) -> bool:
+    """Raises OSError if that cannot be told. From Python 3.14 on, Path.exists returns False."""
+    try:
+        path.stat()
+    except (FileNotFoundError, NotADirectoryError):
+        return False
+    return True
+
+
 def list_dir(directory: Path, pattern: str = "*") -> list[Path]:
     """Return the matching entries, sorted; none if the directory does not exist. Raises Refused if
     it cannot be read, whereas Path.glob would find it empty."""

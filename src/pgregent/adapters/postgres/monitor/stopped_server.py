@@ -1,5 +1,6 @@
 """Observes a stopped server, from its files."""
 
+from pgregent.adapters.postgres.atomic_files import exists
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import ControlFile
 from pgregent.adapters.postgres.wal.timelines import newest_history
@@ -11,7 +12,7 @@ RAN_AS_PRIMARY = ("in production", "shutting down", "shut down")
 
 def observe_stopped(config: ServerConfig, control_file: ControlFile) -> Postgres:
     """Return what the data directory shows. Blocks. Raises Refused."""
-    if not (config.data_dir / "PG_VERSION").exists():
+    if not exists(config.data_dir / "PG_VERSION"):
         return Postgres(PgState.ABSENT)
     control = control_file.read(config.bin_dir, config.data_dir)
     return Postgres(
@@ -19,7 +20,7 @@ def observe_stopped(config: ServerConfig, control_file: ControlFile) -> Postgres
         disk_timeline=control.newest_timeline,
         clean=control.shut_down,
         was_primary=control.state in RAN_AS_PRIMARY
-        and not (config.data_dir / "backup_label").exists(),
+        and not exists(config.data_dir / "backup_label"),
         # The WAL of a standby that was shut down does not end with the last checkpoint.
         checkpoint_lsn=control.checkpoint_lsn if control.state == "shut down" else 0,
         system_id=str(control.system_identifier),
