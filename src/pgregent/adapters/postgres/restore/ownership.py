@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from pgregent.adapters.postgres.archive.lookup import archive_directory
+from pgregent.adapters.postgres.atomic_files import list_dir
 from pgregent.adapters.postgres.conf import auto_conf, dry_run, own_archive
 from pgregent.adapters.postgres.conf_format import AUTO_CONF, BASE_CONF, POSTGRESQL_CONF
 from pgregent.adapters.postgres.restore.pgbackrest import call_in
@@ -70,7 +71,7 @@ async def check(
     if not command or (undo and former == _digest(command)):
         return
     if directory := archive_directory(command):
-        is_foreign = any(Path(directory, new_id).glob("*"))
+        is_foreign = bool(list_dir(Path(directory, new_id)))
         where = f"{Path(directory, new_id)}, which has the WAL of another cluster"
     elif call := call_in(command):
         is_foreign = any(ids[-1] != present_id for ids in await _stanza_owners(config, call))
