@@ -277,7 +277,9 @@ paths:
             pgregent version of this agent (absent in 0.1.0). Each of `members` has `problems`, a
             list of `kind` and `text`; monitoring.md explains the kinds. `trusted_cas` has the
             SHA-256 of each CA by which this agent verifies other agents. `state_code` is the code of
-            this member's own state; see messages.md. `verdict`, which older releases lack, has the
+            this member's own state; see messages.md. Each other field that ends in `_code` has the code of
+            the refusal or failure beside it. Programs should read codes, because sentences change.
+            `verdict`, which older releases lack, has the
             cluster's `condition` (writable, commits_blocked, no_primary, unknown or standby_cluster)
             and a `summary`. In an outage it also has `since` (Unix time, or null), the `reason` and its
             `code`, the members that are `needed`, and the `remedy`; `sites` is then empty

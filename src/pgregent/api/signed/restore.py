@@ -37,6 +37,7 @@ from pgregent.api.signed.route import require_fields, signed_route
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import CutOver, Event
 from pgregent.core.operations.restore import cut_over_refusal, is_cut_over_due, restore_refusal
+from pgregent.core.reasons import code_of
 from pgregent.core.types.register import Restore
 from pgregent.ports.keyring import Key
 
@@ -196,7 +197,8 @@ class SignedRestore:
                 update = partial(update_stanza, config, last, system_id, original_is_gone=is_gone)
                 await in_own_loop(config.data_dir, update)
         work = partial(archive_all, config, self._show, checkpoint=checkpoint)
-        return {"failure": await in_own_loop(config.data_dir, work)}
+        failure = await in_own_loop(config.data_dir, work)
+        return {"failure": failure, "code": code_of(failure)}
 
     async def _plan(self, asked: RestoreRequest | None, stopped: tuple[str, ...]) -> Answer:
         config, last = self._server.config, self._last_restore
