@@ -23,13 +23,14 @@ from pgregent.api.tls import client_context, server_context
 from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded
 from pgregent.config.schema import AgentConfig
-from pgregent.core.doctor.probes import Catalog, Probes, Unapplied
+from pgregent.core.doctor.probes import Catalog, Probes
 from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Refused
 from pgregent.core.events import CheckPoolers, Event
 from pgregent.core.scripts import BEFORE_STOP, PRE_PROMOTE
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
+from pgregent.core.types.unapplied import Unapplied
 from pgregent.ports.time_limits import time_limit
 
 FILES_S, STEP_S, POOLERS_S = 5.0, 20.0, 5.0

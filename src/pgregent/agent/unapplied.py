@@ -9,10 +9,10 @@ from pgregent.agent.reload import Reload
 from pgregent.api.polling import wait_until
 from pgregent.config.dynamic import DYNAMIC_HBA, Dcs
 from pgregent.config.schema import AgentConfig
-from pgregent.core.doctor.probes import LOCAL, NOT_APPLIED, OVERRIDDEN, Unapplied
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state import State
 from pgregent.core.timing import replaced_after
+from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN, Unapplied
 
 SETTLE_S = 5.0
 """Seconds to wait for new passwords and a new synchronous_mode, which involve other members."""

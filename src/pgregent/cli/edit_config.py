@@ -22,8 +22,8 @@ from pgregent.client.dynamic_config import (
 )
 from pgregent.client.output import as_yaml
 from pgregent.client.target import Target
-from pgregent.core.doctor.probes import LOCAL, OVERRIDDEN, Unapplied
 from pgregent.core.errors import Refused
+from pgregent.core.types.unapplied import LOCAL, OVERRIDDEN, Unapplied
 
 _TIMEOUT_S = 30.0
 """Seconds to wait for the agent, which validates the parameters with PostgreSQL."""

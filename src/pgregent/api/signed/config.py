@@ -12,7 +12,7 @@ from pgregent.api.configuration import ConfigStore, write_error
 from pgregent.api.responses import json_errors
 from pgregent.api.signed.route import signed_route
 from pgregent.api.signing import EDIT_CONFIG, RELOAD, SHOW_CONFIG, UNAPPLIED
-from pgregent.core.doctor.probes import Unapplied
+from pgregent.core.types.unapplied import Unapplied
 from pgregent.ports.keyring import Key
 
 PendingRestart = Callable[[Mapping[str, Any]], Awaitable[Mapping[str, tuple[str, str]]]]

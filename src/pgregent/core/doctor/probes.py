@@ -7,20 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from pgregent.core.doctor.unchecked import Unchecked
-
-NOT_APPLIED, OVERRIDDEN, LOCAL = "setting_not_applied", "setting_overridden", "setting_local"
-"""Kinds of `Unapplied`. LOCAL is an exception to the configuration that is often intended."""
-
-
-@dataclass(frozen=True, slots=True)
-class Unapplied:
-    """A setting that is not in effect. `setting` is empty if it may be any. The text leaves out the
-    values, which may contain secrets."""
-
-    kind: str
-    setting: str
-    text: str
-    remedy: str
+from pgregent.core.types.unapplied import Unapplied
 
 
 @dataclass(frozen=True, slots=True)

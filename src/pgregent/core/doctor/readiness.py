@@ -14,7 +14,8 @@ from pgregent.core.doctor.findings import (
     format_list,
 )
 from pgregent.core.doctor.maintenance import RENEW_WITHIN
-from pgregent.core.doctor.probes import LOCAL, NOT_APPLIED, OVERRIDDEN, Catalog, ReadOnly
+from pgregent.core.doctor.probes import Catalog, ReadOnly
+from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN
 
 
 def check_starts(cluster: Cluster) -> Iterator[Finding]:

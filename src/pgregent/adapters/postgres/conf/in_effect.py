@@ -10,7 +10,7 @@ from pgregent.adapters.postgres.conf import manual_edits
 from pgregent.adapters.postgres.conf_format import AUTO_CONF, HBA_CONF, IDENT_CONF, ROLE_CONF
 from pgregent.adapters.postgres.queries import roles
 from pgregent.adapters.postgres.server_config import LOGICAL_PARAMETERS, ServerConfig
-from pgregent.core.doctor.probes import LOCAL, NOT_APPLIED, OVERRIDDEN, Unapplied
+from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN, Unapplied
 
 _TIMEOUT_S = 2.0
 _RELOAD = "run `pgregent reload`"
