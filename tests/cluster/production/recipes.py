@@ -61,8 +61,8 @@ def archive_and_take_a_base_backup(demo: Demo) -> None:
 
 
 def change_the_configuration(demo: Demo) -> None:
-    demo.run("Change the configuration", "max_connections")
     demo.run("Change the configuration", "pgregent reload")
+    demo.run("Change the configuration", "max_connections")
     demo.follow("Restart PostgreSQL")
     assert _sql(demo, "SHOW max_connections") == "250"
     demo.wait_healthy()
@@ -159,13 +159,14 @@ def _spare_host(demo: Demo) -> Host:
     return host
 
 
-def set_up_haproxy_by_hand(demo: Demo) -> None:
+def admit_a_host_with_its_own_haproxy(demo: Demo) -> None:
     host = _spare_host(demo)
     demo.run("Add a member", "nft")
-    admit = f"sed -i '/^  pg_hba:/a\\    - hostssl all all {host.address}/32 scram-sha-256'"
-    demo.on_each(lambda one: one.sh(f"{admit} /etc/pgregent/agent.yml; systemctl reload pgregent"))
     host.receive(demo.folders / "db1")
     host.sh("mv db1 /etc/pgregent; cp /etc/pgregent/members/* /tmp")
+    assert "pg_hba.conf" in host.sh(f"{_ENV}! psql -h {demo.primary().address} -p 5432 -c SELECT")
+    admit = recipe("operations.md", "Admit an application", "--add-hba")
+    demo.hosts["db1"].sh(admit.replace("198.51.100.0/24", f"{host.address}/32"))
     config, haproxy, watch = recipe("haproxy.md", "").splitlines()
     host.sh(f"cd /tmp; {config}")
     with _running(host, haproxy), _running(host, watch):
@@ -224,7 +225,7 @@ RECIPES: list[Callable[[Demo], None]] = [
     change_the_configuration,
     use_the_rest_api,
     create_the_rewind_role,
-    set_up_haproxy_by_hand,
+    admit_a_host_with_its_own_haproxy,
     set_up_sites,
     require_a_login_for_etcd,
     try_the_pooler,
