@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from pgregent.agent.server_poller import POLL_UNSTABLE_S, slowdown
 from pgregent.core.cluster_view import is_foreign_register
@@ -54,6 +54,8 @@ class DcsLink:
         self._read_now = asyncio.Event()
         self._put: asyncio.Task[None] | None = None
         self._to_put: PutMember | None = None
+        self.check_unused: Callable[[], Awaitable[None]] | None = None
+        """Raises Unavailable if no cluster may be created in a scope that has no register."""
 
     def put_member(self, effect: PutMember) -> None:
         """Write this member's key in the background. Of waiting writes, only the last is made."""
@@ -147,6 +149,8 @@ class DcsLink:
             else:
                 # This member's own key may be the only record of how far its WAL reached.
                 members.append(found)
+        if register is None and self._state.register is None and self.check_unused:
+            await self.check_unused()
         self._post(RegisterRead(register, asked_at, tuple(members)))
 
     async def read_forever(self) -> None:

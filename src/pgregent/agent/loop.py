@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import lru_cache
 from itertools import zip_longest
 
@@ -71,11 +71,13 @@ class Agent:
         clock: Clock,
         announce: Callable[[Announce], None],
         before_step: Callable[[State], None] = lambda _: None,
+        check_unused: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         self.state = state
         self._store = store
         self._server = server
         self.dcs = DcsLink(state, dcs, keys, clock, self.post)
+        self.dcs.check_unused = check_unused
         self._clock = clock
         self._announce = announce
         self._before_step = before_step

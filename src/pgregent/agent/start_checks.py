@@ -2,6 +2,7 @@
 
 import logging
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 from pgregent.adapters.postgres.adoption.unmanaged import foreign_postmaster
 from pgregent.adapters.postgres.conf import dry_run
@@ -99,12 +100,29 @@ async def check_server(
             f"no register found, and PostgreSQL is running in {config.data_dir} (PID {pid}) but "
             "was not started by pgregent; stop it, or see `pgregent adopt --help`",
         )
-    system_id = dcs.patroni_system_id
-    if dcs.known is None and system_id and not (config.data_dir / "PG_VERSION").exists():
+    if dcs.known is None:
+        _check_not_initialized(dcs.patroni_system_id, config.data_dir)
+
+
+async def check_scope_unused(config: AgentConfig, dcs: port.Dcs) -> None:
+    """Raise Unavailable if a new cluster would be a second one beside Patroni's. The checks at the
+    start do not suffice, because the DCS may have been unreachable then."""
+    entries = await dcs.read(config.dcs_path)
+    if keys(config).register in entries:
+        return
+    patroni = read_patroni_state(entries, config.dcs_path, leader_counts=False)
+    if names := ", ".join(patroni.running):
+        why = f"Patroni is running in this scope as {names}; see `pgregent adopt --help`"
+        raise Unavailable("dcs", f"{why}, or choose another scope")
+    _check_not_initialized(patroni.system_id, config.postgresql.data_dir)
+
+
+def _check_not_initialized(system_id: str, data_dir: Path) -> None:
+    if system_id and not (data_dir / "PG_VERSION").exists():
         raise Unavailable(
             "dcs",
             "no register found, but the key `initialize` belongs to the Patroni cluster "
-            f"{system_id}, and {config.data_dir} has no data; to take that cluster over, run "
+            f"{system_id}, and {data_dir} has no data; to take that cluster over, run "
             "`pgregent adopt` on its primary's host; for a new cluster, choose another scope or "
             "see `patronictl remove`",
         )

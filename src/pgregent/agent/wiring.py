@@ -38,6 +38,7 @@ from pgregent.agent.patroni_keys.writer import patroni_key_writer
 from pgregent.agent.reload import Reload
 from pgregent.agent.saved_key import keep_key_saved, open_keyring
 from pgregent.agent.settings import build_settings
+from pgregent.agent.start_checks import check_scope_unused
 from pgregent.agent.state_file import StateFile
 from pgregent.agent.unapplied import check_change, find_unapplied
 from pgregent.api import app
@@ -101,6 +102,7 @@ async def serve(
         clock=clock,
         announce=events.announce,
         before_step=events.observe,
+        check_unused=partial(check_scope_unused, config, dcs),
     )
     channel = PeerChannel(config.name, key, agent.on_peer, tls=tls)
     agent.introducer = Introducer(Introduction(config.name, state.settings.api_url), key, tls)

@@ -5,6 +5,7 @@ from pathlib import Path
 import click
 
 from pgregent.cli.options import confirm, force_option, keep_option
+from pgregent.core.errors import Refused, Unavailable
 
 
 @click.command("install")
@@ -19,11 +20,12 @@ def command(folder: str, check: bool, keep: tuple[str, ...], force: bool) -> Non
 
     Run it again with a newer folder, on one host at a time. It keeps your changes to the installed
     files, and reloads the services whose files have changed. It never restarts a member's
-    PostgreSQL or HAProxy.
+    PostgreSQL or HAProxy. It fails if the agent rejects its new file, and warns of PostgreSQL's
+    settings that are not in effect.
     """
     from pgregent.hosts.steps import check_result, plan
 
-    host, steps = plan(Path(folder), [Path(file) for file in keep])
+    host, steps = plan(Path(folder), [Path(file) for file in keep], check_reload)
     shown = [f"  {step.text}" for step in steps if step.text]
     title = f"{host.name} ({host.address}) of the cluster {host.scope}"
     click.echo("\n".join([f"{title}:", *shown]) if shown else f"{title}: nothing to change")
@@ -35,3 +37,21 @@ def command(folder: str, check: bool, keep: tuple[str, ...], force: bool) -> Non
             step.run()
     click.echo(f"All services of {host.name} run. {check_result(host)}")
     click.echo(f"{host.name} is installed. When all hosts are, `pgregent list` shows the cluster.")
+
+
+def check_reload(file: Path, name: str) -> None:
+    """Ask the agent for the result of a reload, because systemd only sends a signal. Raises
+    Unavailable if the agent has rejected `file`."""
+    from pgregent.client.dynamic_config import find_unapplied, format_unapplied
+    from pgregent.client.target import Source, target_from
+
+    try:
+        found = find_unapplied(target_from(Source(file), None), {name: True}, dynamic=False)
+    except (Refused, Unavailable) as error:
+        click.echo(f"warning: could not check the agent's reload: {error}", err=True)
+        return
+    for one, members in found.items():
+        if one.kind == "config_invalid":
+            why = f"could not reload {file}; see `journalctl -u pgregent`, then repeat this command"
+            raise Unavailable(f"agent {name}", why, one.kind)
+        click.echo(format_unapplied(one, members), err=True)

@@ -140,7 +140,8 @@ def grow(release: str, size: str) -> None:
     """Enlarge the claims of the Helm release RELEASE.
 
     If the StatefulSet has a smaller size, the command then deletes it, so that it can be created
-    with the new one. Its pods keep running.
+    with the new one. Its pods keep running. The command only requests the size: `kubectl get pvc`
+    shows when the volumes have grown.
     """
     from pgregent.kubernetes import volumes
     from pgregent.kubernetes.release import Release

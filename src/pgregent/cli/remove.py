@@ -1,13 +1,17 @@
 """`pgregent remove`: remove a member from the cluster permanently."""
 
+import json
+
 import click
 
 from pgregent.api.signing import REMOVE
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.agent_requests import call_agent
+from pgregent.client.dynamic_config import read_stored
 from pgregent.client.follow import Operation
 from pgregent.client.members import find_member, state_message
+from pgregent.client.output import warn
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 
@@ -23,7 +27,7 @@ def command(target: Target, name: str, *, force: bool) -> None:
 
     Commits and elections no longer wait for the member, the primary drops its replication slot, and
     it is no longer listed. Its data directory is not touched. If its agent is started again, it
-    joins as a new member.
+    joins as a new member. The command warns if `slots` or `ignore_slots` keeps the slot.
     """
     statuses = poll_agents_or_fail(target)
     primary = statuses.primary
@@ -54,3 +58,26 @@ def command(target: Target, name: str, *, force: bool) -> None:
         if removal.has_ended(name in status["removing"]):
             raise Unavailable(f"member {name}", f"removal failed: {state_message(status)}")
     click.echo(f"{name}: removed after {removal.seconds:.1f} s")
+    try:
+        _warn_of_kept_slot(target, name)
+    except (Refused, Unavailable) as error:
+        warn(f"warning: could not check whether the slot of {name} is kept: {error}")
+
+
+def _warn_of_kept_slot(target: Target, name: str) -> None:
+    """Raises Refused, Unavailable."""
+    from pgregent.adapters.postgres.server_config import patroni_slot_name
+    from pgregent.config.load import parse_stored
+    from pgregent.config.sections.slots import ANY, ignored_names, physical_slots
+
+    dynamic = parse_stored(json.dumps(read_stored(target).config), "the dynamic configuration").dcs
+    slot = patroni_slot_name(name)
+    kept = {
+        "slots": physical_slots(dynamic.slots),
+        "ignore_slots": ignored_names(dynamic.ignore_slots),
+    }
+    for key in (key for key, names in kept.items() if names & {slot, ANY}):
+        warn(
+            f"warning: `{key}` keeps the replication slot of {name}, which retains WAL; change "
+            "that key with `pgregent edit-config`, then check pg_replication_slots"
+        )

@@ -72,7 +72,8 @@ def command(
     A server that fails a trial start, as in `doctor`, is not stopped. The trial needs a file with
     the agents' key. After a failed trial or restart, the remaining members are not restarted. The
     exit code is then 2 if no member was stopped, otherwise 1. It is also 1 if afterwards the
-    primary does not commit, or a standby that could take over does not stream again.
+    primary does not commit, or a standby that could take over does not stream again. The command
+    does not wait for a standby that still replays its own WAL, but warns.
 
     With --scheduled, all selected members restart at the same time, without a trial start, and
     --pending and --pg-version are evaluated then. A member can have one scheduled restart; --force

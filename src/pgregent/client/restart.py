@@ -6,7 +6,7 @@ from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.api.client import Status, Statuses
 from pgregent.api.signing import RESTART, SHOW_CONFIG
 from pgregent.client.agent_requests import call_agent
-from pgregent.client.follow import Operation, remaining_problem, require_commits
+from pgregent.client.follow import Operation, leads_or_may_lead, remaining_problem, require_commits
 from pgregent.client.members import find_member, require_status, state_message
 from pgregent.client.output import say, warn
 from pgregent.client.target import Target, poll_agents
@@ -69,21 +69,26 @@ def _check_result(
     done = f"restarted {', '.join(members)}"
     if before.primary in members:
         require_commits(target, done)
-    # Other standbys may be delayed, and then stream only after their delay.
-    needed = [
-        n for n in before.judged.get("candidates", ()) if n in members and _streams(before, n)
-    ]
+    streamed = [name for name in members if _streams(before, name)]
+
+    def missing(now: Statuses) -> list[str]:
+        return [name for name in streamed if name != now.primary and not _streams(now, name)]
 
     def not_streaming(now: Statuses) -> str:
         return "; ".join(
             f"{name} does not stream: {state_message(own) if own else 'its agent does not answer'}"
             for name, own in now.by_node.items()
-            if name in needed and name != now.primary and not _streams(now, name)
+            if name in missing(now) and (own is None or _must_stream(own, before.by_node[name]))
         )
 
-    if needed and (why := remaining_problem(target, _STREAMS_S, not_streaming)):
+    if streamed and (why := remaining_problem(target, _STREAMS_S, not_streaming)):
         raise Unavailable("restart", f"{done}, but {why}; see PostgreSQL's log", "not_streaming")
     after = poll_agents(target)
+    for name in missing(after):
+        warn(
+            f"warning: {name} does not stream yet; a standby first replays the WAL that it has, "
+            "which includes any recovery_min_apply_delay; see `pgregent list`"
+        )
     if after.primary not in (None, before.primary):
         warn(f"warning: {after.primary} has become the primary meanwhile; see `pgregent history`")
     for name in (name for name in members if pending[name]):
@@ -93,6 +98,15 @@ def _check_result(
                 f"warning: {name}: not in effect yet: {', '.join(sorted(left))}; {first}run "
                 "`pgregent restart --pending`"
             )
+
+
+def _must_stream(now: Status, before: Status | None) -> bool:
+    """True for a standby that may take over, unless it still replays the WAL that it had received
+    before. PostgreSQL connects only after that, which takes hours on a delayed standby."""
+    received = find_member(before, now["name"])["receive_lsn"]
+    replayed = work["replayed"] if (work := now.get("work")) else 0
+    has_backlog = received and 0 < replayed < parse_lsn(received)
+    return leads_or_may_lead(now) and not has_backlog
 
 
 def fetch_pending_restart(

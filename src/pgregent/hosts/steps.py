@@ -6,7 +6,7 @@ import re
 import shutil
 import socket
 import tempfile
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 
@@ -37,7 +37,6 @@ from pgregent.hosts.services import (
     MANIFEST,
     MEMBERS,
     PGBACKREST,
-    RESTART,
     SERVICES,
     SHELL,
     WATCH_ENV,
@@ -49,8 +48,11 @@ from pgregent.hosts.step import Step
 _BASES = Path("/var/lib/pgregent/installed")
 
 
-def plan(folder: Path, keep: Collection[Path]) -> tuple[Manifest, list[Step]]:
-    """Return whose folder it is, and the steps that install it. Changes nothing. Raises Refused."""
+def plan(
+    folder: Path, keep: Collection[Path], check_reload: Callable[[Path, str], None]
+) -> tuple[Manifest, list[Step]]:
+    """Return whose folder it is, and the steps that install it. `check_reload` is called with the
+    file and the name of an agent that was reloaded. Changes nothing. Raises Refused."""
     host = Manifest.parse(_read(folder, MANIFEST), folder / MANIFEST)
     services = [SERVICES[name] for name in host.services]
     _check_host(host, folder)
@@ -85,9 +87,11 @@ def plan(folder: Path, keep: Collection[Path]) -> tuple[Manifest, list[Step]]:
     for service in services:
         steps += _run_service(service, service in stopped, touched)
     steps += after_start
-    restarted = [s.unit for s in services if s not in stopped and RESTART in _actions(s, touched)]
-    if restarted:
-        steps.append(Step("", partial(systemd.check_running, restarted)))
+    affected = [s.unit for s in services if s not in stopped and _actions(s, touched)]
+    if affected:
+        steps.append(Step("", partial(systemd.check_running, affected)))
+    if SERVICES["agent"].unit in affected:
+        steps.append(Step("", partial(check_reload, ETC / "agent.yml", host.name)))
     # Last, so that a repeated command also repeats a reload that has failed.
     steps += [Step("", update.record) for update in changed.values()]
     steps += [Step("", (_BASES / file).unlink) for file in gone]

@@ -65,7 +65,7 @@ async def compare(config: ServerConfig) -> list[Unapplied]:
 
 def _compare_parameters(config: ServerConfig, rows: Mapping[str, Any]) -> Iterator[Unapplied]:
     for name in sorted(config.unknown_parameters):
-        text = f"this version of PostgreSQL does not know {name}"
+        text = f"this version of PostgreSQL does not know {name}, or rejects its value"
         yield Unapplied(LOCAL, name, text, "correct or remove the parameter")
     if rejected := [n for n in config.parameters if n not in rows or rows[n]["rejected"]]:
         text = f"PostgreSQL has not applied {', '.join(rejected)}"
