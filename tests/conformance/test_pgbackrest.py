@@ -3,7 +3,6 @@
 import os
 import pwd
 import re
-import shlex
 import shutil
 from pathlib import Path
 
@@ -14,22 +13,15 @@ from pgregent.adapters.postgres.process import tools
 from pgregent.hosts import cluster_file
 from pgregent.hosts.services import PGBACKREST
 from pgregent.hosts.templates import host_files
+from tests.cluster.production.page import recipe
 from tests.conformance import pg
 from tests.conformance.members import SMALL, Members, run, shown
 from tests.conformance.test_from_backup import documented_bootstraps
 from tests.conformance.test_restore_command import NO_SLOTS, recycle_wal, rows
 
 PROGRAM = shutil.which("pgbackrest")
-PAGE = Path(__file__).parents[2] / "docs" / "backup.md"
 
 pytestmark = pytest.mark.needs("pgbackrest")
-
-
-def blocks() -> list[str]:
-    """The code of the section on pgBackRest."""
-    section = PAGE.read_text().partition("## pgBackRest\n")[2].partition("\n## ")[0]
-    found = re.findall(r"(?:^(?: {4}.*)?\n)+", section, re.MULTILINE)
-    return [re.sub("^    ", "", text, flags=re.MULTILINE) for text in found if text.strip()]
 
 
 def installed_files() -> dict[str, str]:
@@ -44,7 +36,7 @@ def installed_files() -> dict[str, str]:
 async def test_a_replica_and_a_new_cluster_come_from_its_backup(
     members: Members, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    _, archive, commands = blocks()
+    archive = recipe("backup.md", "pgBackRest", "archive_command")
     files = installed_files()
     file, installed = files[PGBACKREST], yaml.safe_load(files["agent.yml"])["postgresql"]
     root, sockets = members.root, members.root / "s"
@@ -94,10 +86,9 @@ async def test_a_replica_and_a_new_cluster_come_from_its_backup(
     await n1.admit()
     await run(n1, f'CREATE ROLE "{user}" SUPERUSER LOGIN')
     await run(n1, "CREATE TABLE public.t (t int)")
-    for line in commands.splitlines():
-        words, log = shlex.split(line), root / "said"
-        if words:
-            await tools.run_command(words, {}, members.owner, output_file=log)
+    for action in ("stanza-create", "backup"):
+        words = ["pgbackrest", "--stanza=main", action]
+        await tools.run_command(words, {}, members.owner, output_file=root / "said")
     await recycle_wal(n1)
     await members.start_standby(n2, n1)
 
