@@ -211,6 +211,7 @@ def test_the_stanza_of_another_cluster_is_not_changed(cluster: WithBackups) -> N
     before = cluster.repository("repo-ls", "--recurse", "--output=json", "backup")
     with WithBackups(cluster.bin_dir, ("other",)) as other:
         other.options, other.schedule = cluster.options, cluster.schedule
-        other.start().wait_healthy()
+        other.start()
+        until("the cluster is created", lambda: other.status("other").get("serving"))
         assert "--original-is-gone" in other.run("backup", "run", "--type=full", code=2)
     assert cluster.repository("repo-ls", "--recurse", "--output=json", "backup") == before
