@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from pgregent.client.follow import leads_or_may_lead
 from pgregent.core.older_agents import is_loss_needed, loss_failure_code, loss_refusal_code
 from tests.releases import source_of
 
@@ -41,3 +42,8 @@ def test_sentences(tmp_path: Path, release: str, calls_for_loss: int, repeatable
     assert len(repeated) == repeatable
     assert all(text.endswith("command again") and "alive" not in text for text in repeated)
     assert [code for code, _ in codes].count("better_candidate") == (2 if repeatable else 0)
+
+
+def test_a_status_without_work():
+    status: Any = {"name": "n2", "primary": "n1", "tags": {}}
+    assert leads_or_may_lead(status)

@@ -31,7 +31,7 @@ def leads_or_may_lead(status: Status) -> bool:
         return True
     tags = status.get("tags") or {}
     is_barred = tags.get("nofailover") or int(tags.get("failover_priority", 1)) <= 0
-    return not (is_barred or status["work"].get("rewinding"))
+    return not (is_barred or status.get("work", {}).get("rewinding"))
 
 
 class IdleClock:
