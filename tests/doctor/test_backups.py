@@ -74,3 +74,11 @@ def test_none_and_unknown_are_told_apart(bin_dir: Path) -> None:
         assert gauge(cluster, "repository_unreadable") == 1
         repository.rename(host / "unmounted")
         assert expect(cluster, "repository_unreadable") is None
+
+        file.write_text("[global]\nrepo1-cipher-pass s3cret\n")
+        until("pgBackRest's error", lambda: "[029]" in cluster.cli("doctor").out)
+        assert "s3cret" not in cluster.cli("doctor").out
+        url = f"{cluster.members['n1'].api_url}/pgregent/doctor"
+        with urllib.request.urlopen(url, timeout=LIMIT_S) as got:
+            public = got.read().decode()
+        assert "repository_unreadable" in public and "[029]" not in public

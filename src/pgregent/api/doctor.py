@@ -4,6 +4,7 @@ import asyncio
 import ssl
 import time
 from collections.abc import Callable, Coroutine
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -70,6 +71,9 @@ async def _public_report(node: Node, key: Key, tls: ssl.SSLContext | None) -> di
     agents = {n: at for n, r in node.records.items() if (at := codec.api_address(r.api_url))}
     # Anyone may request this report, so it starts no server and tries no login.
     findings, backups = await examine(agents, key, tls, probe=False)
+    # pgBackRest's errors name the repository's address, and values from its configuration.
+    text = "could not read the backup repository"
+    findings = [replace(f, text=text) if f.kind == "repository_unreadable" else f for f in findings]
     private = (name for name, kind in KINDS.items() if kind.private)
     document = report(node.scope, findings, private)
     return {**document, "backups": backups, "at": round(node.state.epoch, 1)}

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import re
 import shlex
 import shutil
 import tempfile
@@ -117,7 +118,9 @@ async def run(
     full_env = {**script_environment(config.owner), **(env or {})}
     ended = await tools.run(words, owner=config.owner, timeout=timeout, env=full_env)
     if ended.code:
-        raise tools.CommandFailed(f"{failure}: {ended.output_tail}", ended.code)
+        # pgBackRest quotes a malformed line of its configuration, which may have a passphrase.
+        said = re.sub(r"(\[029\]: .*? at line \d+): .*", r"\1", ended.output_tail)
+        raise tools.CommandFailed(f"{failure}: {said}", ended.code)
 
 
 @asynccontextmanager
