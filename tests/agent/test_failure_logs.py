@@ -2,12 +2,15 @@
 
 import logging
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from pgregent.adapters.postgres import state_files
 from pgregent.adapters.postgres.atomic_files import exists, list_dir
+from pgregent.adapters.postgres.monitor.stopped_server import observe_stopped
 from pgregent.adapters.postgres.process.guard_client import is_guard_running
+from pgregent.adapters.postgres.wal.control_file import ControlFile
 from pgregent.core.errors import Refused
 from pgregent.watchers.subscriber import UnreachableAgents
 
@@ -20,6 +23,8 @@ def test_unreadable_is_not_missing(tmp_path: Path, caplog: pytest.LogCaptureFixt
     for read in (list_dir, is_guard_running):
         with pytest.raises(Refused):
             read(path)
+    with pytest.raises(Refused):
+        observe_stopped(SimpleNamespace(data_dir=path), ControlFile())
     with pytest.raises(OSError, match="symbolic links"):
         exists(path)
     for _ in range(2):

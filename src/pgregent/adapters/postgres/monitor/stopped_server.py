@@ -1,6 +1,6 @@
 """Observes a stopped server, from its files."""
 
-from pgregent.adapters.postgres.atomic_files import exists
+from pgregent.adapters.postgres.atomic_files import exists, file_errors
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import ControlFile
 from pgregent.adapters.postgres.wal.timelines import newest_history
@@ -10,6 +10,7 @@ RAN_AS_PRIMARY = ("in production", "shutting down", "shut down")
 """The pg_controldata states of a primary. A base backup has one too, but also a backup_label."""
 
 
+@file_errors("could not read", name_file=True)
 def observe_stopped(config: ServerConfig, control_file: ControlFile) -> Postgres:
     """Return what the data directory shows. Blocks. Raises Refused."""
     if not exists(config.data_dir / "PG_VERSION"):
