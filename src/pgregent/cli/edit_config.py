@@ -60,7 +60,8 @@ def show_config(target: Target) -> None:
     "--add-hba",
     multiple=True,
     metavar="LINE",
-    help="Put this line at the top of postgresql.pg_hba. Repeatable.",
+    help="Put this line at the top of postgresql.pg_hba, whose lines replace a pg_hba.conf that "
+    "you edit by hand. Repeatable.",
 )
 @click.option(
     "--remove-hba",

@@ -14,8 +14,6 @@ from pgregent.core.types.register import Register
 from pgregent.core.types.status import MemberStatus, Status
 from pgregent.core.wraparound import OldestId
 
-"""An agent's /pgregent/status, or a member in it. Older releases lack some keys."""
-
 
 @dataclass(frozen=True, slots=True)
 class Slot:
