@@ -55,7 +55,10 @@ def _read_stanza(release: Release) -> Stanza:
 def run_job(release: Release, kind: str, schedules: Mapping[str, str]) -> None:
     """Do the work of one of the chart's CronJobs. Raises Unavailable."""
     if kind == "test":
-        _run_on_primary(release, "pgregent", "backup", "test")
+        pods = release.retry(lambda: release.pods("member"))
+        # The command wants a standby, unless it is given a member.
+        only_member = ("--member", *pods) if len(pods) == 1 else ()
+        _run_on_primary(release, "pgregent", "backup", "test", *only_member)
     elif wanted := _missed_backup(release, schedules) if kind == "late" else kind:
         _run_pgbackrest(release, f"--type={wanted}", "backup")
 
