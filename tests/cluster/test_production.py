@@ -35,7 +35,6 @@ def test_every_code_block_has_a_marker() -> None:
     assert others == [
         "it builds the package",
         "it copies files",
-        "it needs RHEL",
         "it needs an additional member",
         "it needs a second cluster",
     ]

@@ -22,18 +22,7 @@ NOT_FROM_THE_TEXT = {
     ("compose.md", "docker-compose up"): "compose/ starts the same files under another name",
     ("install.md", "make deb"): "production/packages.py runs that target's script",
     ("install.md", "scp -r"): "the tests' hosts have no SSH",
-    ("install.md", "dnf install"): "it needs RHEL, and the page says that it was never run",
     ("operations.md", "install postgresql-"): "the tests' hosts have no sources for apt",
-    **dict.fromkeys(
-        (
-            ("kubernetes.md", phrase)
-            for phrase in (
-                *("helm install", "helm upgrade", "helm template", "helm uninstall"),
-                *("port-forward", "create secret", "create job", "pgregent restore"),
-            )
-        ),
-        "kubernetes/ does these jobs with its own commands, names and image",
-    ),
 }
 """The exceptions, by page and phrase, with their reasons."""
 _FILE_OR_OUTPUT = re.compile(r'[\w.-]+:\s|\{|\w+ "[^"]*" \{')

@@ -31,7 +31,7 @@ _PROGRAMS = (
     *("cat", "cp", "env", "grep", "ln", "ls", "mkdir", "mv", "rm", "sleep", "tail", "true"),
     *("openssl", "pgbackrest"),
 )
-_MODULES = ("dict_snowball.so", "libpqwalreceiver.so", "plpgsql.so")
+_MODULES = ("amcheck.so", "dict_snowball.so", "libpqwalreceiver.so", "plpgsql.so")
 _UNUSED = re.compile(r"/(site-packages|test|config-3[^/]*)/")
 
 

@@ -1,15 +1,18 @@
 """An operator's jobs, as docs/kubernetes.md describes them, and the checks that follow each."""
 
+import json
 import secrets
 import subprocess
 import tempfile
 from pathlib import Path
+from typing import Any
 
 import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
 from tests.cluster.writers import TABLE
+from tests.kubernetes import manual
 from tests.kubernetes.cluster import SLOW_S
 from tests.kubernetes.release import ROWS, Release
 from tests.waiting import until
@@ -104,6 +107,15 @@ def change_passwords(pg: Release) -> None:
     assert pg.post("/reload", "admin", new["restapi"]) == [202] * 3
 
 
+def change_both_secrets(pg: Release) -> None:
+    ca = _make_ca(_NEW_CA, {})
+    pg.other_roots = ca["ca.crt"]
+    pg.conninfo()
+    manual.create_secrets(pg, ca | new_passwords())
+    manual.upgrade(pg, passwords={"existingSecret": "passwords"}, tls={"existingSecret": "ca"})
+    pg.other_roots = ""
+
+
 def lose_dcs(pg: Release) -> None:
     selector = f"pgregent-cluster={pg.name}"
 
@@ -131,10 +143,21 @@ def restore_twice(pg: Release) -> None:
     check_archive(pg)
 
 
-def back_up(pg: Release) -> None:
+def back_up(pg: Release, kind: str = "full", outcome: str = "Complete") -> None:
+    """Run the Job of a CronJob now."""
+
+    def ended() -> set[str]:
+        job = pg.cluster.get(f"/apis/batch/v1/namespaces/{pg.namespace}/jobs/{name}")
+        return {c["type"] for c in job["status"].get("conditions", ())} & {"Complete", "Failed"}
+
     name = f"backup-{secrets.token_hex(4)}"
-    pg.kubectl("create", "job", name, "--from", f"cronjob/{pg.name}-backup-full")
-    pg.kubectl("wait", "--for", "condition=Complete", f"job/{name}", "--timeout", "120s")
+    manual.create_backup_job(pg, name, kind)
+    found = until("the Job ends", ended, timeout=SLOW_S, every=0.4)
+    assert found == {outcome}, pg.kubectl("logs", f"job/{name}")
+
+
+def list_backups(pg: Release) -> Any:
+    return json.loads(pg.pgregent("backup", "list", "--format=json"))
 
 
 def archive_now(pg: Release) -> str:

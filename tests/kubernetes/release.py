@@ -42,8 +42,8 @@ DROP ROLE IF EXISTS app; CREATE ROLE app LOGIN PASSWORD 'app'; ALTER TABLE {TABL
 
 @dataclass(slots=True)
 class Release:
-    """`values` are those of the last `install`, `upgrade` or `apply` that succeeded. Clients trust
-    the CA that these name, and `other_roots`."""
+    """`values` are those of the last installation or upgrade. Clients trust the CA that
+    these name, and `other_roots`."""
 
     cluster: Cluster
     namespace: str
@@ -71,12 +71,6 @@ class Release:
         done = self.helm("upgrade", values)
         assert done.returncode == 0, done.stderr
 
-    def apply(self, **values: Any) -> subprocess.CompletedProcess[str]:
-        """Render the chart without the cluster, and give the result to `kubectl apply`."""
-        rendered = self.helm("template", values)
-        assert rendered.returncode == 0, rendered.stderr
-        return self.cluster.run("kubectl", "apply", "-f", "-", text=rendered.stdout)
-
     def wait_for_job(self, component: str) -> None:
         """Wait until only one such Job is left, and has succeeded."""
 
@@ -92,12 +86,6 @@ class Release:
         self.cluster.output("helm", "uninstall", self.name, "--namespace", self.namespace)
         # While a pod refers to an immutable Secret, kubelet gives its old content to new pods.
         until("the pods are gone", lambda: not (self.pods() or self.pods("gate")), timeout=SLOW_S)
-
-    def delete_all(self) -> None:
-        """Leave only the backups."""
-        self.uninstall()
-        self.kubectl("delete", "pvc,secret", "-l", f"app.kubernetes.io/instance={self.name}")
-        self.kubectl("delete", "configmap", "-l", f"pgregent-cluster={self.name}")
 
     def kubectl(self, *arguments: str) -> str:
         return self.cluster.output("kubectl", "--namespace", self.namespace, *arguments)

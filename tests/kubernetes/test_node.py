@@ -11,7 +11,7 @@ import pytest
 
 from tests import patience
 from tests.cluster.writers import TABLE
-from tests.kubernetes import faults, maintenance
+from tests.kubernetes import faults, maintenance, manual
 from tests.kubernetes.cluster import NODE_NEEDS, SLOW_S, Cluster, running
 from tests.kubernetes.release import ROWS, Release
 from tests.waiting import until
@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.needs(*NODE_NEEDS), pytest.mark.timeout(1500)]
 BACKUP = {
     "enabled": True,
     "existingClaim": "backups",
-    "schedules": {"full": "0 1 29 2 *", "diff": ""},
+    "schedules": {"full": "0 1 29 2 *", "diff": "", "test": "0 4 29 2 *"},
 }
 
 
@@ -202,6 +202,19 @@ def test_writes_go_on_while_the_api_server_is_stopped(pg: Release) -> None:
     assert {attempt.outcome for attempt in writers.history} == {"ok"}
 
 
+def test_a_missed_backup_is_taken_once_and_tested_on_a_standby(pg: Release) -> None:
+    """No earlier test takes a backup, but the CronJob may be taking it by itself."""
+    with pg.checked_writes():
+        maintenance.back_up(pg, "late")
+        [backup] = until("there is a backup", lambda: maintenance.list_backups(pg)["backups"])
+        maintenance.back_up(pg, "late")
+        maintenance.back_up(pg, "test")
+    found = maintenance.list_backups(pg)
+    test = found["tests"]["last"]
+    assert (found["backups"], test["backup"], test["failure"]) == ([backup], backup["label"], "")
+    assert test["member"] != pg.healthy()["name"]
+
+
 def test_an_operators_jobs_in_a_row(pg: Release) -> None:
     """A failover and a restore from the archive follow each job."""
 
@@ -221,6 +234,12 @@ def test_an_operators_jobs_in_a_row(pg: Release) -> None:
     under_writes(maintenance.renew_expired_ca)
 
 
+def test_one_upgrade_changes_the_passwords_and_the_ca(pg: Release) -> None:
+    with pg.checked_writes() as writers:
+        maintenance.change_both_secrets(pg)
+        faults.kill(pg, writers)
+
+
 def test_new_releases_begin_from_the_backup_alone(pg: Release) -> None:
     """This is the last test that can use `pg`."""
 
@@ -232,7 +251,7 @@ def test_new_releases_begin_from_the_backup_alone(pg: Release) -> None:
     expected, [time] = pg.query(ROWS), pg.query("SELECT clock_timestamp()::text")
     pg.query(f"DELETE FROM {TABLE}")
     maintenance.archive_now(pg)
-    pg.cluster.create_volumes(2)
+    pg.cluster.create_volumes(4)
     # Its pods would take CPU time from the following installations.
     pg.uninstall()
 
@@ -240,32 +259,36 @@ def test_new_releases_begin_from_the_backup_alone(pg: Release) -> None:
     small: dict[str, Any] = {"replicas": 1, "gate": {"replicas": 1}}
     # Like the last step, but from another stanza. The next step finds the WAL of this one.
     copy.install(**small, backup=BACKUP)
-    copy.pgregent("restore", "--stanza=pg", "--time", time, "--force")
+    manual.restore(copy, time, "--stanza=pg")
     assert copy.query(ROWS) == expected
     maintenance.archive_now(copy)
     first = timeline()
-    copy.delete_all()
+    manual.delete_all(copy)
 
     copy.install(**small, backup={**BACKUP, "restore": {"from": "pg", "time": time}})
     assert (copy.query(ROWS), timeline() > first) == (expected, True)
     maintenance.back_up(copy)
-    copy.query(f"INSERT INTO {TABLE} VALUES (-1, 'after the restore')")
+    maintenance.back_up(copy, "test")
+    manual.psql(copy, f"INSERT INTO {TABLE} VALUES (-1, 'after the restore')")
     maintenance.archive_now(copy)
 
     # Under the same name, the stanza belongs to another cluster until the restore.
-    copy.delete_all()
-    copy.install(backup=BACKUP)
+    manual.delete_all(copy)
+    manual.install(copy, replicas=3, agent=patience.cluster_timing(), backup=BACKUP)
+    maintenance.back_up(copy, "test", outcome="Failed")
     copy.pgregent("restore", "--original-is-gone", "--force")
     copy.uninstall()
     copy.install()
     assert copy.query(ROWS) == [-1, *expected]
+    with copy.checked_writes() as writers:
+        faults.kill(copy, writers)
     maintenance.check_archive(copy)
     copy.uninstall()
 
 
 def test_the_rendered_chart_can_be_applied_again_and_again(cluster: Cluster) -> None:
     def apply(**values: Any) -> None:
-        done = git.apply(**values)
+        done = manual.apply(git, **values)
         assert done.returncode == 0, done.stderr
         git.wait_for_job("update")
 
@@ -281,7 +304,7 @@ def test_the_rendered_chart_can_be_applied_again_and_again(cluster: Cluster) -> 
     assert git.query("SHOW work_mem") == ["5MB"]
 
     # kubectl does not wait for the Job that has to come first.
-    assert "StatefulSet" in git.apply(storage={"size": "11Gi"}).stderr
+    assert "StatefulSet" in manual.apply(git, storage={"size": "11Gi"}).stderr
     git.wait_for_job("grow")
     apply()
     assert (git.claims(), git.uids(), git.conninfo()) == (["11Gi"], pods, first)

@@ -1,0 +1,86 @@
+"""Runs the commands of docs/kubernetes.md, with a release's name, namespace and values."""
+
+import json
+import re
+import shlex
+import subprocess
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from tests.cluster.production.page import recipe
+from tests.kubernetes.release import CHART, ONE_NODE, Release
+
+PAGE = "kubernetes.md"
+_AWAIT_FORWARDING = """ &>forward.log &
+trap 'kill $! || true' EXIT
+until grep -qs Forwarding forward.log; do kill -0 $!; sleep 0.1; done
+"""
+
+
+def _named(pg: Release, commands: str) -> str:
+    return re.sub(r"\bpg\b", pg.name, commands).replace("-n db", f"-n {pg.namespace}")
+
+
+def _values_file(pg: Release) -> str:
+    gate = {**ONE_NODE["gate"], **pg.values.get("gate", {})}
+    return json.dumps({**ONE_NODE, **pg.values, "gate": gate})
+
+
+def _run(
+    pg: Release, commands: str, typed: str = "", files: Mapping[str, str] | None = None
+) -> subprocess.CompletedProcess[str]:
+    """Run the commands in a directory with the chart, values.yaml and `files`."""
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory, "deploy").symlink_to(CHART.parents[1])
+        for name, text in {"values.yaml": _values_file(pg), **(files or {})}.items():
+            Path(directory, name).write_text(text)
+        shell = ("bash", "-eo", "pipefail", "-c", commands)
+        return pg.cluster.run("env", "--chdir", directory, *shell, text=typed)
+
+
+def _require(done: subprocess.CompletedProcess[str]) -> None:
+    assert done.returncode == 0, f"{done.args}:\n{done.stdout}{done.stderr}"
+
+
+def install(pg: Release, **values: Any) -> None:
+    """The node already has its image, so this leaves out Docker's commands."""
+    pg.values |= values
+    commands = re.sub(r"(?m)^docker .*", "", _named(pg, recipe(PAGE, "Install", "helm install")))
+    _require(_run(pg, re.sub("'image: .*'", lambda _: shlex.quote(_values_file(pg)), commands)))
+
+
+def psql(pg: Release, sql: str) -> None:
+    commands = _named(pg, recipe(PAGE, "Connect"))
+    _require(_run(pg, commands.replace(" &\n", _AWAIT_FORWARDING), sql))
+
+
+def upgrade(pg: Release, **values: Any) -> None:
+    pg.values |= values
+    _require(_run(pg, _named(pg, recipe(PAGE, "Change or update"))))
+
+
+def create_secrets(pg: Release, files: Mapping[str, str]) -> None:
+    _require(_run(pg, _named(pg, recipe(PAGE, "Change passwords or the CA")), files=files))
+
+
+def apply(pg: Release, **values: Any) -> subprocess.CompletedProcess[str]:
+    pg.values |= values
+    return _run(pg, _named(pg, recipe(PAGE, "Argo CD and kubectl apply")))
+
+
+def create_backup_job(pg: Release, name: str, kind: str) -> None:
+    commands = _named(pg, recipe(PAGE, "Backups", "create job"))
+    _require(_run(pg, commands.replace("first-backup", name).replace("-full", f"-{kind}")))
+
+
+def restore(pg: Release, time: str, *options: str) -> None:
+    commands = _named(pg, recipe(PAGE, "Backups", "pgregent restore"))
+    _require(_run(pg, re.sub("'.*'", shlex.join((time, *options)), commands), "y\n"))
+
+
+def delete_all(pg: Release) -> None:
+    """Leave only the backups."""
+    _require(_run(pg, _named(pg, recipe(PAGE, "Uninstall"))))
+    assert not (pg.pods() or pg.pods("gate"))
