@@ -74,7 +74,9 @@ def _restart_agent(demo: Demo, host: Host) -> None:
 
 
 def _restart_watchers(demo: Demo, applications: Applications) -> None:
-    name = demo.primary().name
+    primary = demo.primary()
+    name, serves = primary.name, f"curl -fsk https://{primary.address}:8008/primary"
+    retry("the new agent has resumed", lambda: primary.sh(serves))
     seen = f"curl -s 'http://localhost:7000/;csv' | grep '^agent_{name},{name},.*,UP,'"
     demo.on_each(lambda host: retry("HAProxy has seen the agent", lambda: host.sh(seen)))
     demo.run(_UPGRADE, "try-restart")
