@@ -275,7 +275,7 @@ def member_comes_and_goes(demo: Demo, applications: Applications) -> None:
     del demo.hosts["db4"]
     demo.follow("Remove a member")
     demo.run(CHANGE, "pgregent install")
-    primary.sh("! grep db4 /etc/pgregent/{haproxy.cfg,agent.yml,members/*.yml}")
+    primary.sh("! grep -w db4 /etc/pgregent/{haproxy.cfg,agent.yml,members/*.yml}")
     packages.check_purge(new)
 
 
