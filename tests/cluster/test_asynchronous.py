@@ -20,9 +20,9 @@ pytestmark = pytest.mark.postgresql(14)
 KEPT = "SELECT i FROM kept"
 FILL = (
     "SELECT pg_logical_emit_message(false, 'test', repeat(md5(n::text), 32768))"
-    " FROM generate_series(1, 48) n"
+    " FROM generate_series(1, {megabytes}) n"
 )
-"""Writes more WAL than the sockets of a frozen standby can hold."""
+"""Writes WAL. The sockets of a frozen standby hold about 4 MB, and up to 36 MB after heavy use."""
 
 
 @pytest.fixture(scope="module")
@@ -53,7 +53,7 @@ def test_the_last_commits_of_a_dead_host_are_lost_and_kept(cluster: Cluster) -> 
     receivers = _receivers(cluster)
     with frozen({cluster.up_pid}):
         with frozen(receivers):
-            execute(direct, FILL)
+            execute(direct, FILL.format(megabytes=48))
             execute(direct, "INSERT INTO kept VALUES (2)")
             kill_node(cluster, primary)
         others = [name for name in cluster.members if name != primary]
@@ -73,7 +73,7 @@ def test_a_standby_takes_what_it_lacks_from_the_disk_of_a_dead_postgres(cluster:
     execute(direct, "CREATE TABLE taken (i int)")
     receivers = _receivers(cluster)
     with frozen(receivers):
-        execute(direct, FILL)
+        execute(direct, FILL.format(megabytes=17))
         execute(direct, "INSERT INTO taken VALUES (1)")
         kill_postgres(cluster, primary)
     assert cluster.wait_healthy() != primary
