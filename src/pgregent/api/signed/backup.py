@@ -167,6 +167,12 @@ class SignedBackup:
         work = partial(take_backup, config, self.system_id, kind, progress)
         backup = await in_own_loop(config.data_dir, work)
         log.info("took the backup %s", backup.label)
+        if backup.has_checksum_errors:
+            log.warning(
+                "pgBackRest found pages with invalid checksums in this database: "
+                "`pgbackrest --stanza=NAME --set=%s info` names the files",
+                backup.label,
+            )
         return asdict(backup)
 
     async def _archive(self, progress: Progress) -> Answer:
