@@ -37,9 +37,9 @@ def test_each_agent_file_is_valid_and_private(made: ClusterDir) -> None:
 @pytest.mark.parametrize(
     ("factor", "timers"),
     [
-        ("", {"hold_timeout": 15}),
-        ("4", {"hold_timeout": 60, "suspect_after": 4, "lease": 20}),
-        ("100", {"hold_timeout": 600, "suspect_after": 60, "lease": 300}),
+        ("", {}),
+        ("4", {"suspect_after": 4, "lease": 20}),
+        ("100", {"suspect_after": 60, "lease": 300}),
     ],
 )
 def test_the_timeout_factor_lengthens_the_timers_of_a_new_cluster(

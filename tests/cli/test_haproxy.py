@@ -50,7 +50,7 @@ def test_config_names_every_member_and_no_secret(place: Path):
         assert any(line.startswith(f"server {name} {name}:5432 ") for line in lines)
         assert any(line.startswith(f"server {name} {name}:8008 ") for line in lines)
     assert "stats socket /run/haproxy/admin.sock mode 660 level admin" in lines
-    assert "retries 188" in lines
+    assert "retries 375" in lines
     assert "secret" not in result.output
 
 

@@ -7,6 +7,8 @@ import pytest
 from click.testing import CliRunner, Result
 
 from pgregent.cli.haproxy import command
+from pgregent.config.downtime import estimate_downtime
+from pgregent.config.load import load_config
 from pgregent.up import plan
 from pgregent.up.cluster_dir import ClusterDir, open_cluster
 from pgregent.up.create import complete_cluster, make_cluster
@@ -43,6 +45,25 @@ def test_haproxy_holds_for_as_long_as_the_files_say(place: Path) -> None:
     assert "retries 100\n" in run(*files, "--hold", "8").stdout
 
 
+@pytest.mark.parametrize(
+    "timing",
+    [
+        "",
+        "bootstrap: {dcs: {ttl: 90}}",
+        "bootstrap: {dcs: {primary_silence_timeout: 70}}",
+        "pgregent: {suspect_after: 10, lease: 40, short_lease: false}",
+    ],
+)
+def test_by_default_haproxy_outwaits_every_failover(place: Path, timing: str) -> None:
+    file = Path(write(place, "a", 0))
+    file.write_text(file.read_text().replace("pgregent: {hold_timeout: 0}", timing))
+    held = int(run(str(file)).stdout.split("ms.\n    retries ")[1].split()[0]) * 0.08
+    config = load_config(file)
+    for mode in ("off", "quorum"):
+        dcs = config.bootstrap.dcs.model_copy(update={"synchronous_mode": mode})
+        assert held > max(one.seconds or 0 for one in estimate_downtime(config.pgregent, dcs))
+
+
 def test_files_that_differ_are_refused_unless_the_option_decides(place: Path) -> None:
     files = [write(place, "a", 2), write(place, "b", 3)]
     with refused("files_differ", *files, "pgregent.hold_timeout"):
@@ -60,7 +81,7 @@ def made(cluster: ClusterDir) -> ClusterDir:
 def edit(made: ClusterDir, name: str, hold: float) -> None:
     file = made.agent_file(name)
     before = file.read_text()
-    file.write_text(before.replace("hold_timeout: 15.0", f"hold_timeout: {hold}"))
+    file.write_text(before.replace("  peers:", f"  hold_timeout: {hold}\n  peers:"))
     assert file.read_text() != before
 
 
@@ -73,6 +94,7 @@ def test_the_gate_holds_for_as_long_as_every_agent_yml_says(made: ClusterDir) ->
 
 
 def test_agent_ymls_that_differ_are_refused(made: ClusterDir) -> None:
+    edit(made, "n1", 3)
     edit(made, "n2", 2.5)
     with refused("files_differ", made.agent_file("n2"), made.agent_file("n1"), "2.5"):
         complete_cluster(made)

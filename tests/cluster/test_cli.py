@@ -637,7 +637,7 @@ def edit_agent(cluster: Cluster, old: str, new: str) -> Path:
         ("\npostgresql:", "\npostgresq:", ("postgresq", "postgresql")),
         ("data_dir:", "datadir:", ("datadir", "data_dir")),
         ("max_connections: 200", "max_connections: [1]", ("max_connections",)),
-        ("hold_timeout:", "hold_timeuot:", ("hold_timeuot", "hold_timeout")),
+        ("  peers:", "  hold_timeuot: 9\n  peers:", ("hold_timeuot", "hold_timeout")),
         ("scope:", "scope: [1]\nx:", ("scope",)),
         ("restapi:", "restapi: {\nx:", ("agent.yml",)),
     ],

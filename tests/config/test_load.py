@@ -89,7 +89,7 @@ def test_minimal_file_has_the_documented_defaults(tmp_path: Path) -> None:
     assert config.namespace == "/service"
     assert config.restapi.address == HostPort("127.0.0.1", 8008)
     assert (config.pgregent.suspect_after, config.pgregent.lease) == (1.0, 5.0)
-    assert (config.pgregent.standby_grace, config.pgregent.hold_timeout) == (5.0, 15.0)
+    assert (config.pgregent.standby_grace, config.pgregent.hold_timeout) == (5.0, None)
     assert config.bootstrap.dcs.ttl == 30
     assert config.postgresql.bin_dir is None
 

@@ -33,7 +33,7 @@ def command() -> None:
     metavar="SECONDS",
     type=float,
     help="How long a new connection waits while no server is available [default: "
-    "pgregent.hold_timeout].",
+    "pgregent.hold_timeout, or as long as a failover can take].",
 )
 @output_option
 def config_command(
@@ -45,8 +45,9 @@ def config_command(
 ) -> None:
     """Generate haproxy.cfg. FILE.yml... are the configuration files of all the cluster's agents."""
     from pgregent.adapters.entry.haproxy import Entry, render
+    from pgregent.config.downtime import common_hold_timeout
     from pgregent.hosts.haproxy import agents_tls, nodes_of
-    from pgregent.hosts.member_files import common_hold_timeout, load_members
+    from pgregent.hosts.member_files import load_members
 
     configs = load_members(files)
     if hold is None:

@@ -1,18 +1,22 @@
 """Estimates the write downtime of each kind of fault from the settings."""
 
+import math
 from dataclasses import dataclass
 
 from pgregent.config.dynamic import Dcs
-from pgregent.config.schema import Pgregent
+from pgregent.config.schema import HOLD_TIMEOUT_MAX, AgentConfig, Pgregent
 from pgregent.config.timers import timing_settings
+from pgregent.core.errors import Refused
 from pgregent.core.timing import (
     FAILOVER_TIME,
     GUARD_TIME,
     MIN_SHORT_LEASE,
     STEP_TIMEOUT,
+    asynchronous_lease,
     give_up_fault_after,
     replaced_after,
     stop_server_after,
+    surely_expired,
     suspect_server_after,
 )
 from pgregent.ports.postgres import DISK_PROBE_EVERY, PROBE_TIMEOUT
@@ -61,6 +65,39 @@ _STANDBY_AND_DCS = Downtime(
     "if that outlasts the lease, until one of them responds again",
     None,
 )
+
+
+def hold_seconds(own: Pgregent, dcs: Dcs) -> float:
+    """Return how long an entry point holds a new connection: `hold_timeout`, or else the time of
+    the slowest failover. That covers both modes, so haproxy.cfg outlasts a change of the mode."""
+    if own.hold_timeout is not None:
+        return own.hold_timeout
+    settings = timing_settings(own, dcs)
+    disk = DISK_PROBE_EVERY + give_up_fault_after(own.suspect_after)
+    detection = max(disk, stop_server_after(own.suspect_after))
+    damped = settings.damped_timeout if settings.damping_period else 0.0
+    wait = max(damped, surely_expired(asynchronous_lease(settings)))
+    return float(min(math.ceil(detection + wait + FAILOVER_TIME + TAKEOVER_S), HOLD_TIMEOUT_MAX))
+
+
+def common_hold_timeout(
+    files: tuple[str, ...], configs: list[AgentConfig], hint: str = ""
+) -> float:
+    """Return how long the entry point holds new connections, according to these files. Raises
+    Refused, ending in `hint`, if they differ in pgregent.hold_timeout."""
+    given = [config.pgregent.hold_timeout for config in configs]
+    chosen = [(file, hold) for file, hold in zip(files, given, strict=True) if hold is not None]
+    if not chosen:
+        return max(hold_seconds(config.pgregent, config.bootstrap.dcs) for config in configs)
+    first, expected = chosen[0]
+    for file, hold in chosen:
+        if hold != expected:
+            raise Refused(
+                f"{file}: pgregent.hold_timeout: found {hold:g}, expected {expected:g} as in "
+                f"{first}: use one value in all files{hint}",
+                "files_differ",
+            )
+    return expected
 
 
 def estimate_downtime(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:

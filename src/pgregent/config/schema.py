@@ -65,6 +65,7 @@ _MIN_WATCHDOG_LEASE = 4
 """Minimum lease in seconds with a watchdog: the guard stops PostgreSQL 2 s before it expires."""
 _GENERATED_FILES = ("postgresql.conf", "postgresql.custom.conf", "pgregent.role.conf")
 SSL_MODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
+HOLD_TIMEOUT_MAX = 600
 _IN_ENTRY_POINTS = Needs(
     "to apply it, generate haproxy.cfg and pgbouncer.ini again and reload both programs, or "
     "restart `pgregent up` or the gates"
@@ -431,12 +432,13 @@ class Pgregent(Section):
         description="seconds that an absent standby stays in synchronous_standby_names while "
         "others can confirm commits",
     )
-    hold_timeout: Annotated[float, seconds(0, 600), RELOADED, _IN_ENTRY_POINTS] = Field(
-        default=15.0,
+    hold_timeout: Annotated[
+        Annotated[float, seconds(0, HOLD_TIMEOUT_MAX)] | None, RELOADED, _IN_ENTRY_POINTS
+    ] = Field(
+        default=None,
         description="seconds that the entry point holds a new connection while there is no "
-        "primary; the same on all members. The default is shorter than an asynchronous failover "
-        "(21 s). After a change, restart `pgregent up` or regenerate "
-        "haproxy.cfg",
+        "primary; the same on all members; default: as long as a failover can take, 30 with the "
+        "default timing. After a change, restart `pgregent up` or regenerate haproxy.cfg",
     )
     script_timeout: Annotated[float, seconds(1, 3600), RELOADED] = Field(
         default=60.0,

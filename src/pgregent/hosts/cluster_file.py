@@ -29,9 +29,9 @@ _DCS_SERVERS = 3
 _LABEL = "[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 _HEADER = """\
 # After a change, run `pgregent init` again. See docs/cluster-file.md.
-# Keys under `agent` go into every member's agent.yml. For example, HAProxy holds new connections
-# for 15 s, which is shorter than an asynchronous failover (21 s). To hold them longer:
-#   agent: {pgregent: {hold_timeout: 30}}
+# Keys under `agent` go into every member's agent.yml. For example, to let HAProxy hold new
+# connections for a minute:
+#   agent: {pgregent: {hold_timeout: 60}}
 """
 _NOT_SHARED = (
     *("scope", "name", "restapi.listen", "restapi.connect_address", "restapi.authentication"),

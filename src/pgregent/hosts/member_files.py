@@ -54,18 +54,3 @@ def watcher_keys(file: str, config: AgentConfig) -> Keyring:
         return None
 
     return Keyring(derive_key(config.secret, config.scope), key_of_file)
-
-
-def common_hold_timeout(
-    files: tuple[str, ...], configs: list[AgentConfig], hint: str = ""
-) -> float:
-    """Return pgregent.hold_timeout. Raises Refused, ending in `hint`, if the files differ."""
-    expected = configs[0].pgregent.hold_timeout
-    for file, config in zip(files, configs, strict=True):
-        if config.pgregent.hold_timeout != expected:
-            raise Refused(
-                f"{file}: pgregent.hold_timeout: found {config.pgregent.hold_timeout:g}, expected "
-                f"{expected:g} as in {files[0]}: use one value in all files{hint}",
-                "files_differ",
-            )
-    return expected

@@ -4,6 +4,7 @@ import json
 import shlex
 
 from pgregent.adapters.entry import haproxy, pgbouncer
+from pgregent.config.downtime import hold_seconds
 from pgregent.config.dynamic import DYNAMIC_HBA
 from pgregent.config.load import check_config, format_errors
 from pgregent.config.schema import AgentConfig
@@ -54,7 +55,7 @@ def host_files(cluster: Cluster, name: str, ca: str, pem: str) -> dict[str, str]
     )
     agent = _with_shared_keys(_agent(cluster, name), cluster)
     config = _checked(agent)
-    hold = config.pgregent.hold_timeout
+    hold = hold_seconds(config.pgregent, config.bootstrap.dcs)
     texts = {
         MANIFEST: manifest.text(),
         CA: ca,

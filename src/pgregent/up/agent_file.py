@@ -67,7 +67,6 @@ def agent_yaml(cluster: ClusterDir, name: str) -> str:
         },
         "pgregent": {
             **_lengthened_timers(),
-            "hold_timeout": cluster.hold_timeout,
             "peers": {n.name: f"{HOST}:{n.rest_port}" for n in cluster.nodes if n.name != name},
         },
     }

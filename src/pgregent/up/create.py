@@ -4,13 +4,14 @@ import hashlib
 import os
 import secrets
 import subprocess
-from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
 from pgregent.adapters.postgres.atomic_files import Owner, exists
 from pgregent.adapters.postgres.process.installation import reachable_bin_dir, service_owner
+from pgregent.config.downtime import common_hold_timeout
 from pgregent.config.load import load_config
+from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused
 from pgregent.ports.time_limits import time_limit
 from pgregent.up.agent_file import agent_yaml, set_bin_dir
@@ -42,8 +43,11 @@ def complete_cluster(cluster: ClusterDir) -> ClusterDir:
     _make_secrets(cluster)
     for node in cluster.nodes:
         _make_node(cluster, node.name, owner)
-    holds = {node.name: _check_agent_file(cluster, node.name) for node in cluster.nodes}
-    cluster = _with_hold_timeout(cluster, holds)
+    configs = [_check_agent_file(cluster, node.name) for node in cluster.nodes]
+    files = tuple(str(cluster.agent_file(node.name)) for node in cluster.nodes)
+    if (hold := common_hold_timeout(files, configs)) != cluster.hold_timeout:
+        cluster = replace(cluster, hold_timeout=hold)
+        save_cluster(cluster)
     if cluster.pooler_port is not None:
         write_pooler_files(cluster, cluster.pooler_port)
     return cluster
@@ -129,8 +133,8 @@ def _make_node(cluster: ClusterDir, name: str, owner: Owner | None) -> None:
         write_file(file, moved)
 
 
-def _check_agent_file(cluster: ClusterDir, name: str) -> float:
-    """Check that the node's agent.yml matches this cluster; return its pgregent.hold_timeout."""
+def _check_agent_file(cluster: ClusterDir, name: str) -> AgentConfig:
+    """Check that the node's agent.yml matches this cluster, and return its contents."""
     file, node = cluster.agent_file(name), cluster.node(name)
     config = load_config(file)
     pairs: list[tuple[str, object, object]] = [
@@ -153,21 +157,4 @@ def _check_agent_file(cluster: ClusterDir, name: str) -> float:
             f"{file}: restapi.certfile: `pgregent up` does not support TLS to its agents on "
             "127.0.0.1: remove the key, or run the agents with `pgregent agent`"
         )
-    return config.pgregent.hold_timeout
-
-
-def _with_hold_timeout(cluster: ClusterDir, holds: Mapping[str, float]) -> ClusterDir:
-    """Return the cluster with the hold_timeout from the agent.yml files. Raises Refused if they
-    differ, because there is only one gate."""
-    first, *others = holds
-    for name in others:
-        if holds[name] != holds[first]:
-            raise Refused(
-                f"{cluster.agent_file(name)}: pgregent.hold_timeout is {holds[name]:g}, but "
-                f"{holds[first]:g} in {cluster.agent_file(first)}: use one value in all files",
-                "files_differ",
-            )
-    if holds[first] != cluster.hold_timeout:
-        cluster = replace(cluster, hold_timeout=holds[first])
-        save_cluster(cluster)
-    return cluster
+    return config

@@ -10,7 +10,6 @@ from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.process.installation import WHEEL, find_bin_dir, postgres_version
 from pgregent.core.errors import Refused
 from pgregent.core.types.settings import site_key
-from pgregent.ports.time_limits import time_limit
 from pgregent.up import free_ports, processes
 from pgregent.up.cluster_dir import ClusterDir, Node, Server, cluster_file, open_cluster
 
@@ -20,7 +19,6 @@ UPGRADED = "upgrade"
 NODES_DEFAULT = 3
 _ENTRY_DEFAULT, _PORT_DEFAULT, _REST_DEFAULT = 5435, 5441, 8008
 _SITE = re.compile(r"[^\W_][\w .-]{0,62}")
-_HOLD_TIMEOUT_S, _HOLD_TIMEOUT_MAX_S = 15.0, 600.0
 # A fresh data directory is 40-60 MB, with WAL segments to come.
 _NODE_BYTES_MIN = 200 << 20
 
@@ -130,7 +128,7 @@ def plan_cluster(path: Path, options: UpOptions, server: Server) -> ClusterDir:
         entry_port=entry[0],
         entry_ro_port=entry[1],
         server=server,
-        hold_timeout=min(time_limit(_HOLD_TIMEOUT_S), _HOLD_TIMEOUT_MAX_S),
+        hold_timeout=0.0,  # `complete_cluster` takes it from the agents' files.
         created=time.time(),
     )
 
