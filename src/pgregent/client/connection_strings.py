@@ -1,0 +1,86 @@
+"""Writes connection strings in the form that each driver reads."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Literal
+from urllib.parse import quote, urlencode
+
+from pgregent.core.errors import Refused
+
+Options = Mapping[str, str | int]
+TIMEOUTS: Mapping[str, Options] = {
+    "libpq": {
+        "connect_timeout": 2,
+        "tcp_user_timeout": 3000,
+        "keepalives_idle": 2,
+        "keepalives_interval": 1,
+    },
+    "jdbc": {"connectTimeout": 2, "socketTimeout": 5},
+    "asyncpg": {},  # It would send them to the server as settings.
+    "node-postgres": {"query_timeout": 10000},
+}
+"""The options with which each driver gives up a host that has lost power. docs/applications.md
+has the settings that a string cannot hold."""
+DRIVERS = tuple(TIMEOUTS)
+
+
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """Where and how to connect, in libpq's terms. Empty values are left to the driver."""
+
+    addresses: tuple[tuple[str, int], ...]
+    dbname: str = ""
+    user: str = ""
+    password: str = field(default="", repr=False)
+    passfile: str = ""
+    sslmode: str = ""
+    sslrootcert: str = ""
+    target_session_attrs: Literal["", "read-write", "prefer-standby"] = ""
+
+
+def connection_string(driver: str, to: Destination, *, timeouts: bool = False) -> str:
+    """Return the driver's string. asyncpg and node-postgres cannot skip a silent host, so they get
+    one URL on each line, which the application tries in turn. Raises Refused."""
+    options: Options = {
+        "user": to.user,
+        "password": to.password,
+        "passfile": to.passfile if driver in ("libpq", "asyncpg") else "",
+        "sslmode": to.sslmode,
+        "sslrootcert": to.sslrootcert,
+        **(TIMEOUTS[driver] if timeouts else {}),
+    }
+    wanted = to.target_session_attrs
+    if driver == "libpq":
+        options = {
+            "host": ",".join(host for host, _ in to.addresses),
+            "port": ",".join(str(port) for _, port in to.addresses),
+            "dbname": to.dbname,
+            **options,
+            "target_session_attrs": wanted,
+        }
+        return " ".join(f"{key}={_quoted(str(value))}" for key, value in options.items() if value)
+    hosts = [f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in to.addresses]
+    if driver == "jdbc":
+        kind = {"": "", "read-write": "primary", "prefer-standby": "preferSecondary"}[wanted]
+        return "jdbc:" + _url(",".join(hosts), to.dbname, {**options, "targetServerType": kind})
+    if driver == "node-postgres" and wanted:
+        raise Refused(
+            "--format node-postgres: this driver cannot tell the primary from a standby; connect "
+            "it to `pgregent gate` or to HAProxy, or choose one member with --member"
+        )
+    return "\n".join(
+        _url(host, to.dbname, {**options, "target_session_attrs": kind})
+        for kind in (("standby", "primary") if wanted == "prefer-standby" else (wanted,))
+        for host in hosts
+    )
+
+
+def _url(hosts: str, dbname: str, options: Options) -> str:
+    query = urlencode({k: v for k, v in options.items() if v}, safe="/", quote_via=quote)
+    return f"postgresql://{hosts}/{quote(dbname, safe='')}?{query}".removesuffix("?")
+
+
+def _quoted(value: str) -> str:
+    if not any(c.isspace() or c in "'\\" for c in value):
+        return value
+    return "'" + value.replace("\\", "\\\\").replace("'", "\\'") + "'"
