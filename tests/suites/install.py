@@ -1,5 +1,5 @@
 """python -m tests.suites.install [OPTIONS OF PYTEST]: install what the selected tests need from
-Debian and conda-forge, and start a container engine if they need one. It runs as root."""
+Debian, conda-forge, PyPI and npm, and start a container engine if they need one. Run it as root."""
 
 import contextlib
 import io
@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests import conda
+from tests.applications import drivers
 from tests.scenario import versions
 from tests.suites.needs import NEEDS, missing_packages, why_unmet
 
@@ -89,6 +90,8 @@ def main() -> int:
                 return 2
             print(f"installing {' '.join(packages)}", flush=True)
             install(packages)
+        if "drivers" in needs:
+            drivers.install()
         # Without micromamba or an engine, the tests that need them fail and say so.
         if "micromamba" in needs and not why_unmet("micromamba"):
             install_from_conda()

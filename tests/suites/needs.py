@@ -53,6 +53,17 @@ NEEDS: Mapping[str, Need] = {
         {"docker": "docker.io", "docker-compose": "docker-compose"}, problem=_engine_problem
     ),
     "curl": Need({"curl": "curl"}),
+    "drivers": Need(
+        {
+            "/usr/share/java/HikariCP.jar": "libhikaricp-java",
+            "/usr/share/java/postgresql.jar": "libpostgresql-jdbc-java",
+            "/usr/share/java/slf4j-nop.jar": "libslf4j-java",
+            "java": "default-jdk-headless",
+            "javac": "default-jdk-headless",
+            "node": "nodejs",
+            "npm": "npm",
+        }
+    ),
     "etcd": Need({"etcd": "etcd-server", "etcdctl": "etcd-client"}),
     "git": Need({"git": "git"}, problem=releases.history_problem),
     "haproxy": Need({"haproxy": "haproxy"}),
