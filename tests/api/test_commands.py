@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 import shlex
 import signal
 import socket
@@ -26,6 +27,7 @@ from pgregent.config.load import parse_dynamic
 from pgregent.core.errors import Refused, Unavailable
 from tests.api.members import LOOPBACK, node, primary, served
 from tests.api.test_cluster import set_api_url
+from tests.cluster.production.page import recipe
 from tests.conformance.fakes.memory_dcs import MemoryDcs
 from tests.waiting import LIMIT_S
 
@@ -186,6 +188,30 @@ def test_reload_reports_its_result(agent: Agent) -> None:
     result = agent.cli("reload", "-r", "replica", "--force")
     assert result.exit_code == 1
     assert all(f"{name}: failed: agent {name}: " in result.stderr for name in ("n2", "n3"))
+
+
+def test_dsn_for_a_driver_leads_to_the_members_or_to_their_haproxy(agent: Agent) -> None:
+    def dsn(*options: str) -> str:
+        return agent.cli("dsn", *options).stdout.strip()
+
+    hosts = ",".join([LOOPBACK] * 3)
+    plain = f"host={hosts} port=5432,5432,5432 target_session_attrs=read-write"
+    assert dsn() == plain
+    assert dsn("--format", "jdbc").endswith("&targetServerType=primary")
+    assert dsn("--format", "jdbc", "--ro").endswith("&targetServerType=preferSecondary")
+    assert dsn("--format", "node-postgres", "-m", "n2") == f"postgresql://{LOOPBACK}:5432/"
+    assert_refused(agent.cli("dsn", "--format", "node-postgres"), "pgregent gate")
+    Path(agent.file).with_name("host.json").touch()
+    assert dsn() == plain
+    assert dsn("--format", "asyncpg", "--ro").count(":5436/") == 3
+    manual = {
+        "libpq": recipe("applications.md", "Without a gate", "host=db1"),
+        "jdbc": recipe("applications.md", "Without a gate", "jdbc:"),
+        "asyncpg": recipe("applications.md", "Without a gate", "&sslrootcert=ca.crt\n") * 3,
+        "node-postgres": recipe("applications.md", "Without a gate", "query_timeout") * 3,
+    }
+    for driver, text in manual.items():
+        assert dsn("--format", driver).split() == re.sub(r"db\d", LOOPBACK, text).split()
 
 
 def test_read_only_commands(agent: Agent) -> None:

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple, Self
 
-from pgregent.client.connection_strings import DRIVERS, Destination, connection_string
+from pgregent.config.connection_strings import DRIVERS, Destination, connection_string
 from tests.applications import drivers
 from tests.cluster.production.page import recipe
 

@@ -1,11 +1,19 @@
 """`pgregent dsn`: print a connection string."""
 
+from pathlib import Path
+
 import click
 
 from pgregent.api.client import Statuses
 from pgregent.cli.target import cluster_argument, role_option, target_options
 from pgregent.client.members import has_role
 from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.config.connection_strings import (
+    DRIVERS,
+    TAKE_PASSFILE,
+    Destination,
+    connection_string,
+)
 from pgregent.core.errors import Refused
 
 
@@ -16,8 +24,15 @@ from pgregent.core.errors import Refused
 @click.option("-m", "--member", metavar="NAME", help="Connect to this member.")
 @click.option("--read-only", "--ro", is_flag=True, help="Connect to a standby if there is one.")
 @click.option("--show-password", is_flag=True, help="Include the password instead of a passfile.")
+@click.option("--format", "driver", type=click.Choice(DRIVERS), help="Write it for this driver.")
 def command(
-    target: Target, role: str | None, member: str | None, *, read_only: bool, show_password: bool
+    target: Target,
+    role: str | None,
+    member: str | None,
+    driver: str | None,
+    *,
+    read_only: bool,
+    show_password: bool,
 ) -> None:
     """Print a connection string.
 
@@ -26,28 +41,39 @@ def command(
     cannot read one. With -c, it lists all members, and libpq picks the primary or a standby; add
     the user and database yourself. With -r or -m, it has only the host and port of one member's
     PostgreSQL.
+
+    With --format, a list of members also gets timeouts for a lost host. On a host of `install`, it
+    then leads to every member's HAProxy, with TLS. asyncpg and node-postgres get one URL for each
+    host. docs/applications.md has the pool settings that these strings need.
     """
+    form = driver or "libpq"
     if role or member:
         if (role and member) or read_only or show_password:
             raise Refused(
                 "use only one of --role and --member, without --read-only or --show-password"
             )
-        click.echo(_member_dsn(poll_agents_or_fail(target), role or "any", member))
+        to = _one_member(poll_agents_or_fail(target), role or "any", member)
+        click.echo(connection_string(form, to))
     elif target.directory is not None:
-        click.echo(target.directory.dsn(read_only=read_only, show_password=show_password))
+        click.echo(target.directory.dsn(read_only, show_password, form))
+        if not show_password and form not in TAKE_PASSFILE:
+            passfile = target.directory.secret_file("app.pgpass")
+            click.echo(f"set PGPASSFILE to {passfile}, or use --show-password", err=True)
     elif show_password:
         raise Refused("--show-password requires -d: an agent's file has no application password")
     else:
-        click.echo(_multi_host_dsn(poll_agents_or_fail(target), read_only))
+        proxies = _installed_proxies(target, read_only) if driver else None
+        to = proxies or _all_members(poll_agents_or_fail(target), read_only)
+        click.echo(connection_string(form, to, timeouts=driver is not None))
 
 
-def _member_dsn(statuses: Statuses, role: str, wanted: str | None) -> str:
+def _one_member(statuses: Statuses, role: str, wanted: str | None) -> Destination:
     members = [m for m in (statuses.best or {}).get("members") or () if m.get("host")]
     for member in members:
         name = member["name"]
         in_role = has_role(name, statuses.primary, role, statuses.standby_leader)
         if wanted in (None, name) and in_role:
-            return f"host={member['host']} port={member['port']}"
+            return Destination(((member["host"], member["port"]),))
     known = ", ".join(m["name"] for m in members) or "none"
     asked = f"--member {wanted}" if wanted else f"--role {role}"
     raise Refused(
@@ -55,9 +81,20 @@ def _member_dsn(statuses: Statuses, role: str, wanted: str | None) -> str:
     )
 
 
-def _multi_host_dsn(statuses: Statuses, read_only: bool) -> str:
+def _all_members(statuses: Statuses, read_only: bool) -> Destination:
     members = [m for m in (statuses.best or {}).get("members") or () if m.get("host")]
-    hosts = ",".join(str(m["host"]) for m in members)
-    ports = ",".join(str(m["port"]) for m in members)
-    wanted = "prefer-standby" if read_only else "read-write"
-    return f"host={hosts} port={ports} target_session_attrs={wanted}"
+    return Destination(
+        tuple((member["host"], member["port"]) for member in members),
+        target_session_attrs="prefer-standby" if read_only else "read-write",
+    )
+
+
+def _installed_proxies(target: Target, read_only: bool) -> Destination | None:
+    """Return every member's HAProxy, also of members that are down, if `init` made the file."""
+    from pgregent.hosts.services import CA, MANIFEST, READ_ONLY_PORT, READ_WRITE_PORT
+
+    if not (isinstance(target.origin, Path) and (target.origin.parent / MANIFEST).exists()):
+        return None
+    port = READ_ONLY_PORT if read_only else READ_WRITE_PORT
+    addresses = tuple((host, port) for _, (host, _) in sorted(target.agents.items()))
+    return Destination(addresses, "postgres", "postgres", sslmode="verify-full", sslrootcert=CA)

@@ -18,6 +18,7 @@ from typing import Any
 
 from pgregent.adapters.postgres.atomic_files import fsync_dir
 from pgregent.config.closest_name import did_you_mean
+from pgregent.config.connection_strings import Destination, connection_string
 from pgregent.core.errors import Refused
 
 FORMAT = 1
@@ -158,13 +159,14 @@ class ClusterDir:
                 return load(self.agent_file(node.name), os.environ).config.secret
         return self.secret("replication")
 
-    def dsn(self, read_only: bool = False, show_password: bool = False) -> str:
+    def dsn(
+        self, read_only: bool = False, show_password: bool = False, driver: str = "libpq"
+    ) -> str:
         """The application's connection string."""
         port = self.entry_ro_port if read_only else self.pooler_port or self.entry_port
-        start = f"host={HOST} port={port} dbname={APP} user={APP}"
-        if show_password:
-            return f"{start} password={self.secret(APP)}"
-        return f"{start} passfile={_quoted(str(self.secret_file('app.pgpass')))}"
+        password = self.secret(APP) if show_password else ""
+        passfile = "" if show_password else str(self.secret_file("app.pgpass"))
+        return connection_string(driver, Destination(((HOST, port),), APP, APP, password, passfile))
 
     @property
     def agents(self) -> Mapping[str, tuple[str, int]]:
@@ -191,12 +193,6 @@ def up_lock(path: Path) -> Path:
 def cluster_file(path: Path) -> Path:
     """Return the path of cluster.json, which marks a directory as a cluster's."""
     return path / "cluster.json"
-
-
-def _quoted(value: str) -> str:
-    if value and not any(c in " '\\" for c in value):
-        return value
-    return "'" + value.replace("\\", "\\\\").replace("'", "\\'") + "'"
 
 
 def resolve_dir(argument: str | None, option: str | None) -> Path:

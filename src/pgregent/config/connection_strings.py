@@ -15,13 +15,16 @@ TIMEOUTS: Mapping[str, Options] = {
         "keepalives_idle": 2,
         "keepalives_interval": 1,
     },
-    "jdbc": {"connectTimeout": 2, "socketTimeout": 5},
+    # Java waits for socketTimeout a second time when it closes a TLS connection.
+    "jdbc": {"connectTimeout": 2, "socketTimeout": 4},
     "asyncpg": {},  # It would send them to the server as settings.
     "node-postgres": {"query_timeout": 10000},
 }
 """The options with which each driver gives up a host that has lost power. docs/applications.md
 has the settings that a string cannot hold."""
 DRIVERS = tuple(TIMEOUTS)
+TAKE_PASSFILE = ("libpq", "asyncpg")
+"""The other drivers take the path of a password file only from $PGPASSFILE."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +47,7 @@ def connection_string(driver: str, to: Destination, *, timeouts: bool = False) -
     options: Options = {
         "user": to.user,
         "password": to.password,
-        "passfile": to.passfile if driver in ("libpq", "asyncpg") else "",
+        "passfile": to.passfile if driver in TAKE_PASSFILE else "",
         "sslmode": to.sslmode,
         "sslrootcert": to.sslrootcert,
         **(TIMEOUTS[driver] if timeouts else {}),
