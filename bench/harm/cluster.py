@@ -29,8 +29,8 @@ from tests.waiting import until
 T = TypeVar("T")
 TIMERS = {"ttl": 30, "loop_wait": 10, "retry_timeout": 10}
 DATA = Path("/run/harm")
-_NETWORK = "192.0.2"
-_REST = 8008
+NETWORK = "192.0.2"
+REST = 8008
 _ROUND_TRIP_MS = 10
 _COMMANDS = {PGREGENT: (*COMMAND, "agent"), PATRONI: (sys.executable, "-m", "patroni")}
 _START_S = 240.0
@@ -65,22 +65,25 @@ def query(host: Host, statement: str) -> list[Any]:
 
 
 class Cluster:
-    """The hosts' data are in memory, and their logs in `logs`."""
+    """The hosts' data are in memory, and their logs in `logs`. `guests` are further hosts on the
+    switch, on which the cluster runs nothing."""
 
-    def __init__(self, entrant: Entrant, bin_dir: Path, logs: Path) -> None:
+    def __init__(
+        self, entrant: Entrant, bin_dir: Path, logs: Path, guests: Sequence[Host] = ()
+    ) -> None:
         self.entrant, self._bin_dir, self._logs = entrant, bin_dir, logs
         numbers = (1, 2, 3, 4) if entrant.has_sites else (1, 2, 3)
-        self.hosts = [Host(f"n{n}", f"{_NETWORK}.{n}", f"n{n}") for n in numbers]
+        self.hosts = [Host(f"n{n}", f"{NETWORK}.{n}", f"n{n}") for n in numbers]
         self._sites = _SITES if entrant.has_sites else {}
         self.members = self.hosts[: entrant.members]
         self._children: list[subprocess.Popen[bytes]] = []
         for place in ("/run", "/dev/shm"):
             run("mount", "--no-mtab", "-t", "tmpfs", "none", place)
-        for host in self.hosts:
+        for host in (*self.hosts, *guests):
             run("ip", "netns", "add", host.namespace)
             (DATA / host.name).mkdir(parents=True)
             own(DATA / host.name)
-        self.switch = Switch(self.hosts)
+        self.switch = Switch([*self.hosts, *guests])
         self.switch.delay(_ROUND_TRIP_MS)
         self.etcd = Etcd([self.hosts[0], *self.hosts[-2:]])
 
@@ -103,7 +106,7 @@ class Cluster:
 
     def configuration(self, host: Host) -> dict[str, Any]:
         """Return the content of a member's file, which does not depend on the competitor."""
-        rest, server = f"{host.address}:{_REST}", f"{host.address}:5432"
+        rest, server = f"{host.address}:{REST}", f"{host.address}:5432"
         parameters = {"shared_buffers": "16MB", "wal_log_hints": "on"}
         site = self._sites.get(host.name)
         return {
@@ -134,20 +137,20 @@ class Cluster:
                 "parameters": {"unix_socket_directories": str(DATA / host.name)},
                 "pg_hba": [
                     "local all all trust",
-                    f"host all all {_NETWORK}.0/24 trust",
-                    f"host replication all {_NETWORK}.0/24 trust",
+                    f"host all all {NETWORK}.0/24 trust",
+                    f"host replication all {NETWORK}.0/24 trust",
                 ],
             },
         }
 
     def configure(self, **changes: object) -> None:
         """Change the dynamic configuration. Raises OSError."""
-        request(self.members[0], _REST, "PATCH", "/config", changes)
+        request(self.members[0], REST, "PATCH", "/config", changes)
 
     def switch_over(self, primary: Host, candidate: Host) -> None:
         """Request a switchover. Raises OSError, also if it takes long."""
         asked = {"leader": primary.name, "candidate": candidate.name}
-        request(primary, _REST, "POST", "/switchover", asked)
+        request(primary, REST, "POST", "/switchover", asked)
 
     def primary(self) -> Host | None:
         """Return the member that passes a load balancer's check for the primary."""
@@ -176,6 +179,12 @@ class Cluster:
             send(sorted(rest), number)
             done |= rest
 
+    def power_off(self, hosts: Sequence[Host]) -> None:
+        """The hosts' packets are lost first, so that no peer sees a connection close."""
+        self.switch.cut_off(hosts)
+        for host in hosts:
+            self.signal(host, signal.SIGKILL)
+
     def boot(self, host: Host) -> None:
         """Start a member's host after all its processes were killed."""
         if host in self.etcd.hosts:
@@ -184,14 +193,14 @@ class Cluster:
 
     def _start_etcd(self, host: Host) -> None:
         command = self.etcd.command(host, DATA / host.name / "etcd")
-        self._spawn(host, command, f"{host.name}-etcd.log")
+        self.spawn(host, command, f"{host.name}-etcd.log")
 
     def _start_agent(self, host: Host) -> None:
         file = write(DATA / host.name / "node.yml", yaml.safe_dump(self.configuration(host)))
         command = (*as_servers_user(), *_COMMANDS[self.entrant.competitor], str(file))
-        self._spawn(host, command, f"{host.name}.log")
+        self.spawn(host, command, f"{host.name}.log")
 
-    def _spawn(self, host: Host, command: Sequence[str], log_name: str) -> None:
+    def spawn(self, host: Host, command: Sequence[str], log_name: str) -> None:
         """Killed processes are reaped first: a zombie's pid file would still seem to be in use."""
         self._children = [child for child in self._children if child.poll() is None]
         home = DATA / host.name
@@ -217,7 +226,7 @@ class Cluster:
 
 def _passes(host: Host, check: str) -> bool:
     try:
-        request(host, _REST, "GET", check)
+        request(host, REST, "GET", check)
     except OSError:
         return False
     return True

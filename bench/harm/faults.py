@@ -93,12 +93,6 @@ def _flap(scene: Scene, seconds: float) -> None:
         time.sleep(_FLAP_UP_S)
 
 
-def _power_off(scene: Scene, hosts: Sequence[Host]) -> None:
-    scene.cluster.switch.cut_off(hosts)
-    for host in hosts:
-        scene.cluster.signal(host, signal.SIGKILL)
-
-
 def _boot_after(scene: Scene, hosts: Sequence[Host], seconds: float) -> None:
     _mend_after(scene, seconds)
     for host in hosts:
@@ -109,7 +103,7 @@ def _lose_power(scene: Scene, seconds: float) -> None:
     """The primary's host, or its site, returns once another member commits, or else after
     `seconds`."""
     hosts, history = scene.cluster.site_of(scene.primary), scene.history
-    _power_off(scene, hosts)
+    scene.cluster.power_off(hosts)
     dead_by = time.monotonic() + 1.0
     with suppress(AssertionError):
         until("a commit", lambda: history.commits[-1].time > dead_by, timeout=seconds, every=0.5)
@@ -118,7 +112,7 @@ def _lose_power(scene: Scene, seconds: float) -> None:
 
 def _lose_other_site(scene: Scene, seconds: float) -> None:
     hosts = scene.cluster.site_of(scene.standby)
-    _power_off(scene, hosts)
+    scene.cluster.power_off(hosts)
     _boot_after(scene, hosts, seconds)
 
 

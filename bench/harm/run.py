@@ -19,12 +19,12 @@ from bench.tables import print_progress
 _ROOT = Path(__file__).resolve().parents[2]
 # The kernel kills all of a cluster's processes when `unshare` ends, and that ends with the thread
 # that started it. The shell is the namespace's init: it reaps orphans.
-_IN_NAMESPACES = (
+IN_NAMESPACES = (
     *("setpriv", "--pdeathsig", "KILL"),
     *("unshare", "--net", "--mount", "--ipc", "--pid", "--fork", "--mount-proc", "--kill-child"),
     *("sh", "-c", '"$@"; exit $?', "-"),
 )
-WORKER = (*_IN_NAMESPACES, sys.executable, "-m", "bench.harm.worker")
+WORKER = (*IN_NAMESPACES, sys.executable, "-m", "bench.harm.worker")
 _MOST_FAILURES_IN_A_ROW = 3
 
 

@@ -1,0 +1,78 @@
+"""All clients of one case: each application and the test client, by each way of connecting."""
+
+import itertools
+import time
+from collections import Counter
+from collections.abc import Callable, Generator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from psycopg.conninfo import make_conninfo
+
+from bench.drivers.cluster import PASSWORD, USER
+from bench.drivers.results import GATE, TEST_CLIENT, WORKERS
+from pgregent.client.connection_strings import Destination
+from pgregent.drill.history import acknowledged
+from pgregent.drill.writers import Client, Writers
+from tests.applications.running import DRIVERS, TABLE, Application, Commit
+from tests.cluster import writers
+
+CREATE = (
+    f"{TABLE}; {writers.CREATE}; CREATE ROLE {USER} LOGIN PASSWORD '{PASSWORD}';"
+    f" GRANT ALL ON ALL TABLES IN SCHEMA public TO {USER}"
+)
+ROWS = f"SELECT id FROM application_rows UNION ALL SELECT key::text FROM {writers.TABLE}"
+Commits = dict[tuple[str, str], list[Commit]]
+"""By way of connecting, and client."""
+_PAUSE_S = 0.2
+_STEADY_COMMITS = 10
+"""One commit is not enough: a pool may hand out a dead connection after a new one."""
+_RECENT_S = 2.0
+_numbers = itertools.count()
+
+
+def conninfo(to: Destination) -> str:
+    """Return a string for libpq that has only the last address."""
+    host, port = to.addresses[-1]
+    login = make_conninfo(dbname=to.dbname, user=to.user, password=to.password)
+    return make_conninfo(
+        login, host=host, port=port, sslmode=to.sslmode, sslrootcert=to.sslrootcert
+    )
+
+
+@contextmanager
+def writing(ways: Mapping[str, Destination], logs: Path) -> Generator[Callable[[], Commits]]:
+    """Run the clients on this thread's host. Yield a function that returns their commits."""
+    clients: dict[tuple[str, str], Callable[[], list[Commit]]] = {}
+    with ExitStack() as stack:
+        for way, to in ways.items():
+            clients[way, TEST_CLIENT] = stack.enter_context(_test_client(to))
+            for driver in DRIVERS:
+                directory = logs / f"{way}-{driver}"
+                directory.mkdir(parents=True)
+                application = Application(
+                    driver, to, directory, defaults=way == GATE, workers=WORKERS, pause=_PAUSE_S
+                )
+                clients[way, driver] = stack.enter_context(application).commits
+        yield lambda: {name: commits() for name, commits in clients.items()}
+
+
+@contextmanager
+def _test_client(to: Destination) -> Generator[Callable[[], list[Commit]]]:
+    pace = writers.patient_pace(1 / _PAUSE_S)
+    workers = [Client(next(_numbers), conninfo(to), pace=pace) for _ in range(WORKERS)]
+    with ExitStack() as stack:
+        running = [stack.enter_context(Writers(writers.TABLE, [one])) for one in workers]
+        yield lambda: [
+            Commit(str(attempt.key), number, attempt.start, attempt.end)
+            for number, worker in enumerate(running)
+            for attempt in acknowledged(worker.history)
+        ]
+
+
+def is_steady(commits: Sequence[Commit], since: float) -> bool:
+    """Return whether each worker of a client has written for a while since then, and still does."""
+    counts = Counter(commit.worker for commit in commits if commit.began > since)
+    recently = time.monotonic() - _RECENT_S
+    active = {commit.worker for commit in commits if commit.at > recently}
+    return sum(counts[worker] >= _STEADY_COMMITS for worker in active) == WORKERS
