@@ -276,7 +276,8 @@ paths:
             the cluster as this member sees it. `v` is the version of this format, and `version` the
             pgregent version of this agent (absent in 0.1.0). Each of `members` has `problems`, a
             list of `kind` and `text`; monitoring.md explains the kinds. `trusted_cas` has the
-            SHA-256 of each CA by which this agent verifies other agents. `state_code` is the code of
+            SHA-256 of each CA by which this agent verifies other agents, and `hold_timeout` the seconds
+            for which entry points should hold a new connection. `state_code` is the code of
             this member's own state; see messages.md. Each other field that ends in `_code` has the code of
             the refusal or failure beside it. Programs should read codes, because sentences change.
             `verdict`, which older releases lack, has the
@@ -285,6 +286,21 @@ paths:
             `code`, the members that are `needed`, and the `remedy`; `sites` is then empty
           content:
             application/json: {schema: {type: object}}
+  /pgregent/routes:
+    get:
+      tags: [documents]
+      summary: the stream by which `pgregent gate` routes clients
+      responses:
+        "200":
+          description: >-
+            an endless response with one JSON object per line, sent when it changes. It has the
+            `scope`, the `register`, the state of this `member` and of the `primary`, the members'
+            `api_urls`, and the `hold_timeout`. About once a second, an empty line says that the
+            last object still holds
+          content:
+            application/x-ndjson: {schema: {type: string}}
+        "400": {description: the request does not use HTTP/1.1}
+        "503": {description: the agent already serves 500 gates (`too_many_gates`)}
   /pgregent/events:
     get:
       tags: [documents]

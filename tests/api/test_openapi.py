@@ -10,6 +10,7 @@ import yaml
 from pgregent.api import app
 from pgregent.api.events import Events
 from pgregent.api.forward import SignedClient
+from pgregent.api.route_stream import RouteStream
 from pgregent.api.signed.backup import SignedBackup
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.signed.restore import SignedRestore
@@ -72,6 +73,7 @@ def test_the_document_lists_the_agents_routes(document: Any) -> None:
         SignedUpgrade(subject, b"key", cast(Any, None), lambda _: None),
         backup=SignedBackup(subject, cast(Any, None), SignedClient(b"key", None)),
         restore=SignedRestore(subject, b"key", cast(Any, None), lambda _: None),
+        gates=RouteStream(subject),
         tls=None,
         processes=dict,
         reload=lambda: None,

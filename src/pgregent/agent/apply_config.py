@@ -14,6 +14,7 @@ from pgregent.agent.settings import build_server_config, build_settings, load_cu
 from pgregent.agent.start_checks import drop_unknown_parameters
 from pgregent.api.access import Access
 from pgregent.api.node import Node
+from pgregent.config.downtime import hold_seconds
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import AgentConfig, RestApi
 from pgregent.config.sections.base import needs_restart
@@ -62,6 +63,7 @@ class RunningMember:
         self.node.synchronous_mode = dynamic.synchronous_mode
         self.node.maximum_lag = dynamic.maximum_lag_on_failover
         self.node.ttl = dynamic.ttl
+        self.node.hold_timeout = hold_seconds(config.pgregent, dynamic)
         self.node.tags = config.tags.all
         self.node.proxy = str(config.postgresql.proxy_address or "")
         self.node.drill = config.pgregent.drill

@@ -83,6 +83,7 @@ class Agent:
         self._before_step = before_step
         self.peers: Peers | None = None
         self.introducer: Introductions | None = None
+        self.on_heartbeat: Callable[[Record], None] = lambda _: None
         self.unsettled = asyncio.Event()
         """Set while the member is not settled: only then can its role change."""
         self.unsettled.set()
@@ -243,6 +244,7 @@ class Agent:
         if self.peers is None:
             return
         self.peers.publish(self._encoder.encode(effect.record), effect.skipped)
+        self.on_heartbeat(effect.record)
         self._connect_peers(self.peers)
 
     def _connect_peers(self, peers: Peers) -> None:

@@ -48,6 +48,7 @@ from pgregent.api.events import Events
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
 from pgregent.api.restart import RestartService
+from pgregent.api.route_stream import RouteStream
 from pgregent.api.signed import passwords
 from pgregent.api.signed.backup import SignedBackup
 from pgregent.api.signed.config import SignedConfig
@@ -156,6 +157,7 @@ async def serve(
         SignedUpgrade(node, key, server, agent.post),
         backup=(backup_jobs := SignedBackup(node, server, forward)),
         restore=SignedRestore(node, key, server, agent.post),
+        gates=(gates := RouteStream(node)),
         tls=tls,
         processes=partial(_processes, server),
         reload=reload.request,
@@ -169,10 +171,10 @@ async def serve(
         find_unlogged=lambda: find_unlogged_tables(server.config),
         run_probes=partial(_run_probes, reload, dynamic_config, server, agent, load_config),
     )
-    runner = rest.runner(rest.application([*channel.routes(), *routes], access))
-    await _listen(runner, config, port_tls)
+    runner = await _listen(rest.application([*channel.routes(), *routes], access), config, port_tls)
     await channel.start()
     agent.peers, server.request_restart = channel, partial(_restart_standby, agent)
+    agent.on_heartbeat = gates.on_heartbeat
     _handle_signals(agent, reload)
     tasks = [asyncio.create_task(_finish_start(backup_config))] + [
         _start_task(work)
@@ -185,6 +187,7 @@ async def serve(
             failover.watch(),
             failover.run(),
             site.run(),
+            gates.run(),
             BackupScheduler(node, server, backup_jobs, lambda: reload.config.pgregent.backup).run(),
             keep_key_saved(key, server_config.state_dir, state, tls),
             watch_certificates(config, server, node),
@@ -277,8 +280,10 @@ def _report_end(task: asyncio.Task[None]) -> None:
     )
 
 
-async def _listen(runner: web.AppRunner, config: AgentConfig, tls: ssl.SSLContext | None) -> None:
-    listen = config.restapi.listen
+async def _listen(
+    application: web.Application, config: AgentConfig, tls: ssl.SSLContext | None
+) -> web.AppRunner:
+    runner, listen = rest.runner(application), config.restapi.listen
     await runner.setup()
     try:
         await rest.listen(runner, listen.host, listen.port, tls)
@@ -286,6 +291,7 @@ async def _listen(runner: web.AppRunner, config: AgentConfig, tls: ssl.SSLContex
         raise Refused(
             f"restapi.listen: could not listen on {listen}: {error.strerror}", "cannot_listen"
         ) from error
+    return runner
 
 
 def _restart_standby(agent: Agent, why: str) -> None:

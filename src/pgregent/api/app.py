@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from aiohttp import web
 
 from pgregent.api import cluster, configuration, doctor, server, status, unlogged
+from pgregent.api.route_stream import RouteStream
 from pgregent.api.signed import drill, passwords, wal
 from pgregent.api.signed.backup import SignedBackup
 from pgregent.api.signed.config import SignedConfig
@@ -23,6 +24,7 @@ def routes(
     *,
     backup: SignedBackup,
     restore: SignedRestore,
+    gates: RouteStream,
     tls: ssl.SSLContext | None,
     processes: status.Processes,
     reload: Callable[[], None],
@@ -50,6 +52,7 @@ def routes(
         *upgrade.routes(),
         *backup.routes(),
         *restore.routes(),
+        *gates.routes(),
         *site.routes(),
         *doctor.routes(node, key, tls, gather_facts, run_probes),
         *drill.routes(node, key, processes),

@@ -42,6 +42,8 @@ class Node:
     maximum_lag: int = 1048576
     ttl: float = 30.0
     """Patroni's ttl: a member without a heartbeat for this many seconds is no longer listed."""
+    hold_timeout: float = 30.0
+    """Seconds for which entry points should hold a new connection."""
     tags: Mapping[str, object] = field(default_factory=dict[str, object])
     proxy: str = ""
     """Host and port of a connection pooler in front of this member's PostgreSQL."""

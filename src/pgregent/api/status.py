@@ -79,6 +79,7 @@ def status(node: Node, processes: Processes) -> Status:
             }
             for t in (register.terms if register else ())
         ],
+        "hold_timeout": node.hold_timeout,
         "trusted_cas": node.trusted_cas,
         "switchover": state.operations.switchover is not None,
         "switchovers_ended": state.operations.last.switchovers,

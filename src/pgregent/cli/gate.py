@@ -1,18 +1,121 @@
-"""`pgregent gate`: the entry point process that `up` starts."""
+"""`pgregent gate`: the entry point on an application's host, and the one that `up` starts."""
 
+import math
+import re
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import click
+from click.core import ParameterSource
+
+from pgregent.core.errors import Refused
+
+_FILE = click.Path(path_type=Path)
+_HOST = r"(?P<host>\[[0-9a-fA-F:.]+\]|[\w-]{1,63}(?:\.[\w-]{1,63})*\.?)"
+_AGENT = re.compile(rf"(?:(?P<scheme>https?)://)?{_HOST}(?::(?P<port>\d{{1,5}}))?(?:/|/patroni)?")
+_LISTEN = re.compile(rf"(?:(?:{_HOST}|(?P<all>\*)):)?(?P<port>\d{{1,5}})")
+_PORTS = range(1, 65536)
 
 
-@click.command("gate", hidden=True)
-@click.argument("directory", metavar="DIR")
-def command(directory: str) -> None:
-    """Run the entry point of the cluster in DIR, in the foreground."""
+def _option(name: str, metavar: str, text: str, **more: Any) -> Callable[[Any], Any]:
+    more.setdefault("envvar", "PGREGENT_GATE_" + name.upper().replace("-", "_"))
+    return click.option(f"--{name}", metavar=metavar, help=text, **more)
+
+
+@click.command("gate")
+@click.argument("directory", metavar="[DIR]", required=False)
+@_option(
+    "agent",
+    "URL",
+    "A member's REST API; repeat it for each member. A bare host means port 8008, and https "
+    "with --cacert or --cert.",
+    multiple=True,
+    envvar="PGREGENT_GATE_AGENTS",
+)
+@_option("cacert", "FILE", "The CA of the agents' certificates.", type=_FILE)
+@_option("listen", "HOST:PORT", "The address that leads to the primary [default: localhost:5432].")
+@_option(
+    "listen-read-only",
+    "HOST:PORT",
+    "The address that leads to the standbys [default: localhost:5433, but none with --listen].",
+)
+@_option("site", "NAME", "Prefer this site's standbys for read-only sessions.", default="")
+@_option(
+    "hold-timeout",
+    "SECONDS",
+    "How long a new connection waits for a primary [default: the agents' pgregent.hold_timeout].",
+    type=click.FloatRange(0, 600),
+)
+@_option("state-file", "FILE", "Remember the cluster and its members across restarts.", type=_FILE)
+@_option("cert", "FILE", "A client certificate, if the agents require one.", type=_FILE)
+@_option("key", "FILE", "The key of that certificate.", type=_FILE)
+def command(
+    directory: str | None,
+    agent: tuple[str, ...],
+    listen: str | None,
+    listen_read_only: str | None,
+    **options: Any,
+) -> None:
+    """Run an entry point on an application's host.
+
+    The application connects to localhost. In a failover, the gate closes the old primary's
+    sessions, and holds new ones. It needs no password, and finds new members by itself.
+
+    Each option has an environment variable, such as PGREGENT_GATE_STATE_FILE.
+    PGREGENT_GATE_AGENTS is a list with commas or spaces. `pgregent up` starts its own gate with
+    DIR instead of options.
+    """
     from pgregent.agent.memory import import_aiohttp_without_certificates
 
     import_aiohttp_without_certificates()
+    if directory is not None:
+        _run_in_directory(directory)
+        return
+    has_tls = bool(options["cacert"] or options["cert"])
+    agents = tuple(_agent_url(one, has_tls) for one in " ".join(agent).replace(",", " ").split())
+    if not agents:
+        raise Refused("no agent is given; name the members with --agent or PGREGENT_GATE_AGENTS")
+    if options["key"] and not options["cert"]:
+        raise Refused("--key is given without its certificate; add --cert")
+    if math.isnan(options["hold_timeout"] or 0):
+        raise Refused("--hold-timeout: found nan, expected 0 to 600 seconds")
+    if listen is None:
+        listen, listen_read_only = "5432", listen_read_only or "5433"
+    read_write = _address("--listen", listen)
+    read_only = _address("--listen-read-only", listen_read_only) if listen_read_only else None
+    from pgregent.watchers.gate import GateOptions, run_gate
+
+    run_gate(GateOptions(agents, read_write, read_only, **options))
+
+
+def _run_in_directory(directory: str) -> None:
     from pgregent.up.cluster_dir import open_cluster
     from pgregent.up.gate import run_gate
 
+    context = click.get_current_context()
+    sources = [context.get_parameter_source(name) for name in context.params.keys() - {"directory"}]
+    if ParameterSource.COMMANDLINE in sources:
+        raise Refused(
+            f"found both options and the directory {directory!r}; if that is a member, put --agent "
+            "before it"
+        )
     run_gate(open_cluster(Path(directory).resolve()))
+
+
+def _agent_url(text: str, has_tls: bool) -> str:
+    if "@" in text:
+        raise Refused("--agent: found a user name or a password; remove it, the gate needs none")
+    found = _AGENT.fullmatch(text)
+    if found is None or (port := int(found["port"] or 8008)) not in _PORTS:
+        raise Refused(f"--agent: found {text!r}, expected HOST, HOST:PORT or https://HOST:PORT")
+    if has_tls and found["scheme"] == "http":
+        raise Refused(f"--agent: {text} would not use --cacert or --cert; write https instead")
+    return f"{found['scheme'] or ('https' if has_tls else 'http')}://{found['host']}:{port}"
+
+
+def _address(option: str, text: str) -> tuple[str, int]:
+    found = _LISTEN.fullmatch(text)
+    if found is None or int(found["port"]) not in _PORTS:
+        raise Refused(f"{option}: found {text!r}, expected HOST:PORT, such as localhost:5432")
+    return (found["host"] or found["all"] or "localhost").strip("[]"), int(found["port"])

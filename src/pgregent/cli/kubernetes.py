@@ -34,9 +34,8 @@ def command() -> None:
     "--hold-timeout",
     metavar="SECONDS",
     type=click.FloatRange(0, 600),
-    default=15,
-    show_default=True,
-    help="How long a new connection waits while there is no primary.",
+    help="How long a new connection waits for a primary [default: the agents' "
+    "pgregent.hold_timeout].",
 )
 @click.option(
     "--site-file",
@@ -44,7 +43,7 @@ def command() -> None:
     type=_FILE,
     help="A file from `pgregent kubernetes site`. Port 5433 prefers the standbys in that site.",
 )
-def gate(release: str, directory: Path, hold_timeout: float, site_file: Path | None) -> None:
+def gate(release: str, directory: Path, hold_timeout: float | None, site_file: Path | None) -> None:
     """Run the entry point of the Helm release RELEASE.
 
     Port 5432 leads to the primary, and port 5433 to the standbys. The ports open when the first

@@ -36,6 +36,8 @@ class Routes:
     """Standbys that keep their read-only sessions, but get no new ones."""
     remote: tuple[Address, ...] = ()
     """The same, because the entry point's own site has a standby."""
+    silent: tuple[Address, ...] = ()
+    """Standbys whose agents are no longer heard. A gate keeps their sessions while they respond."""
 
     @property
     def draining(self) -> tuple[Address, ...]:
@@ -75,11 +77,8 @@ def route(
         return Routes(None, 0, (), "no agent has been reached yet")
     newest = max(registers, key=lambda r: r.seq)
     fresh = [h.record for h in known if now - h.at <= stale_after]
-    able = [
-        r
-        for r in fresh
-        if r.state is PgState.STANDBY and r.streaming and r.balanced and _current(r, newest)
-    ]
+    stale = [h.record for h in known if now - h.at > stale_after]
+    able = [r for r in fresh if _takes_reads(r, newest)]
     lagging = {name for r in fresh for name in r.lagging}
     current = [r for r in able if r.incarnation.name not in lagging]
     chosen = [r for r in current if site and site_key(r.site or "") == site_key(site)] or current
@@ -89,6 +88,7 @@ def route(
         tuple((r.host, r.port) for r in chosen),
         lagging=tuple((r.host, r.port) for r in able if r.incarnation.name in lagging),
         remote=tuple((r.host, r.port) for r in current if all(r is not one for one in chosen)),
+        silent=tuple((r.host, r.port) for r in stale if _takes_reads(r, newest)),
     )
     primary = next((r for r in fresh if r.incarnation == newest.primary), None)
     if newest.electing:
@@ -110,9 +110,12 @@ def replaces(shown: Register, known: Register) -> bool:
 
 def is_same_cluster(one: Register, other: Register) -> bool:
     """False only if both have a primary, and name no state directory in common."""
-    if one.primary.base == other.primary.base != "":
-        return True
-    return not (one.terms and other.terms) or bool(_members(one) & _members(other))
+    return not (one.terms and other.terms) or share_a_member(one, other)
+
+
+def share_a_member(one: Register, other: Register) -> bool:
+    """Whether both name the same state directory, now or as a former primary's."""
+    return one.primary.base == other.primary.base != "" or bool(_members(one) & _members(other))
 
 
 def _members(register: Register) -> set[str]:
@@ -124,6 +127,11 @@ def _members(register: Register) -> set[str]:
 def _began_after(later: Register, earlier: Register) -> bool:
     """A register that was written again after a loss of the DCS has that time as its seq."""
     return later.terms[0].at > max(earlier.seq / 1000, *(term.at for term in earlier.terms))
+
+
+def _takes_reads(record: Record, newest: Register) -> bool:
+    streams = record.state is PgState.STANDBY and record.streaming
+    return streams and record.balanced and _current(record, newest)
 
 
 def _current(record: Record, newest: Register) -> bool:

@@ -23,7 +23,7 @@ from pgregent.adapters.peers.auth import derive_key
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.api.query_peers import TIMEOUT_S, get_json
 from pgregent.core.codec import api_address
-from pgregent.core.routes import Address, Routes
+from pgregent.core.routes import Address
 from pgregent.kubernetes.credentials import AGENT_PORT, Credentials
 from pgregent.ports.keyring import Keyring
 from pgregent.watchers.subscriber import Subscriber, UnreachableAgents, configure_log
@@ -34,22 +34,17 @@ _READ_WRITE, _READ_ONLY = ("*", 5432), ("*", 5433)
 _ASK_EVERY_S = 1.0
 
 
-def run_gate(release: str, credentials: Credentials, hold_timeout: float, site: str) -> None:
+def run_gate(release: str, credentials: Credentials, hold_timeout: float | None, site: str) -> None:
     """Run until SIGTERM or SIGINT. The read-only port prefers the standbys in `site`, if given.
     Raises Refused."""
     configure_log()
     uvloop.run(_run(release, credentials, hold_timeout, site))
 
 
-async def _run(release: str, credentials: Credentials, hold_timeout: float, site: str) -> None:
+async def _run(
+    release: str, credentials: Credentials, hold_timeout: float | None, site: str
+) -> None:
     gate, tls = Gate(hold_timeout=hold_timeout), credentials.tls()
-
-    def set_routes(routes: Routes) -> None:
-        gate.set_routes(routes)
-        text = f"holding new connections: {routes.reason}"
-        if routes.primary is not None:
-            text = f"the primary is {routes.primary[0]} (term {routes.term})"
-        agents.log_change(text + routes.lag_note)
 
     def key() -> bytes:
         return derive_key(credentials.secret(), release)
@@ -60,10 +55,11 @@ async def _run(release: str, credentials: Credentials, hold_timeout: float, site
             await asyncio.sleep(REFRESH_S)
         await gate.start(_READ_WRITE, _READ_ONLY)
 
-    agents = Subscriber(f"gate-{socket.gethostname()}", Keyring(key(), key), tls, set_routes, site)
+    name = f"gate-{socket.gethostname()}"
+    agents = Subscriber(name, Keyring(key(), key), tls, gate.set_routes, site)
     roots = await asyncio.start_server(partial(_send_roots, credentials), port=AGENT_PORT)
     try:
-        await agents.run(_follow_members(release, agents.channel, tls), open_ports())
+        await agents.run(_follow_members(release, agents.channel, tls, gate), open_ports())
     finally:
         roots.close()
         await gate.close()
@@ -77,8 +73,10 @@ def _send_roots(
         writer.write((credentials.directory / "ca.crt").read_bytes())
 
 
-async def _follow_members(release: str, channel: PeerChannel, tls: ssl.SSLContext) -> None:
-    """Keep the channel's addresses current, until cancelled."""
+async def _follow_members(
+    release: str, channel: PeerChannel, tls: ssl.SSLContext, gate: Gate
+) -> None:
+    """Keep the channel's addresses and the gate's hold timeout current, until cancelled."""
     service, unreachable = f"{release}-agents", UnreachableAgents()
     known: dict[str, Address] = {}
     log.info("waiting for an agent behind the Service %s", service)
@@ -93,6 +91,8 @@ async def _follow_members(release: str, channel: PeerChannel, tls: ssl.SSLContex
             if statuses := [answer for answer in answers if answer.get("scope") == release]:
                 known = merge_addresses(known, channel.reasons(), statuses)
                 channel.set_peers(known)
+                if isinstance(seconds := statuses[0].get("hold_timeout"), int | float):
+                    gate.suggest_hold_timeout(seconds)
             await asyncio.sleep(_ASK_EVERY_S / 2 if missing else _ASK_EVERY_S)
 
 

@@ -1,13 +1,21 @@
 """The gate process: subscribes to all agents, and routes clients by the newest register."""
 
+import asyncio
+from contextlib import suppress
+from itertools import cycle
+
+import aiohttp
 import uvloop
 
+from pgregent.adapters import http
 from pgregent.adapters.entry.gate import Gate
 from pgregent.adapters.peers.auth import derive_key
 from pgregent.config.lockfile import hold_lock
 from pgregent.ports.keyring import Keyring
 from pgregent.up.cluster_dir import HOST, ClusterDir
 from pgregent.watchers.subscriber import Subscriber
+
+_ASK_EVERY_S = 5.0
 
 
 def run_gate(cluster: ClusterDir) -> None:
@@ -23,11 +31,22 @@ async def _run(cluster: ClusterDir) -> None:
     def key() -> bytes:
         return derive_key(cluster.cluster_secret(), cluster.scope)
 
-    gate = Gate(hold_timeout=cluster.hold_timeout)
+    gate = Gate()
+    gate.suggest_hold_timeout(cluster.hold_timeout)
     agents = Subscriber("gate", Keyring(key(), key), None, gate.set_routes)
     agents.channel.set_peers(cluster.agents)
     await gate.start((HOST, cluster.entry_port), (HOST, cluster.entry_ro_port))
     try:
-        await agents.run()
+        await agents.run(_follow_hold_timeout(cluster, gate))
     finally:
         await gate.close()
+
+
+async def _follow_hold_timeout(cluster: ClusterDir, gate: Gate) -> None:
+    """Ask the agents in turn: the dynamic configuration changes how long a failover can take."""
+    async with http.session(None, _ASK_EVERY_S) as session:
+        for host, port in cycle(cluster.agents.values()):
+            await asyncio.sleep(_ASK_EVERY_S)
+            with suppress(aiohttp.ClientError, OSError, ValueError, KeyError):
+                async with session.get(f"http://{host}:{port}/pgregent/status") as response:
+                    gate.suggest_hold_timeout((await response.json())["hold_timeout"])

@@ -6,6 +6,7 @@ asyncio, in one event loop; other threads must not call it.
 
 import asyncio
 import contextlib
+import logging
 import socket
 from collections.abc import Coroutine
 
@@ -13,11 +14,22 @@ from pgregent.adapters import dns
 from pgregent.adapters.entry.hold import Client, Holder, HoldTimeout, read_packet
 from pgregent.adapters.entry.protocol import Kind, Packet
 from pgregent.adapters.entry.route_table import Port, RouteTable
-from pgregent.adapters.entry.sockets import dial, listen, raise_descriptor_limit, tune
+from pgregent.adapters.entry.sockets import (
+    dial,
+    listen,
+    listen_addresses,
+    raise_descriptor_limit,
+    tune,
+    wait_for_response,
+)
 from pgregent.adapters.entry.splice import Splice
 from pgregent.core.routes import Address, Routes
 from pgregent.ports.time_limits import time_limit
 
+log = logging.getLogger("pgregent")
+
+_FIRST_HOLD_SECONDS = 30.0
+_LOST_SECONDS, _LOST_STANDBY_SECONDS = 10.0, 2.0
 _ACCEPT_AGAIN_SECONDS = 0.1
 _OTHER_DESCRIPTORS = 64
 _DESCRIPTORS_PER_SESSION = 2
@@ -28,12 +40,13 @@ class Gate:
     """Serves the read-write and the read-only port. A client waits up to `hold_timeout` seconds for
     a server before it gets an error. `connect_timeout` limits one TCP connection attempt. A peer is
     dead after leaving data unacknowledged for `dead_after` seconds. If `max_sessions` is None, only
-    the number of file descriptors limits the sessions."""
+    the number of file descriptors limits the sessions. If `hold_timeout` is None, the agents'
+    value applies."""
 
     def __init__(
         self,
         *,
-        hold_timeout: float = 15.0,
+        hold_timeout: float | None = None,
         connect_timeout: float = 1.0,
         dead_after: float = 30.0,
         max_sessions: int | None = None,
@@ -43,25 +56,30 @@ class Gate:
         self._max_sessions = max_sessions
         # Longer than an attempt takes, so that a silent server still counts as failing after it.
         self._table = RouteTable(failure_seconds=2 * connect_timeout)
-        self._holder = Holder(self._table, hold_timeout, connect_timeout)
+        self._own_hold_timeout = hold_timeout
+        first_hold = _FIRST_HOLD_SECONDS if hold_timeout is None else hold_timeout
+        self._holder = Holder(self._table, first_hold, connect_timeout)
+        self._probes: dict[tuple[Address, float], asyncio.Task[None]] = {}
         self._clients: set[Client] = set()
         self._keys: dict[bytes, Client] = {}
-        self._listeners: dict[Port, socket.socket] = {}
+        self._listeners: dict[socket.socket, Port] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._empty = asyncio.Event()
 
-    async def start(self, rw: Address, ro: Address) -> None:
+    async def start(self, rw: Address, ro: Address | None) -> None:
         """Listen on both addresses (port 0: any free one) and serve. Raises Refused."""
         descriptors = raise_descriptor_limit() - _OTHER_DESCRIPTORS
         limit = max(1, descriptors // _DESCRIPTORS_PER_SESSION)
         self._room = asyncio.Semaphore(self._max_sessions or limit)
         try:
             for port, address in ((Port.RW, rw), (Port.RO, ro)):
-                self._listeners[port] = await listen(address)
+                for one in listen_addresses(address) if address is not None else ():
+                    self._listeners[await listen(one)] = port
         except BaseException:
             await self.close()
             raise
-        for port, listener in self._listeners.items():
+        for listener, port in self._listeners.items():
+            log.info("listening on %s port %d (%s)", *listener.getsockname()[:2], port.value)
             self._spawn(self._accept(port, listener))
         self._spawn(self._sweep())
 
@@ -71,7 +89,7 @@ class Gate:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        for listener in self._listeners.values():
+        for listener in self._listeners:
             listener.close()
         for client in tuple(self._clients):
             if client.splice is not None:
@@ -82,11 +100,14 @@ class Gate:
 
     @property
     def rw_address(self) -> Address:
-        return self._listeners[Port.RW].getsockname()[:2]
+        return self._address(Port.RW)
 
     @property
     def ro_address(self) -> Address:
-        return self._listeners[Port.RO].getsockname()[:2]
+        return self._address(Port.RO)
+
+    def _address(self, port: Port) -> Address:
+        return next(s.getsockname()[:2] for s, its in self._listeners.items() if its is port)
 
     @property
     def sessions(self) -> int:
@@ -98,11 +119,18 @@ class Gate:
         """The number of clients that are waiting for a server."""
         return len(self._holder.held)
 
+    def suggest_hold_timeout(self, seconds: float) -> None:
+        """Hold new clients for as long as the agents say, unless this gate has its own timeout."""
+        if self._own_hold_timeout is None:
+            self._holder.hold_timeout = seconds
+
     def set_routes(self, routes: Routes) -> None:
         """Use `routes` from now on. Sessions that they do not allow are closed before this method
         returns, and held clients proceed at once. Equal routes change nothing."""
         if routes == self._table.routes:
             return
+        if (text := _describe(routes)) != _describe(self._table.routes):
+            log.info("%s", text)
         self._table.change(routes)
         for client in tuple(self._clients):
             if client.splice is None or client.target is None:
@@ -112,11 +140,38 @@ class Gate:
         self._holder.routes_changed()
         primary = () if routes.primary is None else (routes.primary,)
         dns.prefetch(host for host, _ in (*primary, *routes.standbys))
+        self._update_probes()
 
-    def _spawn(self, work: Coroutine[None, None, None]) -> None:
+    def _update_probes(self) -> None:
+        # While the primary is heard, the gate's own network works, and readers have another server.
+        limit = _LOST_SECONDS if self._table.routes.primary is None else _LOST_STANDBY_SECONDS
+        wanted = {(server, time_limit(limit)) for server in self._table.unconfirmed()}
+        for probe in self._probes.keys() - wanted:
+            self._probes.pop(probe).cancel()
+        for probe in wanted - self._probes.keys():
+            self._probes[probe] = self._spawn(self._close_sessions_if_lost(*probe))
+
+    async def _close_sessions_if_lost(self, server: Address, limit: float) -> None:
+        """Probe a server while it has sessions. No new term may ever come to close them."""
+        await asyncio.sleep(self._connect_timeout)
+        while self._sessions_on(server):
+            try:
+                async with asyncio.timeout(limit):
+                    await wait_for_response(server, self._connect_timeout)
+            except TimeoutError:
+                log.warning("closing the sessions on %s:%d: no response for %g s", *server, limit)
+                for splice in self._sessions_on(server):
+                    splice.abort()
+            await asyncio.sleep(limit / 2)
+
+    def _sessions_on(self, server: Address) -> list[Splice]:
+        return [c.splice for c in self._clients if c.splice is not None and c.target == server]
+
+    def _spawn(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+        return task
 
     async def _accept(self, port: Port, listener: socket.socket) -> None:
         loop = asyncio.get_running_loop()
@@ -229,3 +284,10 @@ class Gate:
                     await asyncio.sleep(0)
                 if client.splice is not None:
                     client.splice.abort_if_dead(self._dead_after)
+
+
+def _describe(routes: Routes) -> str:
+    if routes.primary is None:
+        return f"holding new connections: {routes.reason}{routes.lag_note}"
+    host, port = routes.primary
+    return f"the primary is {host}:{port} (term {routes.term}){routes.lag_note}"

@@ -77,7 +77,7 @@ class Holder:
     def __init__(self, table: RouteTable, hold_timeout: float, connect_timeout: float) -> None:
         self.held: set[Client] = set()
         self._table = table
-        self._hold_timeout = hold_timeout
+        self.hold_timeout = hold_timeout
         self._connect_timeout = connect_timeout
         self._changed = asyncio.Event()
         self._retry_locks = {port: asyncio.Lock() for port in Port}
@@ -94,7 +94,7 @@ class Holder:
         """Send the packet to a suitable server, set `client.server`, and return the response.
         Raises HoldTimeout, or ConnectionResetError if the client disconnects."""
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + self._hold_timeout
+        deadline = loop.time() + self.hold_timeout
         self.held.add(client)
         loop.add_reader(client.sock, self._check_disconnect, client)
         try:
@@ -208,6 +208,6 @@ class Holder:
                 packet = await read_packet(client)
             if packet is not None and packet.kind is Kind.STARTUP:
                 message = f"no {client.port.value} server is available"
-                detail = f"The connection was held for {self._hold_timeout:g} s."
+                detail = f"The connection was held for {self.hold_timeout:g} s."
                 text = f"{message}: {self._table.why_held(client.port)}"
                 await loop.sock_sendall(client.sock, protocol.error_response(text, detail))

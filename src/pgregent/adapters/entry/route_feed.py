@@ -36,10 +36,10 @@ class RouteFeed:
             with contextlib.suppress(Refused):
                 record = self._decoders[event.name].decode(event.payload)
                 if record.incarnation.name == event.name:
-                    self._receive(record, event.received_at)
+                    self.receive(record, event.received_at)
                     self.refresh()
 
-    def _receive(self, record: Record, at: float) -> None:
+    def receive(self, record: Record, at: float) -> None:
         """Keep the record if it is the newest; old ones arrive late if this process was frozen."""
         name, register = record.incarnation.name, record.register
         before = self._latest.get(name)

@@ -67,7 +67,15 @@ class RouteTable:
         if port is Port.RW:
             return (server, term) == self._serving
         in_serving = self._serving is not None and server == self._serving[0]
-        return in_serving or server in self.routes.standbys or server in self.routes.draining
+        routes = self.routes
+        return in_serving or server in (*routes.standbys, *routes.draining, *routes.silent)
+
+    def unconfirmed(self) -> frozenset[Address]:
+        """Return the servers whose sessions may stay, although no agent says that they work."""
+        routes = self.routes
+        last = () if self._serving is None else (self._serving[0],)
+        confirmed = {routes.primary, *routes.standbys, *routes.draining}
+        return frozenset(one for one in (*last, *routes.silent) if one not in confirmed)
 
     def count_client(self, port: Port, server: Address, change: int) -> None:
         """Add `change` (1 or -1) to this server's client count."""

@@ -49,6 +49,19 @@ def raise_descriptor_limit() -> int:
     return hard if hard != resource.RLIM_INFINITY else sys.maxsize
 
 
+def listen_addresses(address: Address) -> list[Address]:
+    """Return both loopback addresses for `localhost`: some drivers try only one of them."""
+    host, port = address
+    if host != "localhost":
+        return [address]
+    try:
+        with socket.socket(socket.AF_INET6) as sock:
+            sock.bind(("::1", 0))
+    except OSError:
+        return [("127.0.0.1", port)]
+    return [("127.0.0.1", port), ("::1", port)]
+
+
 async def listen(address: Address) -> socket.socket:
     """Open a non-blocking listener. Host "" or "*" is every IPv4 interface. Raises Refused."""
     host, port = address
@@ -77,6 +90,24 @@ async def dial(address: Address, timeout: float) -> socket.socket:
         with suppress(OSError):
             return await _open((one, port), timeout)
     return await _open((last, port), timeout)
+
+
+async def wait_for_response(address: Address, pause: float) -> None:
+    """Return when the server has closed or refused an empty connection, which PostgreSQL does
+    not log. The kernel of a frozen server would only accept it. Tries again every `pause`."""
+    while True:
+        try:
+            with await dial(address, pause) as sock:
+                sock.shutdown(socket.SHUT_WR)
+                await asyncio.get_running_loop().sock_recv(sock, 1)
+        except ConnectionError:
+            return
+        except TimeoutError:
+            continue
+        except OSError:
+            await asyncio.sleep(pause)
+        else:
+            return
 
 
 async def _open(address: Address, timeout: float) -> socket.socket:

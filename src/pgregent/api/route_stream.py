@@ -1,0 +1,130 @@
+"""Streams this member's routing report to the gates on the applications' hosts.
+
+Each line is a report. An empty line says that the last one still holds. The main loop's heartbeats
+cause both, so an agent that is stuck falls silent.
+"""
+
+import asyncio
+import resource
+import socket
+
+from aiohttp import HttpVersion11, web
+
+from pgregent.api.node import Node, is_silent, primary_record
+from pgregent.api.responses import error_response
+from pgregent.core.codec import encode
+from pgregent.core.route_reports import (
+    PATH,
+    RouteReport,
+    routing_record,
+    routing_register,
+    urgent_part,
+)
+from pgregent.core.types.record import Record
+
+MAX_GATES = 500
+KEEP_ALIVE_S = 1.0
+_DELAY_S = 0.005
+"""Lets the effects of the step that made a change start first."""
+_WRITES_AT_ONCE = 16
+_UNSENT_BYTES = 65_536
+_UNACKNOWLEDGED_MS = 15_000
+_HEADERS = {"Content-Type": "application/x-ndjson", "Cache-Control": "no-store"}
+
+
+class RouteStream:
+    """The gates have no key, so they get at most half of the agent's file descriptors."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._limit = min(MAX_GATES, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2)
+        self._gates: dict[asyncio.Transport, asyncio.Event] = {}
+        self._due = asyncio.Event()
+        self._urgent: object = None
+        self._due_at = 0.0
+        self._line = b""
+
+    def routes(self) -> list[web.RouteDef]:
+        return [web.get(PATH, self._serve, allow_head=False)]
+
+    def on_heartbeat(self, record: Record) -> None:
+        """Schedule a line if one is due. The main loop calls this, so it sends nothing itself."""
+        urgent, now = urgent_part(record), self._node.state.now
+        if self._gates and (urgent != self._urgent or now >= self._due_at):
+            self._due_at = now + KEEP_ALIVE_S
+            self._due.set()
+        self._urgent = urgent
+
+    async def run(self) -> None:
+        """Send the lines until cancelled, and then end all streams."""
+        try:
+            while True:
+                await self._due.wait()
+                await asyncio.sleep(_DELAY_S)
+                self._due.clear()
+                before, self._line = self._line, self._encode()
+                chunk = _chunk(b"" if self._line == before else self._line)
+                for number, transport in enumerate(tuple(self._gates), 1):
+                    self._send(transport, chunk)
+                    if number % _WRITES_AT_ONCE == 0:
+                        await asyncio.sleep(0)
+        finally:
+            for ended in self._gates.values():
+                ended.set()
+
+    def _encode(self) -> bytes:
+        node, state = self._node, self._node.state
+        own, primary = state.heartbeats.published, primary_record(state)
+        if own is None or own.register is None:
+            return b""
+        relayed = None
+        if primary is not None and primary.register is not None and not is_silent(state, primary):
+            is_current = primary.register.term == own.register.term
+            relayed = routing_record(primary) if is_current else None
+        register, urls = routing_register(own.register), state.durable.api_urls
+        return encode(
+            RouteReport(node.scope, register, routing_record(own), urls, node.hold_timeout, relayed)
+        )
+
+    def _send(self, transport: asyncio.Transport, chunk: bytes) -> None:
+        if (ended := self._gates.get(transport)) is None:
+            return
+        if transport.is_closing() or transport.get_write_buffer_size() > _UNSENT_BYTES:
+            ended.set()
+        else:
+            transport.write(chunk)
+
+    async def _serve(self, request: web.Request) -> web.StreamResponse:
+        transport = request.transport
+        if transport is None or transport.is_closing() or request.version != HttpVersion11:
+            return error_response(400, f"{PATH} needs HTTP/1.1")
+        if len(self._gates) >= self._limit:
+            refusal = error_response(
+                503,
+                f"this agent already serves {self._limit} gates, which is its limit; let several "
+                "applications share a gate",
+                "too_many_gates",
+            )
+            refusal.force_close()
+            return refusal
+        # The kernel frees the place of a gate whose host is lost, or that reads nothing.
+        sock = transport.get_extra_info("socket")
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _UNACKNOWLEDGED_MS)
+        response = web.StreamResponse(headers=_HEADERS)
+        await response.prepare(request)
+        if not self._gates:
+            self._line = self._encode()
+        ended = self._gates[transport] = asyncio.Event()
+        try:
+            if self._node.alive:
+                self._send(transport, _chunk(self._line))
+                await ended.wait()
+        finally:
+            del self._gates[transport]
+            transport.abort()
+        return response
+
+
+def _chunk(line: bytes) -> bytes:
+    """Frame a line once for all gates. aiohttp's own writer could wait for a slow one."""
+    return b"%x\r\n%b\n\r\n" % (len(line) + 1, line)

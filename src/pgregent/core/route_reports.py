@@ -1,0 +1,81 @@
+"""What an agent tells the gates that have no key, and which agents such a gate believes."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
+
+from pgregent.core.routes import share_a_member
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Register, Term
+
+PATH = "/pgregent/routes"
+
+
+@dataclass(frozen=True, slots=True)
+class RouteReport:
+    """One line of an agent's stream. Other releases read the fields by these names."""
+
+    scope: str
+    register: Register
+    member: Record
+    """The agent's own record, without its register."""
+    api_urls: Mapping[str, str]
+    hold_timeout: float
+    primary: Record | None = None
+    """The primary's recent record in this term, in case its own agent offers no stream."""
+
+
+def routing_record(record: Record) -> Record:
+    """The fields that `route` reads, except the register. Writes change none of them."""
+    is_primary = record.register is not None and record.register.primary == record.incarnation
+    return Record(
+        record.incarnation,
+        0,
+        record.state,
+        streaming=record.streaming,
+        serving=record.serving,
+        admits=record.admits,
+        balanced=record.balanced,
+        host=record.host,
+        port=record.port,
+        why=record.why if is_primary and not record.serving else "",
+        lagging=record.lagging,
+        site=record.site,
+    )
+
+
+def routing_register(register: Register) -> Register:
+    """The register with one term for each former primary, which identifies the cluster."""
+    terms = {t.writer.base: Term(t.term, t.writer, 0, 0, at=t.at) for t in register.terms}
+    return replace(register, terms=tuple(terms.values()), upgrade=None, others={})
+
+
+def urgent_part(record: Record) -> tuple[int, bool, bool] | None:
+    """What writers wait for. Gates learn of any other change with the next keep-alive."""
+    if (register := record.register) is None:
+        return None
+    return register.term, register.electing, record.serving or record.admits
+
+
+def is_of_cluster(report: RouteReport, known: RouteReport) -> bool:
+    """Whether `report` comes from the cluster of `known`. The system identifier would not tell:
+    an upgrade changes it, and a copy from a backup has the same one."""
+    has_history = bool(known.register.terms)
+    return report.scope == known.scope and (
+        not has_history or share_a_member(report.register, known.register)
+    )
+
+
+def choose_cluster(reports: Collection[RouteReport], asked: int) -> RouteReport | None:
+    """A report of the cluster to which more than half of the `asked` agents belong, if any."""
+    for one in reports:
+        if 2 * sum(is_of_cluster(r, one) and is_of_cluster(one, r) for r in reports) > asked:
+            return one
+    return None
+
+
+def newest_report(reports: Collection[RouteReport], known: RouteReport) -> RouteReport:
+    """The report with the newest register, listing all members that agents with that register
+    know. Agents that are behind `known` can add members, but remove none."""
+    newest = max((*reports, known), key=lambda r: r.register.seq)
+    current = [r for r in reports if r.register.seq == newest.register.seq] or [known, *reports]
+    return replace(newest, api_urls={n: url for r in current for n, url in r.api_urls.items()})

@@ -1,0 +1,170 @@
+"""Follows the routing reports of a cluster's agents, while members come and go."""
+
+import asyncio
+import logging
+import random
+import ssl
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+import aiohttp
+from aiohttp.http import HttpProcessingError
+
+from pgregent.adapters import http
+from pgregent.adapters.entry.route_feed import REFRESH_S, STALE_AFTER, RouteFeed
+from pgregent.core.codec import api_address, decode
+from pgregent.core.errors import Refused
+from pgregent.core.route_reports import (
+    PATH,
+    RouteReport,
+    choose_cluster,
+    is_of_cluster,
+    newest_report,
+)
+from pgregent.ports.time_limits import time_limit
+
+log = logging.getLogger("pgregent")
+
+_RETRY_S, _RETRY_REFUSED_S = 1.0, 5.0
+_STATUS_CAUSES = {
+    404: "its release of pgregent has no stream for gates; upgrade it. Until then, this member "
+    "gets clients only as the primary, and only if another agent is upgraded",
+    503: "it already serves as many gates as it can; let several applications share a gate",
+}
+
+
+class RouteStreams:
+    """Subscribes to the agents at the URLs `given` and to all members that they name, and passes
+    their records to `feed`. `known` is the cluster's newest report, and `on_known` gets each new
+    one. Agents of any other cluster are ignored."""
+
+    def __init__(
+        self,
+        given: Sequence[str],
+        tls: ssl.SSLContext,
+        feed: RouteFeed,
+        known: RouteReport | None,
+        on_known: Callable[[RouteReport], None],
+    ) -> None:
+        self._given, self._tls, self._feed = frozenset(given), tls, feed
+        self._known, self._on_known = known, on_known
+        self._reports: dict[str, RouteReport] = {}
+        self._without_stream: set[str] = set()
+        self._problems: dict[str, set[str]] = {}
+
+    async def run(self) -> None:
+        """Keep one subscription to each agent, until cancelled."""
+        silence = time_limit(STALE_AFTER)
+        timeout = aiohttp.ClientTimeout(connect=silence, sock_read=silence)
+        connector = http.connector(self._tls, force_close=True)
+        tasks: dict[str, asyncio.Task[None]] = {}
+        async with (
+            aiohttp.ClientSession(connector=connector, timeout=timeout) as session,
+            asyncio.TaskGroup() as group,
+        ):
+            while True:
+                wanted = self._wanted()
+                for url in tasks.keys() - wanted:
+                    tasks.pop(url).cancel()
+                    self._problems.pop(url, None)
+                for url in wanted - tasks.keys():
+                    tasks[url] = group.create_task(self._follow(session, url))
+                await asyncio.sleep(REFRESH_S)
+
+    def _wanted(self) -> frozenset[str]:
+        """The given addresses always stay: a name may lead to a new member one day."""
+        reached = {r.member.incarnation.name for u, r in self._reports.items() if u in self._given}
+        names = self._known.api_urls.keys() - reached if self._known is not None else ()
+        return self._given | {url for name in names if (url := self._url_of(name))}
+
+    def _url_of(self, name: str) -> str | None:
+        listed = self._known.api_urls.get(name, "") if self._known is not None else ""
+        if (address := api_address(listed)) is None:
+            return None
+        has_tls = any(url.startswith("https:") for url in (listed, *self._given))
+        return f"{'https' if has_tls else 'http'}://{address[0]}:{address[1]}"
+
+    async def _follow(self, session: aiohttp.ClientSession, url: str) -> None:
+        while True:
+            pause = _RETRY_S
+            try:
+                await self._read(session, url)
+            except Refused as refused:
+                self._log_problem(url, str(refused))
+                pause = _RETRY_REFUSED_S
+            except (aiohttp.ClientError, HttpProcessingError, OSError, ValueError) as error:
+                self._without_stream.discard(url)
+                self._log_problem(url, _cause(error))
+            finally:
+                self._reports.pop(url, None)
+            # The gates must not all return to a restarted agent at the same moment.
+            await asyncio.sleep(random.uniform(pause / 4, pause))
+
+    async def _read(self, session: aiohttp.ClientSession, url: str) -> None:
+        async with session.get(url + PATH, allow_redirects=False) as response:
+            if (status := response.status) != 200:
+                self._without_stream.add(url)
+                raise Refused(_STATUS_CAUSES.get(status, f"it answered with HTTP status {status}"))
+            self._without_stream.discard(url)
+            async for line in response.content:
+                if line.strip():
+                    self._reports[url] = decode(RouteReport, line, "its response")
+                if url in self._reports:
+                    self._receive(url)
+                else:
+                    self._log_problem(url, "it has not joined a cluster yet")
+        raise aiohttp.ServerDisconnectedError
+
+    def _receive(self, url: str) -> None:
+        """Use this agent's report, which is new or still holds. Raises Refused."""
+        is_first = self._known is None
+        if (known := self._known or self._choose_cluster(url)) is None:
+            return
+        ours = {u: r for u, r in sorted(self._reports.items()) if is_of_cluster(r, known)}
+        if url not in ours:
+            raise Refused(
+                f"it belongs to another cluster (scope {self._reports[url].scope}) than the one "
+                f"that this gate follows (scope {known.scope}). If the cluster was created anew, "
+                "stop the gate, delete its --state-file if it has one, and start it again"
+            )
+        if self._problems.pop(url, None):
+            log.info("connected to the agent at %s", url)
+        if (newest := newest_report(ours.values(), known)) != self._known:
+            self._known = newest
+            self._on_known(newest)
+        for report in ours.values() if is_first else (ours[url],):
+            records, primary = [report.member], report.primary
+            if primary and self._url_of(primary.incarnation.name) in self._without_stream:
+                records.append(primary)
+            for record in records:
+                self._feed.receive(replace(record, register=report.register), time.monotonic())
+        self._feed.refresh()
+
+    def _choose_cluster(self, url: str) -> RouteReport | None:
+        failed = self._problems.keys() - self._reports.keys()
+        asked = len(self._given - failed)
+        chosen = choose_cluster(self._reports.values(), asked)
+        if chosen is None and len(self._reports) == asked:
+            self._log_problem(url, "the given agents belong to different clusters; correct --agent")
+        return chosen
+
+    def _log_problem(self, url: str, cause: str) -> None:
+        """Log each cause once per outage."""
+        if cause not in self._problems.setdefault(url, set()):
+            self._problems[url].add(cause)
+            log.warning("cannot use the agent at %s: %s", url, cause)
+
+
+def _cause(error: Exception) -> str:
+    match error:
+        case aiohttp.ClientConnectorCertificateError():
+            return f"{error.certificate_error}; check --cacert and the agent's address"
+        case TimeoutError():
+            return "it does not respond"
+        case aiohttp.ClientConnectorError():
+            return error.os_error.strerror or str(error)
+        case aiohttp.ClientPayloadError():
+            return "it closed the connection"
+        case _:
+            return f"{error}; if this lasts, check whether the agent needs https or --cert"
