@@ -11,7 +11,7 @@ from psycopg.conninfo import make_conninfo
 
 from bench.drivers.cluster import PASSWORD, USER
 from bench.drivers.results import GATE, TEST_CLIENT, WORKERS
-from pgregent.client.connection_strings import Destination
+from pgregent.config.connection_strings import Destination
 from pgregent.drill.history import acknowledged
 from pgregent.drill.writers import Client, Writers
 from tests.applications.running import DRIVERS, TABLE, Application, Commit

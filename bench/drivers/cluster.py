@@ -9,7 +9,7 @@ from typing import Any
 from bench.damping import NO_DAMPING
 from bench.harm.cluster import DATA, NETWORK, REST, Cluster
 from bench.harm.results import PGREGENT, SYNCHRONOUS, Entrant
-from pgregent.client.connection_strings import Destination
+from pgregent.config.connection_strings import Destination
 from pgregent.hosts.services import READ_WRITE_PORT
 from tests.api.certificates import Authority
 from tests.cluster.chaos.net import Host, processes_in, run

@@ -21,7 +21,7 @@ from bench.drivers.cluster import APPLICATIONS, ClusterWithEntryPoints
 from bench.drivers.results import GATE, HAPROXY, Case, Effect, Window
 from bench.harm.cluster import query, wait
 from bench.tables import print_progress
-from pgregent.client.connection_strings import Destination
+from pgregent.config.connection_strings import Destination
 from tests.cluster.chaos.net import Host, enter
 
 _RECOVERY_S = 120
