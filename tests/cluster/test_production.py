@@ -16,7 +16,7 @@ import pytest
 from pgregent.drill.history import acknowledged
 from tests.cluster.faults import HeldSession
 from tests.cluster.processes import command_line
-from tests.cluster.production import packages, privileges, refusals, second_month
+from tests.cluster.production import gate, packages, privileges, refusals, second_month
 from tests.cluster.production.debian import DEBIAN_12
 from tests.cluster.production.demo import Applications, Demo, agent, postmaster
 from tests.cluster.production.hosts import NEEDS, Host
@@ -74,6 +74,21 @@ def test_installed_hosts_fail_over_without_losing_a_commit(
 ) -> None:
     with installed(built, tmp_path, spare={}) as demo, second_month.checked_writes(demo):
         second_month.fail_over(demo)
+
+
+@pytest.mark.needs(*NEEDS)
+@pytest.mark.timeout(1200)
+def test_an_application_writes_through_its_own_gate(
+    built: packages.Packages, tmp_path: Path
+) -> None:
+    with installed(built, tmp_path, spare={"app1": 21}) as demo:
+        app = demo.known["app1"]
+        try:
+            dsn = gate.install(demo, app)
+            gate.check_access(demo, app, dsn)
+            gate.check_power_cuts(demo, app, dsn)
+        finally:
+            print(app.logs())
 
 
 @pytest.mark.needs(*NEEDS, "pgbackrest", "pgbouncer")

@@ -1,10 +1,13 @@
 """deploy/compose on debian:bookworm-slim: the report's YAML unchanged."""
 
+import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import psycopg
 import pytest
 
+from tests.cluster.production.page import recipe
 from tests.compose import figures
 from tests.compose.engine import (
     CREATION_S,
@@ -19,6 +22,7 @@ from tests.compose.engine import (
 )
 from tests.compose.faults import Undo, disconnect, fail_over, kill, pause, stop
 from tests.compose.load import load, query
+from tests.ports import free_port
 from tests.waiting import until
 
 pytestmark = [pytest.mark.needs("containers", "curl"), pytest.mark.timeout(1200)]
@@ -101,6 +105,32 @@ def test_the_pooler_fails_no_transaction_in_planned_changes(two: Project) -> Non
     undo()
     until("the cluster is healthy", healthy)
     assert [attempt for attempt in running.writers.history if attempt.outcome != "ok"] == []
+
+
+def test_a_gate_in_a_container_follows_the_primary(two: Project, tmp_path: Path) -> None:
+    """The manual's command, on the project's network, whose agents have no TLS."""
+    (tmp_path / "ca.crt").touch()
+    port, old = free_port(), primary_of()
+    command = recipe("gate.md", "Run it in a container").strip()
+    command = command.replace(" host ", f" pgregenttwo_default -p 127.0.0.1:{port}:5432 ")
+    command = re.sub("--cacert .*", f"--agent {old}", command)
+    gate = run("sh", "-c", f"{command} --listen 0.0.0.0:5432", cwd=tmp_path).strip()
+
+    def wait_served() -> None:
+        until("the gate", lambda: query(port, "SELECT 1"), ignoring=psycopg.OperationalError)
+
+    try:
+        wait_served()
+        with load(first_number=170, port=port) as running:
+            undo = disconnect(old)
+            running.resumes()
+        # Only its state file names the other member.
+        run("docker", "restart", gate)
+        wait_served()
+    finally:
+        run("docker", "rm", "--force", "--volumes", gate)
+    undo()
+    until("the cluster is healthy", healthy)
 
 
 def test_a_refused_switchover_says_why(two: Project) -> None:

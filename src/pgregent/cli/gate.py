@@ -50,11 +50,17 @@ def _option(name: str, metavar: str, text: str, **more: Any) -> Callable[[Any], 
 @_option("state-file", "FILE", "Remember the cluster and its members across restarts.", type=_FILE)
 @_option("cert", "FILE", "A client certificate, if the agents require one.", type=_FILE)
 @_option("key", "FILE", "The key of that certificate.", type=_FILE)
+@click.option(
+    "--install",
+    is_flag=True,
+    help="Run it as the systemd service pgregent-gate, now and at every boot. Needs root.",
+)
 def command(
     directory: str | None,
     agent: tuple[str, ...],
     listen: str | None,
     listen_read_only: str | None,
+    install: bool,
     **options: Any,
 ) -> None:
     """Run an entry point on an application's host.
@@ -86,7 +92,13 @@ def command(
     read_only = _address("--listen-read-only", listen_read_only) if listen_read_only else None
     from pgregent.watchers.gate import GateOptions, run_gate
 
-    run_gate(GateOptions(agents, read_write, read_only, **options))
+    checked = GateOptions(agents, read_write, read_only, **options)
+    if install:
+        from pgregent.hosts import gate_service
+
+        gate_service.install(checked, click.echo)
+    else:
+        run_gate(checked)
 
 
 def _run_in_directory(directory: str) -> None:

@@ -111,7 +111,8 @@ def issue(ca: Ca, key_file: Path, host: str, names: Iterable[str], previous: str
             f"could not issue a certificate with {key_file}",
             *(*_NEW.split(), "-days", str(HOST_DAYS), "-subj", f"/O=pgregent/OU={host}"),
             *("-CA", file, "-CAkey", "/dev/stdin"),
-            *("-addext", f"subjectAltName={alternatives}"),
+            # ::1 is not in the header, so that the certificates of earlier releases are kept.
+            *("-addext", f"subjectAltName={alternatives},IP:::1"),
             *("-addext", "basicConstraints=CA:FALSE", "-addext", "keyUsage=digitalSignature"),
             *("-addext", "extendedKeyUsage=serverAuth,clientAuth"),
             text=ca.key,

@@ -1,7 +1,6 @@
 """Checks a folder against this host, and plans the steps of `install`."""
 
 import errno
-import os
 import re
 import shutil
 import socket
@@ -148,10 +147,7 @@ def _check_host(host: Manifest, folder: Path) -> None:
             f"{host.address}: use this host's own folder",
             "wrong_host",
         )
-    if os.geteuid() != 0:
-        raise Refused("only root can install a host: use sudo")
-    if not Path("/run/systemd/system").is_dir():
-        raise Refused("systemd is not running on this host; for containers, see docs/compose.md")
+    systemd.require_control("docs/compose.md")
     if ETC.exists() and not ETC.stat().st_mode & 0o001:
         raise Refused(
             f"{ETC} is closed to other users, as in an installation by hand, which `install` does "

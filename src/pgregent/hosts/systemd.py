@@ -1,10 +1,12 @@
 """Runs systemctl."""
 
+import os
 import subprocess
 import time
 from collections.abc import Collection
+from pathlib import Path
 
-from pgregent.core.errors import Unavailable
+from pgregent.core.errors import Refused, Unavailable
 
 _SETTLE_S = 2.0
 
@@ -17,6 +19,14 @@ def _systemctl(*arguments: str) -> subprocess.CompletedProcess[str]:
         text=True,
         check=False,
     )
+
+
+def require_control(container_page: str) -> None:
+    """Raise Refused unless this process can install services."""
+    if os.geteuid() != 0:
+        raise Refused("only root can install a host: use sudo")
+    if not Path("/run/systemd/system").is_dir():
+        raise Refused(f"systemd is not running on this host; for containers, see {container_page}")
 
 
 def show(unit: str, name: str) -> str:

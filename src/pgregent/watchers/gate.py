@@ -44,7 +44,7 @@ class GateOptions:
 def run_gate(options: GateOptions) -> None:
     """Run until SIGTERM or SIGINT. Raises Refused."""
     configure_log()
-    tls = RenewingContext(partial(_tls, options), (options.cacert, options.cert, options.key))
+    tls = RenewingContext(partial(load_tls, options), (options.cacert, options.cert, options.key))
     uvloop.run(_run(options, tls, _StateFile(options.state_file)))
 
 
@@ -70,7 +70,7 @@ async def _run(options: GateOptions, tls: ssl.SSLContext, state: "_StateFile") -
         await gate.close()
 
 
-def _tls(options: GateOptions) -> ssl.SSLContext:
+def load_tls(options: GateOptions) -> ssl.SSLContext:
     context = new_context(system_cas=options.cacert is None)
     what = f"--cacert: could not load {options.cacert}"
     try:

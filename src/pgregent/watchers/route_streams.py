@@ -27,6 +27,7 @@ from pgregent.ports.time_limits import time_limit
 log = logging.getLogger("pgregent")
 
 _RETRY_S, _RETRY_REFUSED_S = 1.0, 5.0
+_NETWORK_ERRORS = (aiohttp.ClientError, HttpProcessingError, OSError, ValueError)
 _STATUS_CAUSES = {
     404: "its release of pgregent has no stream for gates; upgrade it. Until then, this member "
     "gets clients only as the primary, and only if another agent is upgraded",
@@ -93,7 +94,7 @@ class RouteStreams:
             except Refused as refused:
                 self._log_problem(url, str(refused))
                 pause = _RETRY_REFUSED_S
-            except (aiohttp.ClientError, HttpProcessingError, OSError, ValueError) as error:
+            except _NETWORK_ERRORS as error:
                 self._without_stream.discard(url)
                 self._log_problem(url, _cause(error))
             finally:
@@ -105,7 +106,7 @@ class RouteStreams:
         async with session.get(url + PATH, allow_redirects=False) as response:
             if (status := response.status) != 200:
                 self._without_stream.add(url)
-                raise Refused(_STATUS_CAUSES.get(status, f"it answered with HTTP status {status}"))
+                raise _refusal(status)
             self._without_stream.discard(url)
             async for line in response.content:
                 if line.strip():
@@ -154,6 +155,28 @@ class RouteStreams:
         if cause not in self._problems.setdefault(url, set()):
             self._problems[url].add(cause)
             log.warning("cannot use the agent at %s: %s", url, cause)
+
+
+async def read_report(url: str, tls: ssl.SSLContext) -> RouteReport:
+    """Ask an agent once. Raises Refused with the cause."""
+    timeout = aiohttp.ClientTimeout(time_limit(STALE_AFTER))
+    try:
+        async with (
+            aiohttp.ClientSession(connector=http.connector(tls), timeout=timeout) as session,
+            session.get(url + PATH, allow_redirects=False) as response,
+        ):
+            if response.status != 200:
+                raise _refusal(response.status)
+            line = await response.content.readline()
+    except _NETWORK_ERRORS as error:
+        raise Refused(_cause(error)) from None
+    if not line.strip():
+        raise Refused("it has not joined a cluster yet")
+    return decode(RouteReport, line, "its response")
+
+
+def _refusal(status: int) -> Refused:
+    return Refused(_STATUS_CAUSES.get(status, f"it answered with HTTP status {status}"))
 
 
 def _cause(error: Exception) -> str:

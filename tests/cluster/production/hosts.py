@@ -68,7 +68,7 @@ class Host:
         self.debian = debian
         self._usr = str(debian.root / "usr")
         self.name, self.address = place.name, place.address
-        self._place = place
+        self.place = place
         self._disk = disk
         self._cgroup = (_cgroups() or Path()) / f"{disk.parent.name}-{place.name}"
         self._console = disk.with_suffix(".console")
@@ -88,7 +88,7 @@ class Host:
         with self._console.open("ab") as log:
             self._unshare = subprocess.Popen(
                 [
-                    *(*self._place.prefix, "sh", "-c", enter, "sh"),
+                    *(*self.place.prefix, "sh", "-c", enter, "sh"),
                     *("setpriv", "--pdeathsig=KILL", *_NAMESPACES, "--kill-child"),
                     *("bash", str(_SCRIPT), str(self._disk), self._usr),
                 ],
@@ -121,7 +121,7 @@ class Host:
         until(f"{self.name} is off", lambda: not self.processes())
         gone = f"no control group is left of {self.name}"
         until(gone, lambda: _remove_cgroup(self._cgroup))
-        net.run(*self._place.prefix, "nft", "flush", "ruleset")
+        net.run(*self.place.prefix, "nft", "flush", "ruleset")
 
     def reboot_into(self, debian: Debian) -> None:
         """Stand in for `apt full-upgrade`: a newer release's programs cover the old ones, and those
@@ -133,11 +133,11 @@ class Host:
         self.wait_booted()
 
     def _link(self, state: str) -> None:
-        net.run("ip", "-n", self._place.namespace, "link", "set", "eth0", state)
+        net.run("ip", "-n", self.place.namespace, "link", "set", "eth0", state)
 
     def processes(self) -> set[int]:
         """Return everything that runs on the host."""
-        return {pid for pid in net.processes_in(self._place.namespace) if alive(pid)}
+        return {pid for pid in net.processes_in(self.place.namespace) if alive(pid)}
 
     def _run(self, script: str, typed: str = "") -> tuple[int, str]:
         enter = ("nsenter", f"--target={self._init}", "--all", "--")

@@ -134,7 +134,7 @@ spec:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - name: NAMES
-              value: {{ print "IP:$(POD_IP),IP:127.0.0.1,DNS:" (join ",DNS:" $names) | quote }}
+              value: {{ print "IP:$(POD_IP),IP:127.0.0.1,IP:::1,DNS:" (join ",DNS:" $names) | quote }}
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: ca, mountPath: /ca}

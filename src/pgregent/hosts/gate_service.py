@@ -1,0 +1,138 @@
+"""Installs the gate as a service on an application's host."""
+
+import asyncio
+import re
+import socket
+import time
+from collections.abc import Callable, Iterable
+from pathlib import Path
+
+from pgregent.adapters.postgres.atomic_files import file_errors, write_file
+from pgregent.config.types import HostPort
+from pgregent.core.codec import decode
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.route_reports import RouteReport, is_of_cluster
+from pgregent.core.routes import Address
+from pgregent.hosts import system_files, systemd
+from pgregent.hosts.merge import read_text
+from pgregent.hosts.services import CA, Service
+from pgregent.ports.time_limits import time_limit
+from pgregent.watchers.gate import GateOptions, load_tls
+from pgregent.watchers.route_streams import read_report
+
+UNIT = "pgregent-gate"
+_ETC = Path("/etc/pgregent-gate")
+_ENV, _STATE = _ETC / "env", Path("/var/lib/pgregent-gate/state.json")
+_CONNECT_S, _START_S = 2.0, 30.0
+
+
+def install(options: GateOptions, say: Callable[[str], None]) -> None:
+    """Raises Refused before any change, or Unavailable. Only new options restart a running gate."""
+    if options.state_file or options.cert:
+        raise Refused(
+            "--install supports neither --state-file nor --cert: omit them. The service keeps its "
+            f"state in {_STATE}; for a client certificate, write your own unit"
+        )
+    load_tls(options)
+    ca = read_text(options.cacert) if options.cacert else None
+    if ca and "PRIVATE KEY" in ca:
+        raise Refused(f"--cacert: {options.cacert} contains a private key; use the cluster's {CA}")
+    systemd.require_control("docs/gate.md")
+    files = system_files.missing_from_package([Service(UNIT, UNIT)]) | {_ENV: _variables(options)}
+    in_use = (read_text(_ENV) or "") if systemd.is_running(UNIT) else ""
+    for host, port in filter(None, (options.listen, options.listen_read_only)):
+        if not re.search(f'LISTEN.*:{port}"', in_use):
+            _require_free(host, port)
+    say("Connecting to the members")
+    _require_one_cluster(asyncio.run(_reach_members(options, say)))
+
+    changed = {path: text for path, text in files.items() if read_text(path) != text}
+    with file_errors(f"could not create {_ETC}"):
+        _ETC.mkdir(exist_ok=True)
+        _ETC.chmod(0o755)
+    if ca:
+        write_file(_ETC / CA, ca, mode=0o644)
+    if changed and in_use:
+        # First, so that an interruption leaves no gate running with other options than its file's.
+        say(f"Restarting {UNIT} with the new options, which closes its sessions")
+        systemd.change(UNIT, "stop")
+    for path, text in changed.items():
+        write_file(path, text, mode=0o644)
+    systemd.reload_units()
+    systemd.change(UNIT, "enable", "--now")
+    _wait_listening(*options.listen)
+    say(f"{UNIT} listens on {HostPort(*options.listen)}. The members' pg_hba must admit this host.")
+
+
+def _variables(options: GateOptions) -> str:
+    values = {
+        "AGENTS": " ".join(options.agents),
+        "CACERT": options.cacert and _ETC / CA,
+        "LISTEN": HostPort(*options.listen),
+        "LISTEN_READ_ONLY": options.listen_read_only and HostPort(*options.listen_read_only),
+        "SITE": re.sub(r'["\\]', r"\\\g<0>", options.site) or None,
+        "HOLD_TIMEOUT": options.hold_timeout,
+    }
+    lines = (f'PGREGENT_GATE_{key}="{one}"\n' for key, one in values.items() if one is not None)
+    return "# Do not edit: `pgregent gate --install` replaces this file.\n" + "".join(lines)
+
+
+def _require_free(host: str, port: int) -> None:
+    remedy = "choose another address with --listen or --listen-read-only"
+    if port < 1024:
+        raise Refused(f"the service has no privileges for port {port}; {remedy}")
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    try:
+        socket.create_server((host.strip("*"), port), family=family).close()
+    except OSError as error:
+        raise Refused(f"could not listen on port {port}: {error.strerror}; {remedy}") from None
+
+
+async def _reach_members(options: GateOptions, say: Callable[[str], None]) -> list[RouteReport]:
+    """Return the reports of the members whose two ports are open, and warn of the others."""
+
+    async def reach(url: str) -> RouteReport | None:
+        try:
+            report = await read_report(url, load_tls(options))
+        except Refused as refused:
+            return say(f"warning: cannot use the agent at {url}: {refused}")
+        server = report.member.host, report.member.port
+        if not await asyncio.to_thread(_accepts, server):
+            return say(f"warning: could not connect to PostgreSQL at {HostPort(*server)}")
+        return report
+
+    if reports := [*filter(None, await asyncio.gather(*map(reach, options.agents)))]:
+        return reports
+    raise Refused(
+        "no member can be used, so nothing was installed; check --agent and --cacert, and open "
+        "the agents' and PostgreSQL's ports for this host (see docs/gate.md)"
+    )
+
+
+def _require_one_cluster(reports: Iterable[RouteReport]) -> None:
+    first, *others = reports
+    if not all(is_of_cluster(one, first) for one in others):
+        raise Refused("the given agents belong to different clusters; correct --agent")
+    saved = read_text(_STATE)
+    if saved and not is_of_cluster(first, decode(RouteReport, saved.encode(), str(_STATE))):
+        raise Refused(
+            f"{UNIT} follows another cluster than that of --agent; to change clusters, stop the "
+            f"service, delete {_STATE}, and repeat this command"
+        )
+
+
+def _accepts(address: Address) -> bool:
+    try:
+        socket.create_connection(address, time_limit(_CONNECT_S)).close()
+    except OSError:
+        return False
+    return True
+
+
+def _wait_listening(host: str, port: int) -> None:
+    deadline = time.monotonic() + time_limit(_START_S)
+    while not _accepts((host.replace("*", "localhost"), port)):
+        systemd.check_running([UNIT])
+        if time.monotonic() > deadline:
+            raise Unavailable(UNIT, f"it does not listen; see `journalctl -u {UNIT}`")
+    systemd.check_running([UNIT])
