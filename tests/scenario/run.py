@@ -18,6 +18,7 @@ from tests.scenario import contents
 from tests.scenario.backups import BaseBackup, PgBackRest
 from tests.scenario.checks import Checks
 from tests.scenario.consumers import TABLE, Consumers
+from tests.scenario.gated import LocalGate
 from tests.scenario.hosts import Machine
 from tests.scenario.operations import (
     BEFORE_FINISH,
@@ -51,6 +52,7 @@ class Plan:
     inline_environment: bool = False
     unchecked_slots: str = ""
     pooler: bool = True
+    """Whether writers also use PgBouncer and a local gate, which early releases lack."""
     store: Store = STORES["etcd"]
     sites: bool = True
     """Whether the first cluster's members have sites."""
@@ -105,6 +107,7 @@ def run(plan: Plan) -> None:
         consumers = Consumers(machine, system.conninfo)
         stack.callback(consumers.stop)
         pooled = stack.enter_context(PooledEntry(system))
+        gate = stack.enter_context(LocalGate(system))
         how = "the archive" if system.by_archive else "streaming"
         say(f"PostgreSQL {version}, {tool.__name__}; the standby cluster follows by {how}")
         try:
@@ -112,12 +115,13 @@ def run(plan: Plan) -> None:
             clients = [Client(1, system.conninfo, pace=_PACE)]
             if plan.pooler:
                 pooled.follow_active_cluster()
-                clients.append(pooled.client(2))
+                gate.follow_active_cluster()
+                clients += [pooled.client(2), gate.client(3)]
             writers = stack.enter_context(Writers(TABLE, clients))
             checks = Checks(system, consumers, writers, plan.seed, plan.unchecked_slots)
             upgrades = Upgrades(system, machine, consumers, newer)
             operations = Operations(system, consumers, upgrades, writers, plan.seed)
-            _operate(plan, system, operations, checks, writers=writers, pooled=pooled)
+            _operate(plan, system, operations, checks, writers=writers, pooled=pooled, gate=gate)
         except BaseException:
             _keep_logs(plan.logs, base, system)
             pooled.keep_logs(plan.logs)
@@ -197,6 +201,7 @@ def _operate(
     *,
     writers: Writers,
     pooled: PooledEntry,
+    gate: LocalGate,
 ) -> None:
     checks.run(restore=False)
     for number, name in enumerate(plan.operations, 1):
@@ -205,6 +210,7 @@ def _operate(
             operations.apply(name)
         if plan.pooler:
             pooled.follow_active_cluster()
+            gate.check_serves(writers)
         is_due = number % _RESTORE_EVERY == 0 or name in USING_BACKUPS
         checks.run(restore=is_due and number < len(plan.operations))
     say("the last check")

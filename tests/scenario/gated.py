@@ -1,0 +1,49 @@
+"""A gate on the application's host, and the check that the writer behind it is served."""
+
+import subprocess
+import time
+from contextlib import ExitStack
+
+from pgregent.drill.writers import Client, Pace, Writers
+from tests.cluster.command import COMMAND, clean_environment
+from tests.cluster.configured import HOST, PASSWORD
+from tests.ports import free_port
+from tests.scenario.hosts import directory
+from tests.scenario.system import WITHIN_S, Cluster, System, wait_through_errors
+
+_PATH = "gate"
+# The gate must end a session on a lost primary, not the writer's own timeout.
+_PACE = Pace(rate=20, connect_timeout=60, query_timeout=10 * WITHIN_S, pause_when_refused=0.2)
+
+
+class LocalGate(ExitStack):
+    """Use as a context manager. One process runs until the clusters exchange their roles."""
+
+    def __init__(self, system: System) -> None:
+        super().__init__()
+        self._system, self._port = system, free_port()
+        self._cluster: Cluster | None = None
+
+    def client(self, number: int) -> Client:
+        login = f"user=postgres password='{PASSWORD}' dbname=postgres"
+        return Client(number, f"host={HOST} port={self._port} {login}", _PATH, _PACE)
+
+    def follow_active_cluster(self) -> None:
+        if self._cluster is self._system.active:
+            return
+        self.close()
+        self._cluster = self._system.active
+        # It has to learn of the other members.
+        agent = f"http://{HOST}:{self._cluster.rest[self._system.primary()]}"
+        command = [*COMMAND, "gate", "--agent", agent, "--listen", f"{HOST}:{self._port}"]
+        with (directory(self._system.machine.base / "application") / "gate.log").open("ab") as log:
+            process = subprocess.Popen(command, env=clean_environment(), stdout=log, stderr=log)
+        self.callback(process.wait)
+        self.callback(process.kill)
+
+    def check_serves(self, writers: Writers) -> None:
+        self.follow_active_cluster()
+        began = time.monotonic()
+        wait_through_errors(
+            "a write through the gate", lambda: writers.acknowledged_since(began, _PATH)
+        )
