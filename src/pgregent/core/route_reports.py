@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
 from pgregent.core.routes import share_a_member
+from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register, Term
 
@@ -35,6 +36,7 @@ def routing_record(record: Record) -> Record:
         serving=record.serving,
         admits=record.admits,
         balanced=record.balanced,
+        answered_ago=min(record.answered_ago, 1.0) if record.state is PgState.UNKNOWN else 0.0,
         host=record.host,
         port=record.port,
         why=record.why if is_primary and not record.serving else "",

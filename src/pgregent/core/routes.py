@@ -37,7 +37,8 @@ class Routes:
     remote: tuple[Address, ...] = ()
     """The same, because the entry point's own site has a standby."""
     silent: tuple[Address, ...] = ()
-    """Standbys whose agents are no longer heard. A gate keeps their sessions while they respond."""
+    """Servers whose agents are unheard or starting. A gate keeps their read-only sessions for as
+    long as they respond."""
 
     @property
     def draining(self) -> tuple[Address, ...]:
@@ -78,6 +79,8 @@ def route(
     newest = max(registers, key=lambda r: r.seq)
     fresh = [h.record for h in known if now - h.at <= stale_after]
     stale = [h.record for h in known if now - h.at > stale_after]
+    silent = [r for r in stale if _takes_reads(r, newest)]
+    silent += (h.record for h in known if _is_unobserved(h.record) and _current(h.record, newest))
     able = [r for r in fresh if _takes_reads(r, newest)]
     lagging = {name for r in fresh for name in r.lagging}
     current = [r for r in able if r.incarnation.name not in lagging]
@@ -88,7 +91,7 @@ def route(
         tuple((r.host, r.port) for r in chosen),
         lagging=tuple((r.host, r.port) for r in able if r.incarnation.name in lagging),
         remote=tuple((r.host, r.port) for r in current if all(r is not one for one in chosen)),
-        silent=tuple((r.host, r.port) for r in stale if _takes_reads(r, newest)),
+        silent=tuple((r.host, r.port) for r in silent),
     )
     primary = next((r for r in fresh if r.incarnation == newest.primary), None)
     if newest.electing:
@@ -127,6 +130,11 @@ def _members(register: Register) -> set[str]:
 def _began_after(later: Register, earlier: Register) -> bool:
     """A register that was written again after a loss of the DCS has that time as its seq."""
     return later.terms[0].at > max(earlier.seq / 1000, *(term.at for term in earlier.terms))
+
+
+def _is_unobserved(record: Record) -> bool:
+    """Whether a new agent has yet to look at its server, which may be running well."""
+    return record.state is PgState.UNKNOWN and not record.answered_ago
 
 
 def _takes_reads(record: Record, newest: Register) -> bool:
