@@ -14,6 +14,7 @@ from tests.cluster.configured import ConfiguredCluster
 from tests.cluster.faults import HeldSession, some
 from tests.cluster.local_gate import local_gate
 from tests.cluster.nodes import execute
+from tests.releases import source_of
 from tests.waiting import LIMIT_S, until
 
 pytestmark = pytest.mark.postgresql(15)
@@ -84,3 +85,14 @@ def test_sessions_outlive_the_agents_but_not_their_servers(bin_dir: Path) -> Non
             with psycopg.connect(writes) as one, psycopg.connect(reads) as two, frozen(everything):
                 wait_closed(one)
                 wait_closed(two)
+
+
+@pytest.mark.needs("git")
+def test_a_primary_of_an_older_release_is_reached(bin_dir: Path, tmp_path: Path) -> None:
+    with ConfiguredCluster(bin_dir, NAMES[:2]) as cluster:
+        cluster.start("n1", release=source_of("7fdf951", tmp_path)).wait_passing("/primary", "n1")
+        agents = [f"--agent={member.api_url}" for member in cluster.members.values()]
+        with local_gate(cluster.base, *agents) as gate:
+            gate.wait_logged("release")
+            cluster.start("n2").wait_passing("/replica", "n2")
+            assert server_port(through(cluster, gate.port)) == cluster.ports["n1"]
