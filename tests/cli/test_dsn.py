@@ -15,7 +15,8 @@ from pgregent.up.cluster_dir import ClusterDir, save_cluster, write_file
 @pytest.mark.parametrize("odd", ["a b'&+%/@\\#?=é", "a\tb"])
 def test_ipv6_and_special_characters_are_read_back(driver: str, odd: str) -> None:
     text = connection_string(driver, Destination((("::1", 5435),), password=odd, sslrootcert=odd))
-    expected = {"host": "::1", "port": "5435", "password": odd, "sslrootcert": odd}
+    host = "0:0:0:0:0:0:0:1" if driver == "jdbc" else "::1"
+    expected = {"host": host, "port": "5435", "password": odd, "sslrootcert": odd}
     assert conninfo_to_dict(text.removeprefix("jdbc:")) == expected
 
 

@@ -1,7 +1,9 @@
 """Writes connection strings in the form that each driver reads."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
+from ipaddress import IPv6Address
 from typing import Literal
 from urllib.parse import quote, urlencode
 
@@ -62,7 +64,7 @@ def connection_string(driver: str, to: Destination, *, timeouts: bool = False) -
             "target_session_attrs": wanted,
         }
         return " ".join(f"{key}={_quoted(str(value))}" for key, value in options.items() if value)
-    hosts = [f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in to.addresses]
+    hosts = [f"{_url_host(driver, host)}:{port}" for host, port in to.addresses]
     if driver == "jdbc":
         kind = {"": "", "read-write": "primary", "prefer-standby": "preferSecondary"}[wanted]
         return "jdbc:" + _url(",".join(hosts), to.dbname, {**options, "targetServerType": kind})
@@ -76,6 +78,14 @@ def connection_string(driver: str, to: Destination, *, timeouts: bool = False) -
         for kind in (("standby", "primary") if wanted == "prefer-standby" else (wanted,))
         for host in hosts
     )
+
+
+def _url_host(driver: str, host: str) -> str:
+    if driver == "jdbc":
+        # For verify-full, an IPv6 address must be spelled as Java spells the certificate's.
+        with suppress(ValueError):
+            host = ":".join(f"{int(part, 16):x}" for part in IPv6Address(host).exploded.split(":"))
+    return f"[{host}]" if ":" in host else host
 
 
 def _url(hosts: str, dbname: str, options: Options) -> str:
