@@ -69,8 +69,9 @@ services:
     image: haproxy:3.0
     container_name: postgres_entrypoint
     restart: always
-    # The same user as haproxy-watch, which controls HAProxy through its socket.
+    # The same user as haproxy-watch, which controls HAProxy through its sockets.
     user: "99:99"
+    command: haproxy -W -db -S /run/haproxy/master.sock,mode,660 -f /usr/local/etc/haproxy/haproxy.cfg
     ports:
       - 5435:5432
       - 5436:5433

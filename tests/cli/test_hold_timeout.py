@@ -7,7 +7,8 @@ import pytest
 from click.testing import CliRunner, Result
 
 from pgregent.cli.haproxy import command
-from pgregent.config.downtime import estimate_downtime
+from pgregent.config.downtime import estimate_downtime, longer_hold_warnings
+from pgregent.config.dynamic import Dcs
 from pgregent.config.load import load_config
 from pgregent.up import plan
 from pgregent.up.cluster_dir import ClusterDir, open_cluster
@@ -62,6 +63,12 @@ def test_by_default_haproxy_outwaits_every_failover(place: Path, timing: str) ->
     for mode in ("off", "quorum"):
         dcs = config.bootstrap.dcs.model_copy(update={"synchronous_mode": mode})
         assert held > max(one.seconds or 0 for one in estimate_downtime(config.pgregent, dcs))
+
+
+def test_only_a_slower_timing_needs_a_new_haproxy_cfg() -> None:
+    assert "60 s" in longer_hold_warnings(Dcs(), Dcs(ttl=60))[0]
+    assert not longer_hold_warnings(Dcs(ttl=60), Dcs())
+    assert not longer_hold_warnings(Dcs(synchronous_mode="quorum"), Dcs(synchronous_mode="off"))
 
 
 def test_files_that_differ_are_refused_unless_the_option_decides(place: Path) -> None:

@@ -142,7 +142,7 @@ def watcher_sites(name: str, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     words = subprocess.check_output(["env", *lines, *command], text=True).split()
     found: list[str] = []
 
-    def run_watch(*arguments: Any) -> None:
+    def run_watch(*arguments: Any, **_: object) -> None:
         found.append(arguments[-1])
 
     def without_tls(*_: object) -> None:

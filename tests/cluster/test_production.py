@@ -118,8 +118,6 @@ def follow_the_pages(demo: Demo) -> None:
         for drill in (
             planned_switchover,
             power_of_a_standby_fails,
-            # Before any reload of HAProxy, whose old process would leave its sessions hanging.
-            power_of_the_primary_fails,
             agent_is_killed,
             primary_is_stopped_cleanly,
             file_has_an_error,
@@ -128,6 +126,7 @@ def follow_the_pages(demo: Demo) -> None:
             packages.package_is_removed,
             packages.installation_by_hand_is_upgraded,
             member_comes_and_goes,
+            power_of_the_primary_fails,
             disk_is_lost,
             dcs_is_changed,
             postgres_is_killed,

@@ -146,6 +146,7 @@ class Cluster:
     entry: Entry
     folder: Path
     seq: int = 0
+    haproxy_options: tuple[str, ...] = ()
     haproxy: "subprocess.Popen[bytes] | None" = None
     watch: "subprocess.Popen[bytes] | None" = None
 
@@ -159,7 +160,8 @@ class Cluster:
     def start_haproxy(self, text: str | None = None) -> None:
         config = self.folder / "haproxy.cfg"
         config.write_text(text or render(self.nodes, self.entry))
-        self.haproxy = spawn(["haproxy", "-db", "-f", str(config)], self.folder / "log")
+        command = ["haproxy", *self.haproxy_options, "-db", "-f", str(config)]
+        self.haproxy = spawn(command, self.folder / "log")
 
     def start_watch(self, site: str = "") -> None:
         code = (

@@ -60,12 +60,20 @@ def config_command(
 @files_argument
 @_socket_option
 @click.option(
+    "--master-socket",
+    metavar="PATH",
+    help="HAProxy's master CLI (haproxy -W -S PATH), which reaches the sessions from before a "
+    "reload [default: master.sock in the directory of --socket, or else in /run/haproxy].",
+)
+@click.option(
     "--site",
     metavar="NAME",
     default="",
     help="Send read-only connections to the standbys in this site, while it has any.",
 )
-def watch_command(files: tuple[str, ...], socket: str, site: str) -> None:
+def watch_command(
+    files: tuple[str, ...], socket: str, master_socket: str | None, site: str
+) -> None:
     """Run the HAProxy watcher, which points HAProxy at a new primary immediately.
 
     In a failover, the watcher closes the sessions to the old primary, and routes waiting clients to
@@ -85,7 +93,7 @@ def watch_command(files: tuple[str, ...], socket: str, site: str) -> None:
         raise Refused(f"--site {site}: no member's file has this site; {known}", "unknown_site")
     key = watcher_keys(files[0], configs[0])
     tls = client_context(configs[0].restapi, configs[0].ctl)
-    run_watch(nodes_of(configs), key, socket, tls, site)
+    run_watch(nodes_of(configs), key, socket, tls, site, master=master_socket)
 
 
 def has_ipv6() -> bool:

@@ -80,6 +80,19 @@ def hold_seconds(own: Pgregent, dcs: Dcs) -> float:
     return float(min(math.ceil(detection + wait + FAILOVER_TIME + TAKEOVER_S), HOLD_TIMEOUT_MAX))
 
 
+def longer_hold_warnings(old: Dcs, new: Dcs) -> tuple[str, ...]:
+    """Warn if a change of the dynamic configuration lengthens failovers. A running HAProxy cannot
+    follow it: the number of its retries is fixed."""
+    before, after = (hold_seconds(Pgregent(), dcs) for dcs in (old, new))
+    if after <= before:
+        return ()
+    return (
+        f"warning: a failover can now take {after:g} s. If you use HAProxy, set "
+        "pgregent.hold_timeout to at least that, and generate haproxy.cfg again; see "
+        "docs/haproxy.md",
+    )
+
+
 def common_hold_timeout(
     files: tuple[str, ...], configs: list[AgentConfig], hint: str = ""
 ) -> float:

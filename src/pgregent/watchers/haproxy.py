@@ -5,10 +5,12 @@ import socket
 import ssl
 import time
 from collections.abc import Iterable
+from pathlib import Path
 
 import uvloop
 
 from pgregent.adapters.entry.haproxy import Node
+from pgregent.adapters.entry.haproxy_old_workers import OldWorkers
 from pgregent.adapters.entry.haproxy_runtime import HaproxyEntry
 from pgregent.adapters.entry.route_feed import STALE_AFTER
 from pgregent.core.routes import Routes
@@ -17,13 +19,21 @@ from pgregent.watchers.subscriber import Subscriber, UnreachableAgents, configur
 
 
 def run_watch(
-    nodes: Iterable[Node], key: Key, runtime: str, tls: ssl.SSLContext | None = None, site: str = ""
+    nodes: Iterable[Node],
+    key: Key,
+    runtime: str,
+    tls: ssl.SSLContext | None = None,
+    site: str = "",
+    *,
+    master: str | None = None,
 ) -> None:
     """Run until SIGTERM or SIGINT. `runtime` is the path or host:port of HAProxy's runtime API,
     and `tls` the context for agents that use TLS. The read-only port prefers the standbys in
-    `site`."""
+    `site`. `master` is the address of the master CLI, if that is not in the default place."""
     configure_log()
-    uvloop.run(_run(tuple(nodes), key, runtime, tls, site))
+    folder = Path(runtime).parent if runtime.startswith("/") else Path("/run/haproxy")
+    old_workers = OldWorkers(master or str(folder / "master.sock"))
+    uvloop.run(_run(tuple(nodes), key, runtime, tls, site, old_workers=old_workers))
 
 
 def _describe(routes: Routes | None, nodes: Iterable[Node]) -> str:
@@ -39,7 +49,13 @@ def _describe(routes: Routes | None, nodes: Iterable[Node]) -> str:
 
 
 async def _run(
-    nodes: tuple[Node, ...], key: Key, runtime: str, tls: ssl.SSLContext | None, site: str
+    nodes: tuple[Node, ...],
+    key: Key,
+    runtime: str,
+    tls: ssl.SSLContext | None,
+    site: str,
+    *,
+    old_workers: OldWorkers,
 ) -> None:
     entry, unreachable = HaproxyEntry(nodes, runtime), UnreachableAgents()
     grace_until = time.monotonic() + STALE_AFTER
@@ -53,12 +69,13 @@ async def _run(
         early = len(reporting) < len(nodes) and time.monotonic() < grace_until
         known = None if early or not reporting else routes
         entry.set_routes(known)
+        old_workers.set_states(entry.states)
         agents.log_change(_describe(known, nodes))
         unreachable.log(agents.channel.reasons())
 
     agents = Subscriber(f"haproxy-{socket.gethostname()}-{os.getpid()}", key, tls, on_routes, site)
     agents.channel.set_peers({node.name: (node.api_host, node.api_port) for node in nodes})
     try:
-        await agents.run(entry.run())
+        await agents.run(entry.run(), old_workers.run())
     finally:
         await entry.close()

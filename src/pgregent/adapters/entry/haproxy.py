@@ -91,18 +91,18 @@ def key_file_of(crt: Path) -> Path:
     return crt.with_suffix(".key") if crt.suffix == ".crt" else crt.with_name(f"{crt.name}.key")
 
 
-def socket_address(socket: str) -> tuple[str, int] | str:
+def socket_address(socket: str, option: str = "--socket") -> tuple[str, int] | str:
     """Parse the runtime API's address into (host, port) or a path. Raises Refused."""
     if socket.startswith("/"):
         if len(socket.encode()) > _SOCKET_PATH_BYTES_MAX or re.search(r"\s|[\"'\\#$]", socket):
             raise Refused(
-                f"--socket: found {socket!r}, expected at most {_SOCKET_PATH_BYTES_MAX} bytes "
+                f"{option}: found {socket!r}, expected at most {_SOCKET_PATH_BYTES_MAX} bytes "
                 "without spaces and quotes"
             )
         return socket
     host, _, port = socket.rpartition(":")
     if not _ADDRESS.fullmatch(host) or not port.isdecimal() or not 1 <= int(port) <= 65535:
-        raise Refused(f"--socket: found {socket!r}, expected an absolute path or host:port")
+        raise Refused(f"{option}: found {socket!r}, expected an absolute path or host:port")
     return host, int(port)
 
 

@@ -39,9 +39,9 @@ _HEALTH = {ServerState.UP: "up", ServerState.PAUSED: "stopping", ServerState.DOW
 class Runtime:
     """HAProxy's runtime API. Each call connects again, and so reaches the newest process."""
 
-    def __init__(self, socket: str) -> None:
+    def __init__(self, socket: str, option: str = "--socket") -> None:
         self._socket = socket
-        self._address = socket_address(socket)
+        self._address = socket_address(socket, option)
 
     async def run(self, commands: Iterable[str]) -> list[str]:
         """Run the commands; returns the lines of all answers that are not empty.
@@ -86,6 +86,11 @@ class HaproxyEntry:
         self._cut: set[str] = set()
         self._changed = asyncio.Event()
         self._last_error = ""
+
+    @property
+    def states(self) -> Mapping[str, ServerState]:
+        """The state of each LISTENER/NAME; empty while no routes are known."""
+        return self._wanted or {}
 
     def set_routes(self, routes: Routes | None) -> None:
         """Make HAProxy follow `routes`; None: no routes are known, HAProxy's own checks decide."""
