@@ -9,16 +9,16 @@ from pathlib import Path
 
 from psycopg.conninfo import make_conninfo
 
-from bench.drivers.cluster import PASSWORD, USER
+from bench.drivers.cluster import USER
 from bench.drivers.results import GATE, TEST_CLIENT, WORKERS
 from pgregent.config.connection_strings import Destination
 from pgregent.drill.history import acknowledged
-from pgregent.drill.writers import Client, Writers
+from pgregent.drill.writers import Client, Pace, Writers
 from tests.applications.running import DRIVERS, TABLE, Application, Commit
 from tests.cluster import writers
 
 CREATE = (
-    f"{TABLE}; {writers.CREATE}; CREATE ROLE {USER} LOGIN PASSWORD '{PASSWORD}';"
+    f"{TABLE}; {writers.CREATE}; CREATE ROLE {USER} LOGIN;"
     f" GRANT ALL ON ALL TABLES IN SCHEMA public TO {USER}"
 )
 ROWS = f"SELECT id FROM application_rows UNION ALL SELECT key::text FROM {writers.TABLE}"
@@ -28,13 +28,15 @@ _PAUSE_S = 0.2
 _STEADY_COMMITS = 10
 """One commit is not enough: a pool may hand out a dead connection after a new one."""
 _RECENT_S = 2.0
+_OWN_SESSION = ("setsid",)
+"""Linux divides CPU time among sessions, and each of PostgreSQL's processes has its own."""
 _numbers = itertools.count()
 
 
 def conninfo(to: Destination) -> str:
     """Return a string for libpq that has only the last address."""
     host, port = to.addresses[-1]
-    login = make_conninfo(dbname=to.dbname, user=to.user, password=to.password)
+    login = make_conninfo(dbname=to.dbname, user=to.user)
     return make_conninfo(
         login, host=host, port=port, sslmode=to.sslmode, sslrootcert=to.sslrootcert
     )
@@ -51,7 +53,13 @@ def writing(ways: Mapping[str, Destination], logs: Path) -> Generator[Callable[[
                 directory = logs / f"{way}-{driver}"
                 directory.mkdir(parents=True)
                 application = Application(
-                    driver, to, directory, defaults=way == GATE, workers=WORKERS, pause=_PAUSE_S
+                    driver,
+                    to,
+                    directory,
+                    defaults=way == GATE,
+                    prefix=_OWN_SESSION,
+                    workers=WORKERS,
+                    pause=_PAUSE_S,
                 )
                 clients[way, driver] = stack.enter_context(application).commits
         yield lambda: {name: commits() for name, commits in clients.items()}
@@ -59,7 +67,7 @@ def writing(ways: Mapping[str, Destination], logs: Path) -> Generator[Callable[[
 
 @contextmanager
 def _test_client(to: Destination) -> Generator[Callable[[], list[Commit]]]:
-    pace = writers.patient_pace(1 / _PAUSE_S)
+    pace = Pace(rate=1 / _PAUSE_S)
     workers = [Client(next(_numbers), conninfo(to), pace=pace) for _ in range(WORKERS)]
     with ExitStack() as stack:
         running = [stack.enter_context(Writers(writers.TABLE, [one])) for one in workers]

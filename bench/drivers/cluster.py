@@ -19,7 +19,7 @@ from tests.cluster.processes import send
 from tests.patience import cluster_timing
 
 APPLICATIONS = Host("applications", f"{NETWORK}.100", "applications")
-USER, PASSWORD = "app", "benchmark"
+USER = "app"
 _GATE_PORT = 5432
 _ROUND_TRIP_MS = 2
 _HAPROXY_FOR_PATRONI = f"""\
@@ -53,7 +53,6 @@ class ClusterWithEntryPoints(Cluster):
     def configuration(self, host: Host) -> dict[str, Any]:
         content = super().configuration(host)
         server, shared = content["postgresql"], content["bootstrap"]["dcs"]
-        server["pg_hba"].insert(0, f"hostssl all {USER} all scram-sha-256")
         server["parameters"].update(
             ssl="on", ssl_cert_file=str(self._certificate), ssl_key_file=str(self._key)
         )
@@ -98,7 +97,6 @@ class ClusterWithEntryPoints(Cluster):
             addresses=addresses,
             dbname="postgres",
             user=USER,
-            password=PASSWORD,
             sslmode="verify-full",
             sslrootcert=str(self._authority.file),
         )

@@ -74,11 +74,15 @@ class Case:
     fault: str
     load: float
     effects: list[Effect]
+    stray_sessions: int = 0
+    """Those that used the second host before the fault, after a timeout on a busy machine."""
 
     @staticmethod
     def parse(stored: dict[str, Any]) -> "Case":
         effects = [Effect(**effect) for effect in stored["effects"]]
-        return Case(stored["tool"], stored["fault"], stored["load"], effects)
+        return Case(
+            stored["tool"], stored["fault"], stored["load"], effects, stored["stray_sessions"]
+        )
 
 
 @dataclass(slots=True)

@@ -66,9 +66,11 @@ def _rows(cases: Sequence[Case], tool: str, way: str) -> list[list[str]]:
 def _setup(results: Results, tool: str) -> str:
     cases = [case for case in results.cases if case.tool == tool]
     failed = ", ".join(case.fault for case in cases if not case.effects)
+    strays = ", ".join(case.fault for case in cases if case.stray_sessions)
     return (
         f"- {_TOOLS[tool]} {results.setups[tool]}, and at most {max(c.load for c in cases)} after"
         f" a fault. Rounds: {sum(case.fault == cases[0].fault for case in cases)}."
+        f"{f' Some sessions had left the first host before: {strays}.' if strays else ''}"
         f"{f' These cases failed: {failed}.' if failed else ''}\n"
     )
 

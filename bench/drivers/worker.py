@@ -18,7 +18,7 @@ import psycopg
 
 from bench.drivers.clients import CREATE, ROWS, conninfo, is_steady, writing
 from bench.drivers.cluster import APPLICATIONS, ClusterWithEntryPoints
-from bench.drivers.results import GATE, HAPROXY, Case, Effect, Window
+from bench.drivers.results import GATE, HAPROXY, Case, Window
 from bench.harm.cluster import query, wait
 from bench.tables import print_progress
 from pgregent.config.connection_strings import Destination
@@ -26,7 +26,7 @@ from tests.cluster.chaos.net import Host, enter
 
 _RECOVERY_S = 120
 _HANG_S = 400
-_SESSIONS = "SELECT DISTINCT host(client_addr) FROM pg_stat_activity WHERE usename = 'app'"
+_SESSIONS = "SELECT host(client_addr) FROM pg_stat_activity WHERE usename = 'app'"
 
 
 class Worker:
@@ -38,7 +38,7 @@ class Worker:
         cluster.start()
         query(wait("there is a primary", cluster.primary, _RECOVERY_S), CREATE)
 
-    def measure(self, fault: str, logs: Path) -> list[Effect]:
+    def measure(self, fault: str, logs: Path) -> Case:
         cluster, primary = self._cluster, self._recover()
         standby, survivor = (host for host in cluster.members if host is not primary)
         first, second = (primary, standby) if fault == "both" else (standby, primary)
@@ -55,7 +55,6 @@ class Worker:
             sources = query(primary, _SESSIONS)
             assert first.address in sources, "no client uses the first host"
             print_progress(f"{datetime.now()} {fault}: primary {primary.name}, first {first.name}")
-            print_progress(f"the sessions come from {sources}")
             since = time.monotonic()
             self._inject(fault, primary, standby)
             injected = time.monotonic()
@@ -65,7 +64,9 @@ class Worker:
 
         rows = query(wait("there is a primary", cluster.primary, _RECOVERY_S), ROWS)
         window = Window(since, until, set(rows))
-        return [window.effect(way, client, each) for (way, client), each in found.items()]
+        effects = [window.effect(way, client, each) for (way, client), each in found.items()]
+        load = round(os.getloadavg()[0], 1)
+        return Case(cluster.entrant.competitor, fault, load, effects, sources.count(second.address))
 
     def _inject(self, fault: str, primary: Host, standby: Host) -> None:
         cluster = self._cluster
@@ -102,13 +103,13 @@ def main() -> None:
     tool, bin_dir, logs, wait_s, *faults = sys.argv[1:]
     cluster = ClusterWithEntryPoints(tool, Path(bin_dir), Path(logs))
     enter(APPLICATIONS)
+    os.setsid()  # The test client must not share its CPU time with the switch.
     try:
         signal.alarm(_HANG_S)
         worker = Worker(cluster, int(wait_s))
         for number, fault in enumerate(faults, 1):
             signal.alarm(_HANG_S + int(wait_s))
-            effects = worker.measure(fault, Path(logs, f"{number}-{fault}"))
-            case = Case(tool, fault, round(os.getloadavg()[0], 1), effects)
+            case = worker.measure(fault, Path(logs, f"{number}-{fault}"))
             print(json.dumps(asdict(case)), flush=True)
     finally:
         cluster.save_server_logs()
