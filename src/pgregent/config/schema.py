@@ -67,8 +67,8 @@ _GENERATED_FILES = ("postgresql.conf", "postgresql.custom.conf", "pgregent.role.
 SSL_MODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
 HOLD_TIMEOUT_MAX = 600
 _IN_ENTRY_POINTS = Needs(
-    "to apply it, generate haproxy.cfg and pgbouncer.ini again and reload both programs, or "
-    "restart `pgregent up` or the gates"
+    "to apply it, generate haproxy.cfg and pgbouncer.ini again and reload both programs; "
+    "gates take it from the agents"
 )
 _AT_NEXT_CLONE = Needs("it applies to the next clone")
 _IN_NEW_CLUSTERS = Needs(

@@ -128,6 +128,7 @@ class Status(VerdictFields):
     members: list[MemberStatus]
     dcs: DcsStatus
     history: list[dict[str, Any]]
+    hold_timeout: float
     trusted_cas: Sequence[str]
     switchover: bool
     switchovers_ended: int
