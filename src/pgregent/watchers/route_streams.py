@@ -126,7 +126,7 @@ class RouteStreams:
         if url not in ours:
             raise Refused(
                 f"it belongs to another cluster (scope {self._reports[url].scope}) than the one "
-                f"that this gate follows (scope {known.scope}). If the cluster was created anew, "
+                f"that this gate follows (scope {known.scope}). If the cluster was recreated, "
                 "stop the gate, delete its --state-file if it has one, and start it again"
             )
         if self._problems.pop(url, None):
