@@ -84,6 +84,17 @@ async def test_a_pause_of_the_primary_keeps_its_old_sessions(running):
     assert session.open()
 
 
+async def test_a_removed_member_loses_its_old_sessions(running, monkeypatch):
+    await running.servers_up("replica", {"n2"})
+    writer, reader = await connect(running.entry.port), await connect(running.entry.ro_port)
+    await reload(running)
+    end(running.watch)
+    monkeypatch.setattr(Cluster, "nodes", running.nodes[:1])
+    running.start_watch()
+    await reader.ended()
+    assert writer.open()
+
+
 async def test_the_watcher_warns_without_a_master(cluster):
     await cluster.ready()
     await eventually("the socket is named", lambda: "master.sock" in cluster.log())

@@ -21,6 +21,8 @@ _FAILURES_TO_WARN = 3
 """The master drops its connections in each reload."""
 _COMMANDS_PER_LINE = 100
 """A line must fit into HAProxy's buffer."""
+_NO_MEMBER = ("", "<none>")
+"""What a session that is being held has in place of a member's name."""
 _SESSION = re.compile(rf"(0x[0-9a-f]+): .* be=({PRIMARY}|{REPLICA}) srv=(\S+)")
 
 
@@ -84,8 +86,11 @@ class OldWorkers:
             await self._ask(*commands[start : start + _COMMANDS_PER_LINE])
 
     def _is_lost(self, listener: str, server: str) -> bool:
+        """A member that was removed counts as lost, because nobody would report its failure."""
         name, _, tracked = server.partition(":")
-        return self._states.get(f"{tracked or listener}/{name}") is ServerState.DOWN
+        if not self._states or name in _NO_MEMBER:
+            return False
+        return self._states.get(f"{tracked or listener}/{name}") in (ServerState.DOWN, None)
 
     async def _ask(self, *commands: str) -> list[str]:
         # Unlike a worker, the master keeps the connection open after its answer.
