@@ -111,7 +111,7 @@ def test_a_gate_in_a_container_follows_the_primary(two: Project, tmp_path: Path)
     """The manual's command, on the project's network, whose agents have no TLS."""
     (tmp_path / "ca.crt").touch()
     port, old = free_port(), primary_of()
-    command = recipe("gate.md", "Run it in a container").strip()
+    command = recipe("gate.md", "Run it in a container").strip().replace("-v gate:", "-v ")
     command = command.replace(" host ", f" pgregenttwo_default -p 127.0.0.1:{port}:5432 ")
     command = re.sub("--cacert .*", f"--agent {old}", command)
     gate = run("sh", "-c", f"{command} --listen 0.0.0.0:5432", cwd=tmp_path).strip()

@@ -40,9 +40,10 @@ def install(options: GateOptions, say: Callable[[str], None]) -> None:
     systemd.require_control("docs/gate.md")
     files = system_files.missing_from_package([Service(UNIT, UNIT)]) | {_ENV: _variables(options)}
     in_use = (read_text(_ENV) or "") if systemd.is_running(UNIT) else ""
+    if options.listen_read_only and options.listen_read_only[1] == options.listen[1]:
+        raise Refused("--listen and --listen-read-only have the same port; change one of them")
     for host, port in filter(None, (options.listen, options.listen_read_only)):
-        if not re.search(f'LISTEN.*:{port}"', in_use):
-            _require_free(host, port)
+        _require_free(host, port, is_own=bool(re.search(f'LISTEN.*:{port}"', in_use)))
     say("Connecting to the members")
     _require_one_cluster(asyncio.run(_reach_members(options, say)))
 
@@ -77,15 +78,16 @@ def _variables(options: GateOptions) -> str:
     return "# Do not edit: `pgregent gate --install` replaces this file.\n" + "".join(lines)
 
 
-def _require_free(host: str, port: int) -> None:
+def _require_free(host: str, port: int, is_own: bool) -> None:
+    """If the running gate has this port, only the host can be tested."""
     remedy = "choose another address with --listen or --listen-read-only"
     if port < 1024:
         raise Refused(f"the service has no privileges for port {port}; {remedy}")
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
-        socket.create_server((host.strip("*"), port), family=family).close()
+        socket.create_server((host.strip("*"), 0 if is_own else port), family=family).close()
     except OSError as error:
-        raise Refused(f"could not listen on port {port}: {error.strerror}; {remedy}") from None
+        raise Refused(f"could not listen on {host}:{port}: {error.strerror}; {remedy}") from None
 
 
 async def _reach_members(options: GateOptions, say: Callable[[str], None]) -> list[RouteReport]:

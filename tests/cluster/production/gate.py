@@ -41,7 +41,8 @@ def install(demo: Demo, app: Host) -> str:
     assert int(app.sh(f"ps -o uid= -p {pid}")) not in (0, int(app.sh("id -u postgres")))
     app.sh(command)
     with net.on(app.place), socket.create_server(("127.0.0.1", 6000)):
-        for wrong in ("--listen 6000", "--listen 80", "--cacert /etc/hostname", "--state-file s"):
+        addresses = (f"--listen {one}" for one in (6000, 80, "192.0.2.99:5432"))
+        for wrong in (*addresses, "--cacert /etc/hostname", "--state-file s"):
             said = app.sh(f"{command.strip()} {wrong} || echo $?")
             assert wrong.split()[0] in said and said.endswith("\n2\n"), said
     assert int(app.sh(_PID)) == pid, "a repeated or refused command closed the sessions"
