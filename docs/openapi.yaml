@@ -295,7 +295,7 @@ paths:
           description: >-
             an endless response with one JSON object per line, sent when it changes. It has the
             `scope`, the `register`, the state of this `member` and of the `primary`, the members'
-            `api_urls`, and the `hold_timeout`. About once a second, an empty line says that the
+            `api_urls` and `identities`, and the `hold_timeout`. About once a second, an empty line says that the
             last object still holds
           content:
             application/x-ndjson: {schema: {type: string}}

@@ -79,10 +79,13 @@ async def agent(register: Register, tls: ssl.SSLContext | None = None) -> AsyncG
 
 
 @asynccontextmanager
-async def following(*agents: Agent) -> AsyncGenerator[tuple[list[Routes], list[RouteReport]]]:
+async def following(
+    *agents: Agent, saved: RouteReport | None = None, scope: str = ""
+) -> AsyncGenerator[tuple[list[Routes], list[RouteReport]]]:
     routes, known = list[Routes](), list[RouteReport]()
     urls, feed = [one.url for one in agents], RouteFeed(routes.append)
-    task = asyncio.create_task(RouteStreams(urls, new_context(), feed, None, known.append).run())
+    streams = RouteStreams(urls, new_context(), feed, saved, known.append, scope=scope)
+    task = asyncio.create_task(streams.run())
     try:
         await eventually("a route", lambda: routes)
         yield routes, known
@@ -116,6 +119,29 @@ async def test_another_cluster_of_the_same_name_is_ignored(
     ):
         await eventually("it is noticed", lambda: foreign.url in caplog.text or routes[100:])
         assert {found.primary for found in routes} == {two.server}
+
+
+async def test_a_restarted_gate_remembers_that_a_primary_was_deposed() -> None:
+    async with agent(NEXT) as new, following(new) as (_, known):
+        saved = known[-1]
+    async with agent(REGISTER) as old, following(old, saved=saved) as (routes, _):
+        assert {found.primary for found in routes} == {None}
+
+
+async def test_a_standby_cluster_is_not_taken_for_its_upstream() -> None:
+    async with agent(replace(REGISTER, terms=(), rules=())) as own, agent(FOREIGN) as upstream:
+        upstream.node.state.peers.clear()
+        own.lists(n2=upstream.url)
+        async with following(own) as (routes, _):
+            await eventually("both have reported", lambda: routes[40:])
+            assert {found.primary for found in routes} == {own.server}
+
+
+async def test_the_given_scope_outweighs_a_majority() -> None:
+    async with agent(FOREIGN) as one, agent(FOREIGN) as two, agent(REGISTER) as own:
+        own.node.scope = "own"
+        async with following(one, two, own, scope="own") as (routes, _):
+            assert {found.primary for found in routes} == {own.server}
 
 
 @pytest.mark.timing

@@ -68,7 +68,7 @@ def test_sessions_outlive_the_agents_but_not_their_servers(bin_dir: Path) -> Non
         cluster.start("n1").wait_passing("/primary", "n1")
         cluster.start("n2").wait_healthy()
         agent = f"--agent={cluster.members['n1'].api_url}"
-        with local_gate(cluster.base, agent, **IMPATIENT) as gate:
+        with local_gate(cluster.base, agent, "--hold-timeout=30", **IMPATIENT) as gate:
             writes, reads = through(cluster, gate.port), through(cluster, gate.read_only_port)
             until("reads go to n2", lambda: server_port(reads) == cluster.ports["n2"])
             with HeldSession(writes) as writer, HeldSession(reads) as reader:

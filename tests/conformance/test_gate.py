@@ -443,6 +443,13 @@ async def test_hold_timeout_as_a_client_sees_it(
     assert s.gate.held == 0
 
 
+async def test_without_a_hold_a_healthy_primary_is_reached(stage: Staging, postgres) -> None:
+    s = await stage(hold_timeout=0, connect_timeout=30)
+    s.gate.set_routes(Routes(postgres.address, 1))
+    async with await connect(postgres, s.gate.rw_address) as connection:
+        assert await (await connection.execute("SELECT 1")).fetchall() == [(1,)]
+
+
 async def test_hold_timeout_carries_57p03(stage: Staging) -> None:
     s = await stage(hold_timeout=0.2)
     s.gate.set_routes(Routes((LOOPBACK, free_port()), 1))

@@ -82,9 +82,10 @@ class RouteStream:
             is_current = primary.register.term == own.register.term
             relayed = routing_record(primary) if is_current else None
         register, urls = routing_register(own.register), state.durable.api_urls
-        return encode(
-            RouteReport(node.scope, register, routing_record(own), urls, node.hold_timeout, relayed)
-        )
+        records = (own, *(peer.record for peer in state.peers.values() if peer.record))
+        identities = tuple(sorted({record.incarnation.base for record in records} - {""}))
+        member, hold = routing_record(own), node.hold_timeout
+        return encode(RouteReport(node.scope, register, member, urls, hold, relayed, identities))
 
     def _send(self, transport: asyncio.Transport, chunk: bytes) -> None:
         if (ended := self._gates.get(transport)) is None:

@@ -40,6 +40,7 @@ def _option(name: str, metavar: str, text: str, **more: Any) -> Callable[[Any], 
     "HOST:PORT",
     "The address that leads to the standbys [default: localhost:5433, but none with --listen].",
 )
+@_option("scope", "NAME", "Ignore the agents of a cluster with any other name.", default="")
 @_option("site", "NAME", "Prefer this site's standbys for read-only sessions.", default="")
 @_option(
     "hold-timeout",

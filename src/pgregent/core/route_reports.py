@@ -22,7 +22,10 @@ class RouteReport:
     api_urls: Mapping[str, str]
     hold_timeout: float
     primary: Record | None = None
-    """The primary's recent record in this term, in case its own agent offers no stream."""
+    """The primary's recent record in this term, for gates that get no stream from its agent."""
+    identities: tuple[str, ...] = ()
+    """The IDs of the members' state directories. They identify a standby cluster, whose register
+    names only its leader."""
 
 
 def routing_record(record: Record) -> Record:
@@ -61,9 +64,10 @@ def urgent_part(record: Record) -> tuple[int, bool, bool] | None:
 def is_of_cluster(report: RouteReport, known: RouteReport) -> bool:
     """Whether `report` comes from the cluster of `known`. The system identifier would not tell:
     an upgrade changes it, and a copy from a backup has the same one."""
-    has_history = bool(known.register.terms)
+    have_terms = report.register.terms and known.register.terms
+    same_members = not have_terms and not set(report.identities).isdisjoint(known.identities)
     return report.scope == known.scope and (
-        not has_history or share_a_member(report.register, known.register)
+        same_members or share_a_member(report.register, known.register)
     )
 
 

@@ -71,11 +71,16 @@ def _variables(options: GateOptions) -> str:
         "CACERT": options.cacert and _ETC / CA,
         "LISTEN": HostPort(*options.listen),
         "LISTEN_READ_ONLY": options.listen_read_only and HostPort(*options.listen_read_only),
-        "SITE": re.sub(r'["\\]', r"\\\g<0>", options.site) or None,
+        "SCOPE": _escaped(options.scope) or None,
+        "SITE": _escaped(options.site) or None,
         "HOLD_TIMEOUT": options.hold_timeout,
     }
     lines = (f'PGREGENT_GATE_{key}="{one}"\n' for key, one in values.items() if one is not None)
     return "# Do not edit: `pgregent gate --install` replaces this file.\n" + "".join(lines)
+
+
+def _escaped(text: str) -> str:
+    return re.sub(r'["\\]', r"\\\g<0>", text)
 
 
 def _require_free(host: str, port: int, is_own: bool) -> None:
@@ -95,7 +100,7 @@ async def _reach_members(options: GateOptions, say: Callable[[str], None]) -> li
 
     async def reach(url: str) -> RouteReport | None:
         try:
-            report = await read_report(url, load_tls(options))
+            report = await read_report(url, load_tls(options), options.scope)
         except Refused as refused:
             return say(f"warning: cannot use the agent at {url}: {refused}")
         server = report.member.host, report.member.port

@@ -33,6 +33,7 @@ class GateOptions:
     agents: tuple[str, ...]
     listen: Address
     listen_read_only: Address | None
+    scope: str
     site: str
     hold_timeout: float | None
     state_file: Path | None
@@ -58,7 +59,7 @@ async def _run(options: GateOptions, tls: ssl.SSLContext, state: "_StateFile") -
     if state.report is not None:
         gate.suggest_hold_timeout(state.report.hold_timeout)
     feed = RouteFeed(gate.set_routes, options.site)
-    streams = RouteStreams(options.agents, tls, feed, state.report, on_known)
+    streams = RouteStreams(options.agents, tls, feed, state.report, on_known, scope=options.scope)
     await gate.start(options.listen, options.listen_read_only)
     try:
         async with asyncio.TaskGroup() as group:

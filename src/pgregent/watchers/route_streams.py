@@ -38,7 +38,7 @@ _STATUS_CAUSES = {
 class RouteStreams:
     """Subscribes to the agents at the URLs `given` and to all members that they name, and passes
     their records to `feed`. `known` is the cluster's newest report, and `on_known` gets each new
-    one. Agents of any other cluster are ignored."""
+    one. Agents of any other cluster are ignored, and those of another `scope` if one is given."""
 
     def __init__(
         self,
@@ -47,12 +47,15 @@ class RouteStreams:
         feed: RouteFeed,
         known: RouteReport | None,
         on_known: Callable[[RouteReport], None],
+        *,
+        scope: str = "",
     ) -> None:
         self._given, self._tls, self._feed = frozenset(given), tls, feed
-        self._known, self._on_known = known, on_known
+        self._known, self._on_known, self._scope = known, on_known, scope
         self._reports: dict[str, RouteReport] = {}
-        self._without_stream: set[str] = set()
         self._problems: dict[str, set[str]] = {}
+        if known is not None:
+            feed.note_register(known.register, time.monotonic())
 
     async def run(self) -> None:
         """Keep one subscription to each agent, until cancelled."""
@@ -95,7 +98,6 @@ class RouteStreams:
                 self._log_problem(url, str(refused))
                 pause = _RETRY_REFUSED_S
             except _NETWORK_ERRORS as error:
-                self._without_stream.discard(url)
                 self._log_problem(url, _cause(error))
             finally:
                 self._reports.pop(url, None)
@@ -105,12 +107,10 @@ class RouteStreams:
     async def _read(self, session: aiohttp.ClientSession, url: str) -> None:
         async with session.get(url + PATH, allow_redirects=False) as response:
             if (status := response.status) != 200:
-                self._without_stream.add(url)
                 raise _refusal(status)
-            self._without_stream.discard(url)
             async for line in response.content:
                 if line.strip():
-                    self._reports[url] = decode(RouteReport, line, "its response")
+                    self._reports[url] = _decode(line, self._scope)
                 if url in self._reports:
                     self._receive(url)
                 else:
@@ -134,9 +134,10 @@ class RouteStreams:
         if (newest := newest_report(ours.values(), known)) != self._known:
             self._known = newest
             self._on_known(newest)
+        reached = {report.member.incarnation.name for report in ours.values()}
         for report in ours.values() if is_first else (ours[url],):
             records, primary = [report.member], report.primary
-            if primary and self._url_of(primary.incarnation.name) in self._without_stream:
+            if primary and primary.incarnation.name not in reached:
                 records.append(primary)
             for record in records:
                 self._feed.receive(replace(record, register=report.register), time.monotonic())
@@ -157,7 +158,7 @@ class RouteStreams:
             log.warning("cannot use the agent at %s: %s", url, cause)
 
 
-async def read_report(url: str, tls: ssl.SSLContext) -> RouteReport:
+async def read_report(url: str, tls: ssl.SSLContext, scope: str) -> RouteReport:
     """Ask an agent once. Raises Refused with the cause."""
     timeout = aiohttp.ClientTimeout(time_limit(STALE_AFTER))
     try:
@@ -172,7 +173,14 @@ async def read_report(url: str, tls: ssl.SSLContext) -> RouteReport:
         raise Refused(_cause(error)) from None
     if not line.strip():
         raise Refused("it has not joined a cluster yet")
-    return decode(RouteReport, line, "its response")
+    return _decode(line, scope)
+
+
+def _decode(line: bytes, scope: str) -> RouteReport:
+    report = decode(RouteReport, line, "its response")
+    if scope not in ("", report.scope):
+        raise Refused(f"its cluster is {report.scope}, not {scope}; correct --agent or --scope")
+    return report
 
 
 def _refusal(status: int) -> Refused:

@@ -29,7 +29,7 @@ from pgregent.ports.time_limits import time_limit
 log = logging.getLogger("pgregent")
 
 _FIRST_HOLD_SECONDS = 30.0
-_LOST_SECONDS, _LOST_STANDBY_SECONDS = 10.0, 2.0
+_LOST_STANDBY_SECONDS = 2.0
 _ACCEPT_AGAIN_SECONDS = 0.1
 _OTHER_DESCRIPTORS = 64
 _DESCRIPTORS_PER_SESSION = 2
@@ -144,8 +144,11 @@ class Gate:
 
     def _update_probes(self) -> None:
         # While the primary is heard, the gate's own network works, and readers have another server.
-        limit = _LOST_SECONDS if self._table.routes.primary is None else _LOST_STANDBY_SECONDS
-        wanted = {(server, time_limit(limit)) for server in self._table.unconfirmed()}
+        limit = time_limit(_LOST_STANDBY_SECONDS)
+        if self._table.routes.primary is None:
+            # Until a failover is overdue, the primary may still resume with its sessions.
+            limit = max(self._dead_after, self._holder.hold_timeout)
+        wanted = {(server, limit) for server in self._table.unconfirmed()}
         for probe in self._probes.keys() - wanted:
             self._probes.pop(probe).cancel()
         for probe in wanted - self._probes.keys():

@@ -94,7 +94,9 @@ class Holder:
         """Send the packet to a suitable server, set `client.server`, and return the response.
         Raises HoldTimeout, or ConnectionResetError if the client disconnects."""
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + self.hold_timeout
+        # Even with a hold timeout of 0, a healthy server needs time to respond.
+        has_server = self._table.pick(client.port, loop.time()) is not None
+        deadline = loop.time() + max(self.hold_timeout, self._connect_timeout * has_server)
         self.held.add(client)
         loop.add_reader(client.sock, self._check_disconnect, client)
         try:

@@ -48,7 +48,12 @@ class RouteFeed:
         late = before is not None and record.beat < before.record.beat
         if before is None or not late or at - before.at > STALE_AFTER:
             self._latest[name] = TimedRecord(record, at)
-        if register is not None and self._is_newer(register, at):
+        if register is not None:
+            self.note_register(register, at)
+
+    def note_register(self, register: Register, at: float) -> None:
+        """From now on, no older register decides the routes."""
+        if self._is_newer(register, at):
             self._newest = register
 
     def _is_newer(self, register: Register, now: float) -> bool:
