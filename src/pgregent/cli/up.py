@@ -5,7 +5,7 @@ from typing import Any
 
 import click
 
-from pgregent.cli.options import dir_option
+from pgregent.cli.options import dir_option, wal_segment_size_option
 
 
 @click.command("up")
@@ -49,6 +49,7 @@ from pgregent.cli.options import dir_option
     help="Also run PgBouncer, on the entry port + 2, so that switchovers and restarts fail no "
     "transaction. Not remembered for the next start.",
 )
+@wal_segment_size_option
 @click.option("--json", "as_json", is_flag=True, help="Print events as JSON, one object per line.")
 def command(
     directory_argument: str | None, directory: str | None, as_json: bool, **wished: Any

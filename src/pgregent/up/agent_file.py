@@ -20,6 +20,7 @@ def agent_yaml(cluster: ClusterDir, name: str) -> str:
     """Return the text of a node's agent.yml. It contains passwords: write it with mode 0600."""
     node = cluster.node(name)
     sites = {"synchronous_cross_site": "prefer_remote", "sites": sorted(set(cluster.sites))}
+    size = [{"wal-segsize": cluster.wal_segment_size}] if cluster.wal_segment_size else []
     content: dict[str, Any] = {
         "scope": cluster.scope,
         "name": name,
@@ -48,7 +49,7 @@ def agent_yaml(cluster: ClusterDir, name: str) -> str:
                     },
                 },
             },
-            "initdb": [{"encoding": "UTF8"}, {"locale": "C.UTF-8"}, "data-checksums"],
+            "initdb": [{"encoding": "UTF8"}, {"locale": "C.UTF-8"}, "data-checksums", *size],
         },
         "postgresql": {
             **_listening(node.port),

@@ -73,6 +73,8 @@ class ClusterDir:
     created: float
     pooler_port: int | None = None
     """PgBouncer's port; None if the last `up` ran without it."""
+    wal_segment_size: int | None = None
+    """In MB, for initdb; None for its default."""
 
     @property
     def sites(self) -> list[str]:
@@ -246,6 +248,7 @@ def parse_cluster(path: Path, content: str) -> ClusterDir:
             hold_timeout=float(data["hold_timeout"]),
             created=float(data["created"]),
             pooler_port=int(data["pooler_port"]) if "pooler_port" in data else None,
+            wal_segment_size=int(data.get("wal_segment_size", 0)) or None,
         )
     except (ValueError, KeyError, TypeError) as error:
         raise Refused(
@@ -266,6 +269,7 @@ def save_cluster(cluster: ClusterDir) -> None:
         "hold_timeout": cluster.hold_timeout,
         "created": cluster.created,
         **({"pooler_port": cluster.pooler_port} if cluster.pooler_port else {}),
+        **({"wal_segment_size": cluster.wal_segment_size} if cluster.wal_segment_size else {}),
     }
     write_file(cluster_file(cluster.path), json.dumps(data, indent=2) + "\n", 0o644)
 

@@ -3,11 +3,14 @@
 import re
 import shutil
 import time
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from pgregent.adapters.postgres.conf.wal_sizes import INITDB_DEFAULT
 from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.process.installation import WHEEL, find_bin_dir, postgres_version
+from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.core.errors import Refused
 from pgregent.core.types.settings import site_key
 from pgregent.up import free_ports, processes
@@ -35,6 +38,7 @@ class UpOptions:
     scope: str | None = None
     pooler: bool = False
     sites: str | None = None
+    wal_segment_size: int | None = None
 
     @property
     def site_names(self) -> list[str]:
@@ -130,6 +134,7 @@ def plan_cluster(path: Path, options: UpOptions, server: Server) -> ClusterDir:
         server=server,
         hold_timeout=0.0,  # `complete_cluster` takes it from the agents' files.
         created=time.time(),
+        wal_segment_size=options.wal_segment_size,
     )
 
 
@@ -142,6 +147,14 @@ def _names_server(bin_dir: Path, server: Server) -> bool:
     return is_gone or postgres_version(bin_dir) <= postgres_version(Path(server.bin_dir))
 
 
+def _segment_megabytes(cluster: ClusterDir) -> int:
+    """Prefer the data to cluster.json, from which an earlier release drops the size."""
+    for node in cluster.nodes:
+        with suppress(Refused):
+            return segment_size(cluster.data_dir(node.name)) >> 20
+    return cluster.wal_segment_size or INITDB_DEFAULT >> 20
+
+
 def check_resume(cluster: ClusterDir, options: UpOptions) -> None:
     """Raise Refused for options that contradict the existing cluster's cluster.json."""
     given: list[tuple[str, object, object]] = [
@@ -151,6 +164,7 @@ def check_resume(cluster: ClusterDir, options: UpOptions) -> None:
         ("--port-base", options.port_base or None, cluster.nodes[0].port),
         ("--rest-port-base", options.rest_port_base or None, cluster.nodes[0].rest_port),
         ("--scope", options.scope, cluster.scope),
+        ("--wal-segment-size", options.wal_segment_size, _segment_megabytes(cluster)),
     ]
     if options.bin_dir is not None and not _names_server(options.bin_dir, cluster.server):
         given.append(("--bin-dir", str(options.bin_dir), cluster.server.bin_dir))
