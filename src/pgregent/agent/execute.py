@@ -60,6 +60,7 @@ from pgregent.core.events import (
     Upgraded,
     UpgradeEnded,
 )
+from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import placeholder_names, synchronous_standby_names
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, SyncSet
@@ -84,13 +85,13 @@ class Executor:
         clock: Clock,
         post: Callable[[Event], None],
         records: Callable[[], Mapping[str, Record]],
-        me: Callable[[], Incarnation],
+        state: State,
     ) -> None:
         self._server = server
         self._clock = clock
         self._post = post
         self._records = records
-        self._me = me
+        self._state = state
         self._latest: dict[type | None, asyncio.Task[None]] = {}
         """The latest effect of each kind; None stands for the PostgreSQL effects."""
         self._others: set[asyncio.Task[None]] = set()
@@ -178,7 +179,7 @@ class Executor:
         self._post(Done(effect, result, await self._server.observe() if observes else None))
 
     async def _execute(self, effect: PostgresEffect) -> Result:
-        server, label = self._server, self._me().label
+        server, label = self._server, self._state.me.label
         match effect:
             case Start(_, rule, upstream, deadline, called):
                 names = placeholder_names() if rule is None else synchronous_standby_names(rule)
@@ -205,7 +206,8 @@ class Executor:
                 names = synchronous_standby_names(rule)
                 await server.apply_names(names, checkpoint, every, _names(rule))
             case Checkpoint():
-                await server.checkpoint()
+                operations = self._state.operations
+                await server.checkpoint(bool(operations.switchover or operations.leaving))
             case _:
                 return await self._replace_data(effect)
         return None

@@ -91,7 +91,7 @@ class Agent:
         self._timer: asyncio.TimerHandle | None = None
         self._tick_at: float | None = None
         self._encoder = HeartbeatEncoder()
-        self._executor = Executor(server, clock, self.post, self.records, lambda: state.me)
+        self._executor = Executor(server, clock, self.post, self.records, state)
         self._saved: Durable | None = None
         self._poller = ServerPoller(state, server, self._executor, clock, self.post)
         self._done = asyncio.Event()

@@ -41,6 +41,7 @@ from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.restore import cut_over
 from pgregent.adapters.postgres.sealed_wal import SealedWal
+from pgregent.adapters.postgres.segment_switch import checkpoint_and_switch
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.slots import logical, physical
 from pgregent.adapters.postgres.slots.manager import MemberSlots
@@ -530,9 +531,12 @@ class LocalServer:
             self.config.local, self.config.superuser, names=names, timeout=BARRIER_TIMEOUT
         )
 
-    async def checkpoint(self) -> None:
+    async def checkpoint(self, hands_over: bool = False) -> None:
         async with self.config.local_session() as conn:
-            await promotion.checkpoint(conn, self._observer.postmaster)
+            if hands_over:
+                await checkpoint_and_switch(conn, self._observer.postmaster, self.config.data_dir)
+            else:
+                await promotion.checkpoint(conn, self._observer.postmaster)
 
     def followed(self) -> Upstream:
         if (found := self.config.upstream_cluster) is None:
