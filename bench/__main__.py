@@ -19,7 +19,7 @@ from tests.page import PAGE, fill
 PARTS = ("targets", "other_faults", "two_members", "throughput", "idle", "soak")
 _OTHER_FAULTS = {"c", "e", "f", "f2"}
 _ROUNDS = 10
-_WORKLOADS = (*workloads.NAMES, *workloads.DELAYS)
+_WORKLOADS = workloads.ALL
 
 
 def _any_of(known: Sequence[str]) -> Callable[[str], list[str]]:

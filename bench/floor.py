@@ -28,7 +28,8 @@ from bench.measurement import (
     wait_replayed,
 )
 from bench.tables import print_progress
-from bench.workloads import EMPTY, Application, Workload, value
+from bench.wal_position import position_for_fault, position_of_fork
+from bench.workloads import EMPTY, Application, Workload, create_archive, value
 from pgregent.adapters.faults import kill_at_once
 from pgregent.drill.writers import Pace
 from tests.cluster.plain import PlainCluster, PlainServer, names
@@ -125,8 +126,11 @@ class Floor:
     ) -> None:
         self._bin_dir, self._data, self._network = bin_dir, data, network
         hosts = network.hosts if network else ()
-        self._cluster = PlainCluster(bin_dir, nodes, _PARAMETERS | data.parameters, hosts)
+        self._cluster = PlainCluster(
+            bin_dir, nodes, _PARAMETERS | data.parameters, hosts, data.segment_mb
+        )
         self._primary = self._cluster.servers[0]
+        create_archive(self._primary.data_dir)
         self._stopped: list[PlainServer] = []
 
     def __enter__(self) -> Self:
@@ -159,6 +163,7 @@ class Floor:
                 before = clients.enter_context(Writers(old.conninfo, pace=_NO_RETRY))
                 load = clients.enter_context(workload.running(self._bin_dir, old.conninfo))
                 wait_commits(before, workload)
+                position = position_for_fault(old.conninfo, workload)
                 fault = _shut_down(old, standbys) if script.is_planned else _kill(old)
                 if load.application:
                     load.application.stop()
@@ -178,10 +183,15 @@ class Floor:
                 streams_again_s = seconds_until_streaming(dsn, len(standbys), fault)
             else:
                 self._stopped.append(old)
-            measured = window.evaluate(before.history + after.history, dsn)
+            measured = window.evaluate(before.history + after.history, dsn, workload)
             workload.clear(dsn)
             self._regroup(standbys)
-        return replace(measured, streams_again_s=streams_again_s)
+        return replace(
+            measured,
+            streams_again_s=streams_again_s,
+            segment_at_fault=position,
+            segment_at_fork=position_of_fork(dsn),
+        )
 
     def _restart_as_standby(self, server: PlainServer) -> None:
         """After a clean shutdown, the new primary has all of this server's WAL."""

@@ -17,6 +17,7 @@ from typing import Any
 import yaml
 
 from bench.damping import NO_DAMPING
+from bench.workloads import create_archive
 from pgregent.adapters.faults import frozen
 from pgregent.up.agent_file import REST_USER
 from pgregent.up.plan import UpOptions
@@ -33,16 +34,20 @@ _TIMEOUT_S = 120.0
 class ManagedCluster(Cluster):
     """Starts with synchronous replication, and damps no failover. Use as a context manager."""
 
-    def __init__(self, bin_dir: Path, nodes: int, parameters: Mapping[str, str]) -> None:
+    def __init__(
+        self, bin_dir: Path, nodes: int, parameters: Mapping[str, str], segment_mb: int = 16
+    ) -> None:
         super().__init__(bin_dir, nodes)
         options = UpOptions(nodes, bin_dir, entry_port=0, port_base=0)
         self._files, lock = prepare(self.dir, options)
         lock.release()
         for node in self._files.nodes:
+            create_archive(self._files.data_dir(node.name))
             file = self._files.agent_file(node.name)
             content = yaml.safe_load(file.read_text())
             content["bootstrap"]["dcs"]["postgresql"]["parameters"].update(parameters)
             content["bootstrap"]["dcs"].update(NO_DAMPING)
+            content["bootstrap"]["initdb"].append({"wal-segsize": str(segment_mb)})
             file.write_text(yaml.safe_dump(content))
 
     def node(self, name: str) -> NodeProcesses:

@@ -7,11 +7,13 @@ from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from itertools import pairwise
 from pathlib import Path
 
 import psycopg
 
 from bench.hosts.network import Network
+from bench.wal_position import move_to_middle
 from bench.workloads import Load, Workload, connect, value
 from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.history import Attempt, acknowledged
@@ -25,6 +27,9 @@ _COMMITS = 100
 _DELAYED_MS = 2000
 """Fewer commits suffice if their round trips add up to this: half a second of four clients."""
 _STALLED_S = 3.0
+_PAUSE_MS = 50
+"""A time without a commit is a pause if it is this much longer than a round trip."""
+_ALL_ARCHIVED = "SELECT count(*) = 0 FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'"
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +49,13 @@ class Measurement:
     """Whose host had it at the fault: one of `ETCD_LEADERS`."""
     streams_again_s: float | None = None
     """From the beginning of a switchover until the old primary streams from the new one."""
+    pauses_ms: float | None = None
+    """The downtime plus all other pauses since the fault, or since the switchover was requested."""
+    segment_at_fault: float | None = None
+    segment_at_fork: float | None = None
+    """The used fraction of the WAL segment just before the fault, and where the timeline ended."""
+    archived: int = 0
+    """The WAL files that were archived while `rate` was measured."""
     fault_at: str = ""
     resumed_at: str = ""
     """Times of day, for finding the round in logs."""
@@ -64,9 +76,13 @@ def empty_table(dsn: str) -> None:
 
 
 def checkpoint(primary: str, standbys: Sequence[str]) -> None:
-    """Start a round from a checkpoint that all standbys have replayed, with no pending writes."""
+    """Start a round in the middle of a WAL segment, from a checkpoint that all standbys have
+    replayed, with nothing left to write or to archive."""
+    move_to_middle(primary)
     with connect(primary) as conn:
         conn.execute("CHECKPOINT")
+        if value(conn, "SHOW archive_mode") != "off":
+            until("the WAL is archived", lambda: value(conn, _ALL_ARCHIVED), timeout=TIMEOUT_S)
         timeline = value(conn, "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)")
     for standby in standbys:
         wait_replayed(primary, standby)
@@ -128,13 +144,23 @@ class Window:
     fault: float
     until: float
     rate: float
+    archived: int
     copy_committed: bool
 
     @staticmethod
     def ending_now(fault: float, load: Load) -> "Window":
-        return Window(fault, time.monotonic(), load.rate, load.copy_has_committed())
+        return Window(fault, time.monotonic(), load.rate, load.archived, load.copy_has_committed())
 
-    def evaluate(self, history: Sequence[Attempt], dsn: str) -> Measurement:
+    def pauses_ms(self, commits: Sequence[float], round_trip_ms: int) -> float:
+        """Return the sum of the pauses between these times. The longest gap always counts."""
+        *others, longest = sorted(
+            (end - start) * 1000
+            for start, end in pairwise(commits)
+            if self.fault < end <= self.until
+        )
+        return round(longest + sum(ms for ms in others if ms > round_trip_ms + _PAUSE_MS), 1)
+
+    def evaluate(self, history: Sequence[Attempt], dsn: str, workload: Workload) -> Measurement:
         """Compare the clients' history with the rows on the new primary."""
         with connect(dsn) as conn:
             keys = [key for (key,) in conn.execute(f"SELECT key FROM {TABLE}".encode())]
@@ -148,6 +174,8 @@ class Window:
             lost,
             round(self.rate),
             self.copy_committed,
+            pauses_ms=self.pauses_ms([a.end for a in acknowledged(early)], workload.round_trip_ms),
+            archived=self.archived,
             fault_at=_time_of_day(self.fault),
             resumed_at=_time_of_day(self.fault + downtime.resumed_after),
         )

@@ -22,19 +22,31 @@ from psycopg import pq
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from tests.cluster.command import clean_environment
+from tests.cluster.plain import own
 from tests.waiting import until
 
 EMPTY, IN_USE, BULK_LOAD = NAMES = ("empty", "in-use", "bulk-load")
 DELAYS = {f"delay-{ms}": ms for ms in (2, 30, 80)}
 """An empty database, on hosts with a round trip of so many milliseconds between them."""
+ARCHIVING = "archiving"
+"""An empty database that archives its WAL."""
+SEGMENTS = {f"segments-{mb}": mb for mb in (16, 4)}
+"""pgbench and archiving, with WAL segments of so many megabytes."""
+ALL = (*NAMES, ARCHIVING, *DELAYS, *SEGMENTS)
 SCALE = 50
 CLIENTS = 32
 RATE = 1000
 """Transactions per second of all clients together."""
 
-_WARM_UP_TRANSACTIONS = {IN_USE: 1000, BULK_LOAD: 200}
+_WARM_UP_TRANSACTIONS = {IN_USE: 1000, BULK_LOAD: 200} | dict.fromkeys(SEGMENTS, 3000)
 """With a bulk load, the clients go on warming up while it gets under way."""
 _REACHED_RATE = "SELECT count(*) / extract(epoch FROM max(mtime) - min(mtime)) FROM pgbench_history"
+_ARCHIVED = "SELECT archived_count FROM pg_stat_archiver"
+_ARCHIVING = {
+    "archive_mode": "on",
+    "archive_command": "dd if=%p of=../archive/%f bs=1M conv=fsync status=none",
+}
+"""A synced copy beside the data directory, so that it is removed with the cluster."""
 _RECONNECT_PAUSE_S = 0.1
 _COPY = "accounts_copy"
 _COPIED_BYTES_PER_SCALE = 1 << 20
@@ -97,6 +109,8 @@ class Load:
     """A workload that is under way. `rate`: pgbench's transactions per second so far."""
 
     rate: float = 0.0
+    archived: int = 0
+    """The WAL files that were archived while pgbench warmed up."""
     application: Application | None = None
     copier: psycopg.Connection | None = None
 
@@ -115,28 +129,37 @@ class Load:
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """One of `NAMES` or `DELAYS`, at a scale of pgbench."""
+    """One of `ALL`, at a scale of pgbench."""
 
     name: str
     scale: int = SCALE
 
     @property
     def has_tables(self) -> bool:
-        return self.name in (IN_USE, BULK_LOAD)
+        return self.name in (IN_USE, BULK_LOAD, *SEGMENTS)
+
+    @property
+    def archives(self) -> bool:
+        return self.name in (ARCHIVING, *SEGMENTS)
+
+    @property
+    def segment_mb(self) -> int:
+        return SEGMENTS.get(self.name, 16)
 
     @property
     def round_trip_ms(self) -> int:
         return DELAYS.get(self.name, 0)
 
     @property
-    def clusters(self) -> tuple[bool, bool]:
+    def clusters(self) -> tuple[bool, bool, bool, int]:
         """The same for workloads that can take turns on one cluster."""
-        return self.has_tables, self.name in DELAYS
+        return self.has_tables, self.name in DELAYS, self.archives, self.segment_mb
 
     @property
     def parameters(self) -> dict[str, str]:
         """The servers' parameters. pg_rewind copies all of pg_wal, so max_wal_size is low."""
-        return {"shared_buffers": "1GB", "max_wal_size": "256MB"} if self.has_tables else {}
+        sizes = {"shared_buffers": "1GB", "max_wal_size": "256MB"} if self.has_tables else {}
+        return sizes | (_ARCHIVING if self.archives else {})
 
     def create_tables(self, bin_dir: Path, dsn: str) -> None:
         """Create and fill the tables. Raises RuntimeError if pgbench fails."""
@@ -166,12 +189,14 @@ class Workload:
             if self.has_tables:
                 self.clear(dsn)
                 with connect(dsn) as conn:
+                    archived = value(conn, _ARCHIVED)
                     load.application = stack.enter_context(Application(bin_dir, dsn))
                     _warm_up(conn, load.application, _WARM_UP_TRANSACTIONS[self.name])
                     if self.name == BULK_LOAD:
                         load.copier = stack.enter_context(closing(connect(dsn)))
                         self._start_copy(load.copier, conn)
                     load.rate = float(value(conn, _REACHED_RATE))
+                    load.archived = value(conn, _ARCHIVED) - archived
             yield load
 
     def _start_copy(self, copier: psycopg.Connection, conn: psycopg.Connection) -> None:
@@ -180,6 +205,13 @@ class Workload:
         copier.pgconn.send_query(f"INSERT INTO {_COPY} {' UNION ALL '.join(copies)}".encode())
         enough = f"SELECT pg_relation_size('{_COPY}') >= {self.scale * _COPIED_BYTES_PER_SCALE}"
         until("the bulk load is under way", lambda: value(conn, enough), timeout=60, every=0.02)
+
+
+def create_archive(data_dir: Path) -> None:
+    """Create the directory to which this server copies its WAL, if its workload archives."""
+    archive = data_dir.with_name("archive")
+    archive.mkdir()
+    own(archive)
 
 
 def connect(dsn: str) -> psycopg.Connection:

@@ -25,6 +25,7 @@ from bench.measurement import (
 )
 from bench.tables import print_progress
 from bench.targets.cases import FASTEST_SILENCE_TIMEOUT_S, Case, Fault
+from bench.wal_position import position_for_fault, position_of_fork
 from bench.workloads import BULK_LOAD, Workload
 from pgregent.adapters.faults import frozen, kill_at_once, victims
 from pgregent.drill.writers import Pace
@@ -43,7 +44,7 @@ class Failovers:
         self._cluster = (
             HostedCluster(bin_dir, network.hosts, data.parameters)
             if network
-            else ManagedCluster(bin_dir, 3, data.parameters)
+            else ManagedCluster(bin_dir, 3, data.parameters, data.segment_mb)
         )
         self._synchronous = True
         self._configured: dict[str, object] = {}
@@ -103,6 +104,7 @@ class Failovers:
             wait_commits(writers, workload)
             if case.needs_lease:
                 cluster.wait_short_lease(old)
+            position = position_for_fault(cluster.superuser(old), workload)
             with self._inject(case.fault, old) as fault:
                 wait_commits(writers, workload, time.monotonic())
                 window = Window.ending_now(fault, load)
@@ -110,7 +112,7 @@ class Failovers:
         new, streams_again_s = event.body["member"], None
         if case.fault is Fault.SWITCHOVER:
             streams_again_s = seconds_until_streaming(cluster.superuser(new), 2, fault)
-        measured = window.evaluate(writers.history, dsn)
+        measured = window.evaluate(writers.history, dsn, workload)
         workload.clear(dsn)
         of_old, of_new, of_other = ETCD_LEADERS
         return replace(
@@ -118,6 +120,8 @@ class Failovers:
             phases_ms=event.body.get("parts_ms", {}),
             etcd_leader=etcd_leader and {new: of_new, old: of_old}.get(etcd_leader, of_other),
             streams_again_s=streams_again_s,
+            segment_at_fault=position,
+            segment_at_fork=position_of_fork(cluster.superuser(new)),
         )
 
     def _configure(self, case: Case, workload: Workload) -> None:

@@ -49,8 +49,8 @@ class Results:
     def save(self, path: Path) -> None:
         """Write everything that was measured so far."""
         stored = asdict(self)
-        for each in stored["rounds"]:
-            # No table needs the times of day.
+        for each in stored["rounds"] if path == FILE else ():
+            # The times of day are of use only with logs or traces, which are not published.
             del each["measured"]["fault_at"], each["measured"]["resumed_at"]
         json_file.save(stored, path)
 

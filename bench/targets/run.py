@@ -139,8 +139,9 @@ class Run:
     def _record(self, step: Step, measured: Measurement) -> None:
         self._results.rounds.append(Round(step[0].name, _name(step[1]), measured))
         self._results.save(self._file)
+        times = f"{measured.downtime_ms:.0f} ms (all pauses {measured.pauses_ms:.0f} ms)"
         leader = measured.etcd_leader and f", etcd's leader with the {measured.etcd_leader}"
-        self._show(step, f"{measured.downtime_ms:.0f} ms at {measured.fault_at}{leader}")
+        self._show(step, f"{times} at {measured.fault_at}{leader}")
 
     def _show(self, step: Step, outcome: str) -> None:
         workload, subject = step

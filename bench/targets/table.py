@@ -56,7 +56,7 @@ def excerpt(results: Results) -> str:
         _streams_again(results),
         _round_trips(results),
     ]
-    if failed := [f"`{f.case}`, {_ALL_TITLES[f.workload]}" for f in results.failures]:
+    if failed := [f"`{f.case}`, {f.workload}" for f in results.failures]:
         paragraphs.append(f"Rounds that failed, and are not included: {'; '.join(failed)}.\n")
     return "\n".join(filter(None, paragraphs)) + "\n"
 
@@ -198,6 +198,5 @@ def _notes(results: Results) -> list[str]:
             f"`{case}`.\n"
         )
     return notes + [
-        f"**A round of `{f.case}` failed ({_ALL_TITLES[f.workload]}):** {f.why}\n"
-        for f in results.failures
+        f"**A round of `{f.case}` failed ({f.workload}):** {f.why}\n" for f in results.failures
     ]

@@ -108,7 +108,7 @@ class PlainServer:
         if done.returncode:
             raise RuntimeError(f"{tool} failed: {done.stdout.decode(errors='replace')}")
 
-    def initdb(self) -> None:
+    def initdb(self, *options: str) -> None:
         """Create the data directory."""
         password_file = self.root / f"{self.name}.password"
         password_file.touch(0o600)
@@ -117,6 +117,7 @@ class PlainServer:
         self.run(
             "initdb", "-D", str(self.data_dir), "-U", SUPERUSER, "-E", "UTF8", "--no-sync",
             "--locale=C.UTF-8", "--auth=scram-sha-256", f"--pwfile={password_file}", "-k",
+            *options,
         )  # fmt: skip
         password_file.unlink()
         if self.host:
@@ -239,7 +240,9 @@ class PlainCluster:
         nodes: int = 3,
         parameters: Mapping[str, str] | None = None,
         hosts: Sequence[Host] = (),
+        segment_mb: int = 16,
     ) -> None:
+        self._segment_mb = segment_mb
         self.root = make_directory("pgregent-plain-")
         own(self.root)
         password = secrets.token_urlsafe(24)
@@ -253,7 +256,7 @@ class PlainCluster:
     def __enter__(self) -> "PlainCluster":
         try:
             first, *others = self.servers
-            first.initdb()
+            first.initdb(f"--wal-segsize={self._segment_mb}")
             first.start()
             for standby in others:
                 standby.clone_of(first)
