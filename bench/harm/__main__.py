@@ -13,7 +13,7 @@ from pathlib import Path
 
 from bench.harm import results, table
 from bench.harm.faults import BY_NAME, faults_of
-from bench.harm.results import COMPETITORS, LAYOUTS, MEMBERS, MODES, SITES, Entrant
+from bench.harm.results import COMPETITORS, LAYOUTS, MEMBERS, MODES, SITES, Results
 from bench.harm.run import Run
 from bench.tables import describe_machine
 from tests.cluster import servers
@@ -33,12 +33,11 @@ def _any_of(known: Sequence[str]) -> Callable[[str], list[str]]:
     return lambda given: list(dict.fromkeys(n for w in given.split(",") for n in selected_by(w)))
 
 
-def entrants(options: argparse.Namespace) -> list[Entrant]:
-    """Return the selected clusters to which a selected fault applies."""
+def layouts(options: argparse.Namespace) -> list[tuple[str, int]]:
+    """Return the selected modes and sizes to which a selected fault applies."""
     faults = [BY_NAME[name] for name in options.faults]
     return [
-        Entrant(name, mode, members)
-        for name in options.competitors
+        (mode, members)
         for mode, members in LAYOUTS
         if mode in options.modes and str(members) in options.members and faults_of(mode, faults)
     ]
@@ -49,14 +48,12 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.harm", description=__doc__)
     add = parser.add_argument
     for option, known in (
-        ("--competitors", COMPETITORS),
         ("--modes", (*MODES, SITES)),
         ("--members", [str(count) for count in MEMBERS]),
         ("--faults", list(BY_NAME)),
     ):
         add(option, type=_any_of(known), default=list(known), help=f"any of {', '.join(known)}")
-    add("--jobs", type=int, default=4, help="clusters at a time: %(default)s")
-    add("--add", action="store_true", help="keep the stored cells that are not measured again")
+    add("--jobs", type=int, default=2, help="pairs of clusters at a time: %(default)s")
     add("--json", type=Path, default=results.FILE, help="another file for the results")
     add("--logs", type=Path, help="keep all logs in this directory, not only those of failures")
     add("--bin-dir", type=Path, help="PostgreSQL's programs")
@@ -64,7 +61,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     options = parser.parse_args(arguments)
     if options.jobs < 1:
         parser.error(f"--jobs is {options.jobs}: it must be at least 1")
-    if not entrants(options):
+    if not layouts(options):
         parser.error(f"no cell is selected: the faults site-* need mode {SITES} and 3 members, and "
                      "that mode has no others")  # fmt: skip
     if options.report and not options.json.exists():
@@ -80,18 +77,15 @@ def _measure(options: argparse.Namespace) -> None:
     if missing := [program for program in _PROGRAMS if not shutil.which(program)]:
         sys.exit(f"the harm table needs these programs in PATH: {', '.join(missing)}")
     bin_dir = (options.bin_dir or servers.preferred()).resolve()
-    machine, chosen = describe_machine(bin_dir), entrants(options)
-    with results.changing(options.json) as stored:
-        if not options.add:
-            stored.cells, stored.setups = [], {}
-        stored.setups |= {one.setup: f"{version(one.competitor)}: {machine}" for one in chosen}
+    tools = " and ".join(f"{table.TITLES[name]} {version(name)}" for name in COMPETITORS)
+    found = Results(f"{tools}; {describe_machine(bin_dir)}")
     logs = (options.logs or Path(tempfile.mkdtemp(prefix="pgregent-harm-"))).resolve()
     logs.mkdir(parents=True, exist_ok=True)
     # Exit as on Ctrl-C, so that every cluster is stopped.
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     try:
-        Run(bin_dir, options.json, logs, keep_logs=bool(options.logs)).play(
-            chosen, [BY_NAME[n] for n in options.faults], options.jobs
+        Run(bin_dir, found, options.json, logs, keep_logs=bool(options.logs)).play(
+            layouts(options), [BY_NAME[n] for n in options.faults], options.jobs
         )
     finally:
         with suppress(OSError):

@@ -1,10 +1,6 @@
-"""The raw results of the harm table. Several runs may add to one file at the same time."""
+"""The raw results of one run of the harm table."""
 
-import fcntl
 import json
-import os
-from collections.abc import Generator
-from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from itertools import product
 from pathlib import Path
@@ -37,11 +33,6 @@ class Entrant:
     def has_sites(self) -> bool:
         return self.mode == SITES
 
-    @property
-    def setup(self) -> str:
-        """Its key in `Results.setups`."""
-        return f"{self.competitor}-{SITES}" if self.has_sites else self.competitor
-
 
 @dataclass(frozen=True, slots=True)
 class Harm:
@@ -72,21 +63,18 @@ class Cell:
 
 @dataclass(slots=True)
 class Results:
-    """`setups` has the versions and the machine of each competitor's latest run with sites,
-    and of that without."""
+    """`setup` names the versions and the machine."""
 
-    setups: dict[str, str] = field(default_factory=dict[str, str])
+    setup: str
     cells: list[Cell] = field(default_factory=list[Cell])
 
     def find(self, entrant: Entrant, fault: str) -> Cell | None:
         """Return a cell; None if it was not measured."""
         return next((c for c in self.cells if (c.entrant, c.fault) == (entrant, fault)), None)
 
-    def put(self, cell: Cell) -> None:
-        """Add a cell, in place of an earlier measurement of it."""
-        earlier = self.find(cell.entrant, cell.fault)
-        kept = [each for each in self.cells if each is not earlier]
-        self.cells = sorted([*kept, cell], key=lambda each: (each.entrant, each.fault))
+    def save(self, path: Path) -> None:
+        """Write everything that was measured so far."""
+        json_file.save(asdict(self), path)
 
 
 def parse_cell(found: dict[str, Any]) -> Cell:
@@ -98,17 +86,4 @@ def parse_cell(found: dict[str, Any]) -> Cell:
 def read(path: Path) -> Results:
     """Return the stored results."""
     found = json.loads(path.read_text())
-    return Results(found["setups"], [parse_cell(each) for each in found["cells"]])
-
-
-@contextmanager
-def changing(path: Path) -> Generator[Results]:
-    """Yield the stored results, and save them afterwards. Other threads and runs wait meanwhile."""
-    folder = os.open(path.parent, os.O_RDONLY)  # The file itself is replaced, so it has no lock.
-    try:
-        fcntl.flock(folder, fcntl.LOCK_EX)
-        results = read(path) if path.exists() else Results()
-        yield results
-        json_file.save(asdict(results), path)
-    finally:
-        os.close(folder)
+    return Results(found["setup"], [parse_cell(each) for each in found["cells"]])

@@ -1,4 +1,5 @@
-"""Starts one cluster, and prints a line of JSON for each fault. Ends after a cell that fails.
+"""Starts one cluster, and prints a line of JSON for each fault. Stops at a cell that fails.
+Before each fault, it prints an empty line and waits for one on its standard input.
 
 bench.harm.run starts this in new namespaces, with the arguments
 COMPETITOR MODE MEMBERS BIN_DIR LOGS FAULT...
@@ -57,6 +58,10 @@ class Worker:
         if self._damps and fault is not FLAPPING:
             self._stop_damping()
         scene = self._prepare(fault)
+        print(flush=True)
+        input()
+        if history.latest_primary() != scene.primary.name:
+            raise RuntimeError("the primary changed between two faults")
         _log(f"{fault.name} begins: primary {scene.primary.name}, standby {scene.standby.name}")
         since, failure = time.monotonic(), ""
         fault.inject(scene, fault.seconds)
@@ -138,6 +143,7 @@ def main() -> None:
         print(json.dumps(asdict(cell)), flush=True)
         if cell.failure:
             break
+    sys.stdin.read()  # The cluster stays up while the other tool's is measured.
     os._exit(0)  # The clients' threads may be waiting in libpq.
 
 

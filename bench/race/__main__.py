@@ -42,11 +42,10 @@ def parse(arguments: Sequence[str]) -> tuple[argparse.Namespace, Plan]:
     )
     add("--scale", default=str(SCALE), help="pgbench's scale of a database in use: %(default)s")
     add("--slices", default="3", help="comparisons of the commit rate per round: %(default)s")
-    add("--add", action="store_true", help="add to the stored results instead of replacing them")
     add("--json", type=Path, default=results.FILE, help="another file for the results")
     add("--report", action="store_true", help="only print the results, and update the manual")
     options = parser.parse_args(arguments)
-    if (options.report or options.add) and not options.json.exists():
+    if options.report and not options.json.exists():
         parser.exit(2, f"{options.json} does not exist: `make race` writes it\n")
     if not options.json.parent.is_dir():
         parser.exit(2, f"directory {options.json.parent} does not exist\n")
@@ -88,7 +87,7 @@ def main() -> None:
     if not options.report:
         signal.signal(signal.SIGTERM, _exit_on_signal)
         try:
-            run(plan, options.json, results.read(options.json) if options.add else None)
+            run(plan, options.json)
         except RuntimeError as error:
             sys.exit(str(error))
     if options.report or options.json == results.FILE:

@@ -23,7 +23,6 @@ PARTITION_S = 2
 
 class AutoFailover(Competitor):
     name = "pg_auto_failover"
-    is_slow = True
     title = "pg_auto_failover"
     settings = (
         f"2.0, node_considered_unhealthy_timeout {MONITOR['node_considered_unhealthy_timeout']},",

@@ -25,7 +25,7 @@ from tests.waiting import until
 T = TypeVar("T")
 HOST = "127.0.0.1"
 _LOGIN = f"user={SUPERUSER} dbname=postgres"
-_TIMEOUT_S, _QUICK_TIMEOUT_S = 90.0, 30.0
+_TIMEOUT_S = 90.0
 # With trust, logins cost the same for all competitors, and each one's documentation covers it.
 HBA = (
     "local all all trust",
@@ -74,8 +74,6 @@ class Competitor(ABC):
     settings: tuple[str, ...] = ()
     """The settings that determine the failover time, as lines for the chart."""
     packages: tuple[str, ...] = ()
-    is_slow = False
-    """Whether its failovers are mostly idle waits of several seconds."""
     modes: tuple[bool, ...] = (True, False)
     """The modes in which it is raced: True for synchronous replication."""
     runs_on_hosts = True
@@ -92,7 +90,6 @@ class Competitor(ABC):
     ) -> None:
         self.parameters = {**PARAMETERS, **(parameters or {})}
         self.synchronous = synchronous
-        self._timeout_s = _TIMEOUT_S if self.waits_long() or parameters else _QUICK_TIMEOUT_S
         self.bin_dir = packages.bin_dir
         self.base = make_directory("pgregent-race-")
         own(self.base)
@@ -147,10 +144,6 @@ class Competitor(ABC):
     def switch_over(self, primary: Node, standby: Node) -> None:
         """Run the competitor's command for a planned switchover."""
 
-    def waits_long(self) -> bool:
-        """Whether some of this cluster's failovers wait for a timer of many seconds."""
-        return self.is_slow
-
     def ready(self) -> bool:
         """True once the tool's own view shows a healthy cluster; it may lag behind PostgreSQL."""
         return True
@@ -181,7 +174,6 @@ class Competitor(ABC):
     def spawn(self, command: Sequence[str], folder: Path) -> None:
         """Start a background process as PostgreSQL's user. Killed processes are reaped first:
         a zombie's pid file would still seem to be in use."""
-        self._check_open()
         self._processes = [process for process in self._processes if process.poll() is None]
         with (folder / "race.log").open("ab") as log:
             process: subprocess.Popen[bytes] = subprocess.Popen(
@@ -197,7 +189,6 @@ class Competitor(ABC):
 
     def run(self, command: Sequence[str], folder: Path, timeout: float = 120.0) -> None:
         """Run a command to its end, as PostgreSQL's user. Raises RuntimeError."""
-        self._check_open()
         done = subprocess.run(
             self._on_node(command, folder),
             cwd=folder,
@@ -243,24 +234,14 @@ class Competitor(ABC):
         rows = self.run_query(writable[0], STREAMING)
         return writable[0] if len(rows) == 2 and all(row[0] in states for row in rows) else None
 
-    def _check_open(self) -> None:
-        if self.is_closed:
-            raise RuntimeError("the cluster was stopped")
-
     def wait_for(self, what: str, condition: Callable[[], T | None], every: float = 0.02) -> T:
-        """Return the first true result of `condition`. Raises AssertionError after a timeout, and
-        RuntimeError once another thread has closed the cluster."""
-
-        def checked() -> T | None:
-            self._check_open()
-            return condition()
-
-        return until(what, checked, timeout=self._timeout_s, every=every)
+        """Return the first true result of `condition`. Raises AssertionError after a timeout."""
+        return until(what, condition, timeout=_TIMEOUT_S, every=every)
 
     def wait_healthy(self) -> Node:
         """Wait until the cluster is fully redundant, and return its primary."""
-        every = 0.3 if self.is_slow else 0.1  # Each check costs four logins.
-        return self.wait_for("both standbys stream", self.healthy_primary, every)
+        # Each check costs four logins.
+        return self.wait_for("both standbys stream", self.healthy_primary, every=0.2)
 
     def wait_ready(self) -> Node:
         """Wait until the next fault can be injected, and return the primary."""

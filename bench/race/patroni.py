@@ -115,7 +115,6 @@ class OnEtcd(Competitor):
 
 class PatroniByDefault(OnEtcd):
     name = "patroni"
-    is_slow = True
     title = "Patroni, default"
     settings = (_VERSION, "ttl 30, loop_wait 10, retry_timeout 10")
     timers: ClassVar = {"ttl": 30, "loop_wait": 10, "retry_timeout": 10}

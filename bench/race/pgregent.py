@@ -20,9 +20,6 @@ class Pgregent(OnEtcd):
     settings = ("default timing, no damping",)
     timers: ClassVar = NO_DAMPING
 
-    def waits_long(self) -> bool:
-        return not self.synchronous
-
     def boot(self, node: Node) -> None:
         self.spawn([*COMMAND, "agent", str(self.file(node))], node.folder)
 

@@ -34,7 +34,7 @@ def draw(results: Results) -> str:
     when = f"{results.date}, load {results.load:.1f}"
     parts = [
         *_grid(height),
-        *_legend(workload),
+        *_legend(workload, {each.fault for each in results.rounds}),
         f'<text class="soft" x="20" y="{height - 10}" font-size="11">{when}</text>',
     ]
     for number, (title, settings) in enumerate(results.settings.items()):
@@ -70,10 +70,11 @@ def _grid(height: int) -> list[str]:
     return found
 
 
-def _legend(workload: str) -> list[str]:
+def _legend(workload: str, raced: set[str]) -> list[str]:
     found = [f'<text class="head" x="16" y="30">Write downtime, {WORKLOADS[workload]}</text>']
-    for number, fault in enumerate(FAULTS):
-        x = _LEFT + number * 150
+    shown = [(number, fault) for number, fault in enumerate(FAULTS) if fault.name in raced]
+    for place, (number, fault) in enumerate(shown):
+        x = _LEFT + place * 150
         found.append(f'<circle class="f{number}" cx="{x}" cy="26" r="4"/>')
         found.append(f'<text x="{x + 10}" y="30">{fault.name}</text>')
     words = "filled: synchronous; hollow: asynchronous; square: PostgreSQL restarted in place"

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 import psycopg
 
 from bench.race.competitor import STREAMING, Competitor, Node, conninfo
+from bench.wal_position import move_to_middle, position_for_fault
 from bench.workloads import BULK_LOAD, DELAYS, EMPTY, IN_USE, Workload, value
 from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.history import Attempt, acknowledged
@@ -101,6 +102,7 @@ def run_round(competitor: Competitor, workload: Workload, fault: Fault) -> Round
         with workload.running(competitor.bin_dir, competitor.dsn):
             _wait_writes(competitor, writers)
             with competitor.expecting_loss_of(primary):
+                position_for_fault(conninfo(primary), workload)
                 injected_at = time.monotonic()
                 fault.inject(competitor, primary)
             _wait_writes(competitor, writers)
@@ -151,6 +153,7 @@ def _prepare(competitor: Competitor, workload: Workload) -> Node:
     primary = competitor.wait_ready()
     competitor.prepare(primary)
     workload.clear(conninfo(primary))
+    move_to_middle(conninfo(primary))
     with psycopg.connect(conninfo(primary), autocommit=True) as conn:
         for statement in (CREATE, f"TRUNCATE {TABLE}", "CHECKPOINT"):
             conn.execute(statement.encode())

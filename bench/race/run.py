@@ -1,16 +1,13 @@
-"""Runs the heats of a race."""
+"""Runs a race, with one cluster at a time."""
 
 import ctypes
 import os
 import shutil
 import subprocess
-import threading
 from collections.abc import Generator, Iterable, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import closing, contextmanager, nullcontext
 from dataclasses import replace
 from datetime import UTC, datetime
-from itertools import repeat
 from pathlib import Path
 
 from bench.hosts.network import Network
@@ -19,7 +16,7 @@ from bench.race.competitor import Competitor
 from bench.race.costs import measure_cost
 from bench.race.floor import Floor
 from bench.race.packages import POSTGRES, Packages
-from bench.race.plan import COMPETITORS, Entrant, Heat, Plan
+from bench.race.plan import COMPETITORS, Entrant, Plan
 from bench.race.results import Failure, Results
 from bench.race.rounds import Fault, run_round
 from bench.race.table import mode_name
@@ -54,21 +51,20 @@ def fetch(packages: Packages, competitors: Iterable[type[Competitor]]) -> dict[s
 
 
 class Lane:
-    """An entrant's cluster during a heat. Saves the results after each step.
+    """An entrant's cluster. Saves the results after each step.
 
     After a round that fails, the entrant gets a new cluster, and that fault no more.
     """
 
-    def __init__(
-        self, race: "Race", entrant: Entrant, database: Workload, hosts: Sequence[Host]
-    ) -> None:
-        self._race, self._entrant, self._database, self._hosts = race, entrant, database, hosts
+    def __init__(self, race: "Race", entrant: Entrant, hosts: Sequence[Host]) -> None:
+        self._race, self._entrant, self._hosts = race, entrant, hosts
+        self._database = entrant.workloads[0]
         self._cluster: Competitor | None = None
         self._failed: set[tuple[Workload, Fault]] = set()
         self._is_out = False
 
     def close(self) -> None:
-        """Stop the cluster, also while another thread measures it."""
+        """Stop the cluster for good."""
         self._is_out = True
         if self._cluster:
             self._cluster.close()
@@ -86,7 +82,7 @@ class Lane:
                 cluster.start()
                 cluster.wait_ready()
                 database.create_tables(cluster.bin_dir, cluster.dsn)
-            if cluster.is_closed or self._is_out:
+            if cluster.is_closed:
                 self.close()
         return None if self._is_out else self._cluster
 
@@ -116,8 +112,6 @@ class Lane:
         try:
             yield
         except Exception as error:
-            if self._is_out:  # The race was interrupted.
-                return
             why = f"{name}: {' '.join(str(error).split())}"
             print_progress(f"{cluster.tail()}\n{_label(cluster, workload)} failed: {why}")
             failure = Failure(cluster.title, cluster.synchronous, workload.name, why)
@@ -127,57 +121,38 @@ class Lane:
 
 
 class Race:
-    """Runs heats, and keeps their results in a file."""
+    """Measures entrants, and keeps their results in a file."""
 
     def __init__(self, packages: Packages, results: Results, file: Path) -> None:
         self.packages = packages
         self.results = results
         self._file = file
-        self._saving = threading.Lock()
 
     def save(self) -> None:
-        """Write the results; any thread may call this."""
-        with self._saving:
-            self.results.save(self._file)
+        """Write the results."""
+        self.results.save(self._file)
 
-    def run_heat(self, heat: Heat, faults: Sequence[Fault]) -> None:
-        """Start the clusters together, and measure them."""
-        with Network() if heat.workloads[0].round_trip_ms else nullcontext() as network:
-            self._run_lanes(heat, faults, network)
-
-    def _run_lanes(self, heat: Heat, faults: Sequence[Fault], network: Network | None) -> None:
-        database, hosts = heat.workloads[0], network.hosts if network else ()
-        lanes = {entrant: Lane(self, entrant, database, hosts) for entrant in heat.entrants}
-        # The threads have to outlive the clusters: etcd ends with the thread that started it.
-        with ThreadPoolExecutor(len(lanes)) as threads, ExitStack() as stack:
-            for lane in lanes.values():
-                stack.callback(lane.close)
-            list(threads.map(Lane.start, lanes.values()))
-            if database.name == EMPTY:
-                for lane in lanes.values():
-                    lane.measure_cost()
-            if heat.overlapping:
-                # Each begins with another fault, so that their busy moments seldom coincide.
-                orders = [
-                    [*faults[i % len(faults) :], *faults[: i % len(faults)]] * entrant.rounds
-                    for i, entrant in enumerate(lanes)
-                ]
-                for workload in heat.workloads:
-                    with delayed(network, workload):
-                        list(threads.map(Lane.inject, lanes.values(), repeat(workload), orders))
-            else:
-                for entrant in heat.turns():
-                    for workload in heat.workloads:
-                        with delayed(network, workload):
-                            lanes[entrant].inject(workload, faults)
+    def measure(self, entrant: Entrant, faults: Sequence[Fault]) -> None:
+        """Start the entrant's cluster, run all its rounds, and remove it."""
+        first = entrant.workloads[0]
+        with (
+            Network() if first.round_trip_ms else nullcontext() as network,
+            closing(Lane(self, entrant, network.hosts if network else ())) as lane,
+        ):
+            lane.start()
+            if first.name == EMPTY:
+                lane.measure_cost()
+            for workload in list(entrant.workloads) * entrant.rounds:
+                with delayed(network, workload):
+                    lane.inject(workload, faults)
 
 
 def _label(cluster: Competitor, workload: Workload) -> str:
     return f"{cluster.title}, {mode_name(cluster.synchronous)}, {workload.name}"
 
 
-def run(plan: Plan, file: Path, earlier: Results | None = None) -> None:
-    """Run the race, and keep its results in `file`, after any earlier ones. Raises RuntimeError."""
+def run(plan: Plan, file: Path) -> None:
+    """Run the race, and replace `file` with its results. Raises RuntimeError."""
     folder = make_directory("pgregent-packages-")
     try:
         load = os.getloadavg()[0]
@@ -185,12 +160,8 @@ def run(plan: Plan, file: Path, earlier: Results | None = None) -> None:
         missing = fetch(packages, plan.rounds)
         isolate_network()
         date = datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC")
-        results = earlier or Results(date, describe_machine(packages.bin_dir), load, {})
-        results.settings = {
-            kind.title: list(kind.settings)
-            for kind in COMPETITORS
-            if kind in plan.rounds or kind.title in results.settings
-        }
+        settings = {kind.title: list(kind.settings) for kind in COMPETITORS if kind in plan.rounds}
+        results = Results(date, describe_machine(packages.bin_dir), load, settings)
         results.failures += [
             Failure(title, mode, plan.workloads[0].name, why)
             for title, why in missing.items()
@@ -198,8 +169,8 @@ def run(plan: Plan, file: Path, earlier: Results | None = None) -> None:
         ]
         available = {kind: n for kind, n in plan.rounds.items() if kind.title not in missing}
         race = Race(packages, results, file)
-        for heat in replace(plan, rounds=available).heats():
-            race.run_heat(heat, plan.faults)
+        for entrant in replace(plan, rounds=available).entrants():
+            race.measure(entrant, plan.faults)
         results.save(file)
     finally:
         shutil.rmtree(folder)

@@ -54,7 +54,11 @@ def excerpt(results: Results, picture: str) -> str:
     raced = _raced(results)
     shown = dict.fromkeys([*raced[:1], *[name for name in raced if name in DELAYS][-1:]])
     tables = [_table(results, workload, _EXCERPT_OMITS) for workload in shown]
-    parts = [f"![Write downtime of each tool]({picture})\n", *_with_footnote(tables)]
+    parts = [
+        f"Measured on {results.date}: {results.machine}.\n",
+        f"![Write downtime of each tool]({picture})\n",
+        *_with_footnote(tables),
+    ]
     if failed := dict.fromkeys(f.competitor for f in results.failures):
         parts.append(f"Some rounds of {' and '.join(failed)} failed, and are not included.\n")
     return "\n".join([*parts, ""])
@@ -73,7 +77,8 @@ def _table(results: Results, workload: str, omitted: Sequence[str] = ()) -> str:
     """Return a row for every competitor that began the workload, even without measurements, and
     name the cells that were won without fencing."""
     measured = (*_COLUMNS, *(_COST_COLUMNS if workload == EMPTY else ()))
-    columns = [name for name in measured if name not in omitted]
+    not_raced = {fault.name for fault in FAULTS} - {each.fault for each in results.rounds}
+    columns = [name for name in measured if name not in (*omitted, *not_raced)]
     entries = (*results.rounds, *results.failures)
     begun = {(e.competitor, e.synchronous) for e in entries if e.workload == workload}
     rows: list[list[str]] = []

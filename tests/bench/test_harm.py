@@ -1,16 +1,15 @@
 """The harm table: its figures, its target, and a run that goes on after failures."""
 
 import sys
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from bench.harm.__main__ import entrants, parse
-from bench.harm.faults import BY_NAME, FAULTS
+from bench.harm.__main__ import layouts, parse
+from bench.harm.faults import BY_NAME
 from bench.harm.history import Commit, History, Reign
-from bench.harm.results import Cell, Entrant, Harm, Results, changing, read
+from bench.harm.results import Cell, Entrant, Harm, Results, read
 from bench.harm.run import Run
 from bench.harm.table import excerpt, text
 from bench.harm.target import misses
@@ -81,52 +80,33 @@ def test_the_page_lists_misses_and_failures_and_counts_no_unknown_cell_as_met() 
         replace(make_cell(OWN, "lossy"), failure="no standby"),
     ]
 
-    results = Results({"pgregent": "1.0", "patroni": "4.1"}, cells)
+    results = Results("two cores", cells)
     page, short = text(results), excerpt(results)
 
-    assert "| primary cut off, 5 s | - | - | **0.8 L15 F1** | 0 |" in page
-    assert "| primary loses power | - | - | 0 | failed |" in page
-    assert "1 meet the target and 2 miss it. 120 lack a measurement" in page
+    assert "| primary cut off, 5 s | **0.8 L15 F1** | 0 |" in page
+    assert "| primary loses power | 0 | failed |" in page
+    assert "4 of the 123 cases. The target is met in 1 and missed in 2. 1 lack" in page
+    assert "flaps" not in page + short, "a fault that was not measured has no row"
     assert "- asynchronous, 3 members, primary cut off, 5 s: lost rows 15 against 0\n" in page
     assert "- asynchronous, 3 members, 5 % packet loss, 30 s: failed\n" in page
     assert "**Patroni, asynchronous, 3 members, primary loses power, failed:** no primary" in page
     assert "median load of 2.0 and at most 9.0" in page
-    assert "| primary loses power | - | - | 0 | failed |" in short
+    assert "| primary loses power | 0 | failed |" in short
     assert "primary cut off, 5 s: lost rows 15 against 0" in short, "a miss outside its rows"
 
 
-def test_cells_with_sites_have_a_table_and_a_machine_of_their_own() -> None:
+def test_cells_with_sites_have_a_table_of_their_own() -> None:
     own, patronis = replace(OWN, mode="sites"), replace(PATRONIS, mode="sites")
     cells = [
         make_cell(OWN),
         *(make_cell(own, "site-primary", failovers=1), make_cell(patronis, "site-primary")),
         *(make_cell(own, "site-link", downtime_s=1.5), make_cell(patronis, "site-link")),
     ]
-    cells[0] = replace(cells[0], load=9.0)
-    old, new = "1.0: 2 cores (Xeon(R)); load 1", "1.1: 4 cores (EPYC); load 1"
-    results = Results({"pgregent": old, "pgregent-sites": new, "patroni-sites": new}, cells)
+    results = Results("two cores", cells)
 
-    page, short = text(results), excerpt(results)
-
-    assert f"- pgregent {old}. Measured on 2026-12-24, at a median load of 9.0" in short
-    assert f"- pgregent {new}, with sites. Measured" in page
-    assert "(EPYC, median load 2.0)" in short
-    for shown in (page, short):
+    for shown in (text(results), excerpt(results)):
         assert "| primary's site loses power | 0 F1 | 0 |" in shown
         assert "- sites, link cut, 15 s: downtime 1.5 s against 0.0 s\n" in shown
-
-
-def test_concurrent_runs_keep_each_others_cells_and_replace_their_own(tmp_path: Path) -> None:
-    def store(cell: Cell) -> None:
-        with changing(tmp_path / "harm.json") as results:
-            results.put(cell)
-
-    cells = [make_cell(OWN, fault.name) for fault in FAULTS]
-    store(make_cell(OWN, lost=7))
-    with ThreadPoolExecutor(8) as threads:
-        list(threads.map(store, cells))
-
-    assert read(tmp_path / "harm.json").cells == sorted(cells, key=lambda cell: cell.fault)
 
 
 def test_a_name_selects_all_lengths_of_a_fault() -> None:
@@ -134,11 +114,11 @@ def test_a_name_selects_all_lengths_of_a_fault() -> None:
 
 
 @pytest.mark.parametrize(
-    ("options", "clusters"),
-    [("", 10), ("--faults=site", 2), ("--faults=dead", 8), ("--members=2", 4)],
+    ("options", "pairs"),
+    [("", 5), ("--faults=site", 1), ("--faults=dead", 4), ("--members=2", 2)],
 )
-def test_a_cluster_is_started_only_if_a_fault_applies_to_it(options: str, clusters: int) -> None:
-    assert len(entrants(parse(options.split()))) == clusters
+def test_a_cluster_is_started_only_if_a_fault_applies_to_it(options: str, pairs: int) -> None:
+    assert len(layouts(parse(options.split()))) == pairs
 
 
 @pytest.mark.parametrize(
@@ -150,34 +130,41 @@ def test_an_invalid_selection_is_refused(options: str) -> None:
 
 
 WORKER = """
-import json, sys
-competitor, mode, members, _, _, *faults = sys.argv[1:]
+import json, pathlib, sys
+competitor, mode, members, _, logs, *faults = sys.argv[1:]
 entrant = {"competitor": competitor, "mode": mode, "members": int(members)}
 for load, fault in enumerate(faults):
-    if fault == "paused":
+    if (competitor, fault) == ("patroni", "paused"):
         sys.exit("a crash")
-    print(json.dumps({"entrant": entrant, "fault": fault, "date": "", "load": load, "harm": None}))
+    pathlib.Path(logs, fault).touch()
+    print(flush=True)
+    input()
+    assert len(list(pathlib.Path(logs).parent.glob(f"*/{fault}"))) == 2, "the other is not ready"
+    cell = {"entrant": entrant, "fault": fault, "date": "", "load": load, "harm": None}
+    print(json.dumps(cell), flush=True)
 """
 """Reports a fault's place in its cluster as the load."""
 
 
-def test_flapping_comes_first_and_a_failure_costs_one_cell(tmp_path: Path) -> None:
-    file, faults = tmp_path / "harm.json", ["lossy", "paused", "flapping", "dead"]
-    run = Run(tmp_path, file, tmp_path, keep_logs=False, worker=(sys.executable, "-c", WORKER))
+def play(folder: Path, modes: list[str], faults: list[str]) -> list[Cell]:
+    file, worker = folder / "harm.json", (sys.executable, "-c", WORKER)
+    run = Run(folder, Results(""), file, folder, keep_logs=False, worker=worker)
+    run.play([(mode, 3) for mode in modes], [BY_NAME[name] for name in faults], jobs=2)
+    return read(file).cells
 
-    run.play([OWN], [BY_NAME[name] for name in faults], jobs=1)
 
-    cells = {cell.fault: cell for cell in read(file).cells}
-    assert [name for name in faults if cells[name].failure] == ["paused"]
-    assert [cells[name].load for name in ("flapping", "lossy", "dead")] == [0, 1, 0]
-    assert [log.read_text() for log in tmp_path.glob("*/cells.log")] == ["a crash\n"]
+def test_flapping_comes_first_and_no_tool_gets_a_fault_without_the_other(tmp_path: Path) -> None:
+    cells = play(tmp_path, [OWN.mode], ["lossy", "paused", "flapping", "dead"])
+
+    assert [(c.entrant, c.fault) for c in cells if c.failure] == [(PATRONIS, "paused")]
+    for entrant in (OWN, PATRONIS):
+        places = [(c.fault, c.load) for c in cells if c.entrant == entrant and not c.failure]
+        assert places == [("flapping", 0), ("lossy", 1), ("dead", 0)]
+    assert [log.read_text() for log in tmp_path.glob("*/patroni/cells.log")] == ["a crash\n"]
 
 
 def test_only_a_cluster_with_sites_gets_their_faults_and_it_gets_no_others(tmp_path: Path) -> None:
-    file, faults = tmp_path / "harm.json", [BY_NAME["dead"], BY_NAME["site-link"]]
-    run = Run(tmp_path, file, tmp_path, keep_logs=False, worker=(sys.executable, "-c", WORKER))
+    cells = play(tmp_path, ["asynchronous", "sites"], ["dead", "site-link"])
 
-    run.play([OWN, replace(OWN, mode="sites")], faults, jobs=2)
-
-    measured = [(cell.entrant.mode, cell.fault) for cell in read(file).cells]
-    assert measured == [("asynchronous", "dead"), ("sites", "site-link")]
+    measured = {(cell.entrant.mode, cell.fault) for cell in cells}
+    assert measured == {("asynchronous", "dead"), ("sites", "site-link")}

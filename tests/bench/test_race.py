@@ -11,7 +11,8 @@ from bench.race.competitor import Competitor, Node
 from bench.race.costs import Cost
 from bench.race.floor import Floor
 from bench.race.packages import Packages
-from bench.race.plan import Entrant, Heat
+from bench.race.picture import draw
+from bench.race.plan import Entrant
 from bench.race.results import Failure, Results, read
 from bench.race.rounds import FAULTS, NODE_FROZEN, Fault, Round, count_late
 from bench.race.run import Race
@@ -87,27 +88,24 @@ def test_late_commits_are_those_after_the_new_primarys_first() -> None:
     assert (count_late(history, "n1"), count_late(history[:2], "n1")) == (1, 0)
 
 
-def test_only_slow_competitors_without_a_load_overlap() -> None:
-    _, plan = parse(["--competitors=pgregent=4,repmgr=2,patroni", "--workloads=empty,in-use"])
-    heats = plan.heats()
-    turns = [entrant.kind.name for entrant in heats[0].turns()]
-    assert turns == ["pgregent", "repmgr", "pgregent"] * 2
-    (overlapping,) = (heat for heat in heats if heat.overlapping)
-    assert [(e.kind.name, e.rounds) for e in overlapping.entrants] == [("patroni", 3)] * 2
-    assert overlapping.workloads == [Workload(EMPTY)]
+def test_a_fault_that_was_not_raced_is_neither_in_the_table_nor_in_the_picture() -> None:
+    raced, *others = make_rounds(QUICK, True, 0.25)
+    results = Results("", "", 0.0, {QUICK: []}, [raced])
+    for shown in (excerpt(results, "race.svg"), draw(results)):
+        assert raced.fault in shown and not any(each.fault in shown for each in others)
 
 
 def test_the_fastest_timing_of_pgregent_is_raced_only_where_it_matters() -> None:
     _, plan = parse(["--competitors=pgregent,pgregent-fastest", "--workloads=empty"])
-    raced = [(e.kind.name, e.synchronous) for heat in plan.heats() for e in heat.entrants]
+    raced = [(e.kind.name, e.synchronous) for e in plan.entrants()]
     assert raced == [("pgregent", True), ("pgregent", False), ("pgregent-fastest", False)]
 
 
 def test_the_delays_share_their_clusters_and_the_page_has_the_longest() -> None:
     _, plan = parse(["--competitors=pgregent,pg_auto_failover", "--modes=synchronous"])
-    (heat,) = (heat for heat in plan.heats() if heat.workloads[0].round_trip_ms)
-    assert [entrant.kind.name for entrant in heat.entrants] == ["pgregent"]
-    assert [workload.round_trip_ms for workload in heat.workloads] == [2, 30, 80]
+    (entrant,) = (each for each in plan.entrants() if each.workloads[0].round_trip_ms)
+    assert entrant.kind.name == "pgregent"
+    assert [workload.round_trip_ms for workload in entrant.workloads] == [2, 30, 80]
     rounds = make_rounds(QUICK, True, 0.25)
     rounds = [replace(each, workload=load.name) for load in plan.workloads for each in rounds]
     written = excerpt(Results("", "", 0.0, {QUICK: []}, rounds), "race.svg")
@@ -139,9 +137,9 @@ def test_a_race_goes_on_after_failures(bin_dir: Path, tmp_path: Path) -> None:
     failing = Fault(
         "", "false", lambda its, node: its.run(["false"], node.folder), Competitor.repair
     )
-    heat = Heat([Entrant(Unstartable, False, 1), Entrant(Floor, False, 1)], [Workload(EMPTY)])
     race = Race(packages, Results("", "", 0.0, {}), tmp_path / "race.json")
-    race.run_heat(heat, [failing, NODE_FROZEN])
+    for kind in (Unstartable, Floor):
+        race.measure(Entrant(kind, False, [Workload(EMPTY)], 1), [failing, NODE_FROZEN])
     results = read(tmp_path / "race.json")
     assert [(f.competitor, f.why.split()[:3]) for f in results.failures] == [
         (BROKEN, ["start:", "false", "failed:"]),
