@@ -25,13 +25,14 @@ from pgregent.adapters.postgres.process.guard_client import (
 )
 from pgregent.adapters.postgres.process.shutdown import (
     WALSENDER_TIMEOUT,
-    is_only_exiting,
+    have_children_ended,
     stop_fast,
 )
 from pgregent.adapters.postgres.process.suspension import Suspension
 from pgregent.adapters.postgres.process.watchdog import Watchdog
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.control_file import is_shut_down
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import OnExit
 from pgregent.ports.time_limits import timeout_factor
@@ -243,7 +244,7 @@ class Supervisor:
         task = asyncio.ensure_future(shutdown)
         try:
             while not (await asyncio.wait({task}, timeout=POLL_INTERVAL))[0]:
-                if await asyncio.to_thread(is_only_exiting, self._config().data_dir, postmaster):
+                if await asyncio.to_thread(self._is_only_exiting, postmaster):
                     # It can fail only with the guard, whose loss is reported as an event.
                     self._exiting = asyncio.gather(task, return_exceptions=True)
                     await self._lift_leases(guard)
@@ -252,6 +253,17 @@ class Supervisor:
             task.cancel()
             raise
         task.result()
+
+    def _is_only_exiting(self, postmaster: int) -> bool:
+        """True if a primary has written its shutdown checkpoint, and its walsenders and archiver
+        have ended. The postmaster then frees the shared memory, which may take long. Blocks."""
+        config = self._config()
+        if not is_shut_down(config.data_dir):
+            return False
+        # The next observation needs pg_controldata, which can run while the walsenders finish.
+        with contextlib.suppress(Refused):
+            self._observer.control_file.read(config.bin_dir, config.data_dir)
+        return have_children_ended(postmaster)
 
     async def _lift_leases(self, guard: Guard) -> None:
         """Let a postmaster that can commit nothing any more exit, although nobody renews its

@@ -7,7 +7,7 @@ import time
 
 from pgregent.adapters.postgres.postmaster import children_titled, process_stat
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.adapters.postgres.wal.control_file import is_shut_down
 
 COMMAND_GRACE_S = 1.0
 """Seconds before archive_command is terminated. Most take less; `cp` would leave a partial file."""
@@ -20,8 +20,8 @@ def stop(config: ServerConfig, postmaster: int) -> None:
     After SIGTERM it starts no further command (otherwise pgarch.c tries a failing one three times),
     and exits once a signal ends the running command. The segment stays marked as not archived.
     """
-    with contextlib.suppress(Refused, Unavailable, OSError):
-        if not config.control_data().shut_down:
+    with contextlib.suppress(OSError):
+        if not is_shut_down(config.data_dir, or_in_recovery=True):
             return
         for archiver in _archivers(postmaster):
             os.kill(archiver, signal.SIGTERM)

@@ -14,7 +14,6 @@ from pgregent.adapters.postgres.process import archiver
 from pgregent.adapters.postgres.process.guard_client import Guard
 from pgregent.adapters.postgres.process.progress import wait_while_progressing
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.control_file import is_shut_down
 
 ARCHIVER_POLL = 0.2
 """Seconds between attempts to stop the archiver during a fast shutdown."""
@@ -40,11 +39,8 @@ async def stop_fast(
         await guard.kill()
 
 
-def is_only_exiting(data_dir: Path, postmaster: int) -> bool:
-    """True if a primary has written its shutdown checkpoint, and its walsenders and archiver have
-    ended. The postmaster then frees the shared memory, which takes long if that is large."""
-    if not is_shut_down(data_dir):
-        return False
+def have_children_ended(postmaster: int) -> bool:
+    """True if at most the logger is left."""
     try:
         children = Path(f"/proc/{postmaster}/task/{postmaster}/children").read_text().split()
         titles = (Path(f"/proc/{pid}/cmdline").read_bytes() for pid in children)

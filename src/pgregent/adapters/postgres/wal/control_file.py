@@ -15,7 +15,7 @@ from pgregent.core.errors import Refused, Unavailable
 
 PAUSES = Backoff(0.2, 8.0)
 """After pg_controldata has failed, while neither the program's path nor the file changes."""
-_DB_SHUTDOWNED = 1
+_DB_SHUTDOWNED, _DB_SHUTDOWNED_IN_RECOVERY = 1, 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,9 +107,10 @@ def read_system_id(control_file: Path) -> int:
     return int.from_bytes(control_file.read_bytes()[:8], sys.byteorder)
 
 
-def is_shut_down(data_dir: Path) -> bool:
+def is_shut_down(data_dir: Path, *, or_in_recovery: bool = False) -> bool:
     """True if the control file of any version has the state "shut down". Checks no checksum."""
-    return int.from_bytes(_content(data_dir)[16:20], sys.byteorder) == _DB_SHUTDOWNED
+    state = int.from_bytes(_content(data_dir)[16:20], sys.byteorder)
+    return state == _DB_SHUTDOWNED or (or_in_recovery and state == _DB_SHUTDOWNED_IN_RECOVERY)
 
 
 def parse_controldata(text: str) -> ControlData:
