@@ -17,47 +17,63 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.time_limits import timeout_factor
 
 COMMANDS = {
-    "up": "up",
-    "init": "init",
-    "install": "install",
-    "list": "list:list_members",
-    "topology": "list:topology",
-    "top": "top",
-    "why": "why",
-    "doctor": "doctor",
-    "ps": "ps",
-    "dsn": "dsn",
-    "history": "history",
-    "drill": "drill",
-    "agent": "agent:agent",
-    "agent-restart": "agent:agent_restart",
-    "switchover": "switchover:switchover",
-    "failover": "switchover:failover",
-    "promote-cluster": "standby_cluster:promote_cluster",
-    "demote-cluster": "standby_cluster:demote_cluster",
-    "restart": "restart",
-    "upgrade": "upgrade",
-    "backup": "backup",
-    "restore": "restore",
-    "reinit": "reinit",
-    "flush": "flush",
-    "remove": "remove",
-    "pause": "pause:pause",
-    "resume": "pause:resume",
-    "show-config": "edit_config:show_config",
-    "edit-config": "edit_config:edit_config",
-    "reload": "reload",
-    "config": "config.command",
-    "haproxy": "haproxy",
-    "pgbouncer": "pgbouncer",
-    "kubernetes": "kubernetes",
-    "dcs": "dcs",
-    "adopt": "adopt:adopt",
-    "release": "adopt:release",
-    "wal-archive": "wal_archive",
-    "gate": "gate",
+    "up": ("up", "Run a PostgreSQL cluster on this machine."),
+    "init": ("init", "Write a folder for each host of a new cluster, for `pgregent install`."),
+    "install": (
+        "install",
+        "Install this host's folder from `pgregent init`, and start its services.",
+    ),
+    "list": ("list:list_members", "List the members with their role, state, lag and version."),
+    "topology": ("list:topology", "Show the replication topology as a tree."),
+    "top": ("top", "Show a live view of members, failovers and events."),
+    "why": ("why", "Explain the cluster's state and the effect of a failure."),
+    "doctor": ("doctor", "Check whether the cluster would survive the night."),
+    "ps": ("ps", "Show the process IDs of a cluster run by `up`."),
+    "dsn": ("dsn", "Print a connection string."),
+    "history": ("history", "Show past failovers and switchovers, with their reasons."),
+    "drill": ("drill", "Inject faults, and measure the write downtime they cause."),
+    "agent": ("agent:agent", "Run the agent of one PostgreSQL server in the foreground."),
+    "agent-restart": (
+        "agent:agent_restart",
+        "Restart the agent of node NAME in a cluster run by `up`.",
+    ),
+    "switchover": (
+        "switchover:switchover",
+        "Switch over to a standby without data loss, now or later.",
+    ),
+    "failover": ("switchover:failover", "Fail over manually to a standby of your choice."),
+    "promote-cluster": (
+        "standby_cluster:promote_cluster",
+        "Promote a standby cluster, so that it accepts writes.",
+    ),
+    "demote-cluster": (
+        "standby_cluster:demote_cluster",
+        "Turn this cluster into a read-only standby cluster.",
+    ),
+    "restart": ("restart", "Restart PostgreSQL on all or some members, now or later."),
+    "upgrade": ("upgrade", "Upgrade PostgreSQL on all members, to a new major or minor version."),
+    "backup": ("backup", "List, take and test backups."),
+    "restore": ("restore", "Bring the whole cluster back to an earlier state, from a backup."),
+    "reinit": ("reinit", "Rebuild standbys from a new base backup."),
+    "flush": ("flush", "Cancel scheduled restarts, or the scheduled switchover."),
+    "remove": ("remove", "Remove MEMBER from the cluster permanently."),
+    "pause": ("pause:pause", "Turn off automatic failover (maintenance mode)."),
+    "resume": ("pause:resume", "End maintenance mode."),
+    "show-config": ("edit_config:show_config", "Print the dynamic configuration as YAML."),
+    "edit-config": ("edit_config:edit_config", "Change the dynamic configuration of all members."),
+    "reload": ("reload", "Reload the agents' configuration files."),
+    "config": ("config.command", "Check configuration files."),
+    "haproxy": ("haproxy", "Use HAProxy as the entry point."),
+    "pgbouncer": ("pgbouncer", "Use PgBouncer, so that planned changes fail no transaction."),
+    "kubernetes": ("kubernetes", "The programs that the Helm chart runs."),
+    "dcs": ("dcs", "Repair the cluster's state in the DCS."),
+    "adopt": ("adopt:adopt", "Migrate this host's PostgreSQL from Patroni."),
+    "release": ("adopt:release", "Return this host's PostgreSQL to Patroni."),
+    "wal-archive": ("wal_archive", "Archive WAL in a directory, and restore it from there."),
+    "gate": ("gate", "Run an entry point on an application's host."),
 }
-"""Each command's module and function. The function defaults to `command`."""
+"""Each command's module and function (by default `command`), and its summary. A test compares the
+summary with the first sentence of the command's help."""
 _SELECTS = re.compile(r"-[cd]|--(config|dir)(=|$)")
 _OBJECTS_BETWEEN_COLLECTIONS = 50_000
 _EXIT_BAD_INPUT = 2
@@ -67,7 +83,7 @@ _EXIT_UNAVAILABLE = 1
 class Commands(click.Group):
     """Loads subcommands by name, and turns expected errors into a message and an exit code."""
 
-    modules: Mapping[str, str] = COMMANDS
+    modules: Mapping[str, tuple[str, str]] = COMMANDS
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(self.modules)
@@ -75,10 +91,20 @@ class Commands(click.Group):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name not in self.modules:
             return None
-        name, _, function = self.modules[cmd_name].partition(":")
+        name, _, function = self.modules[cmd_name][0].partition(":")
         module = importlib.import_module(f"pgregent.cli.{name}")
         command: click.Command = getattr(module, function or "command")
         return command
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the commands without importing them."""
+        limit = formatter.width - 6 - max(map(len, self.modules))
+        rows = [
+            (name, click.Command(name, help=summary).get_short_help_str(limit))
+            for name, (_, summary) in self.modules.items()
+        ]
+        with formatter.section("Commands"):
+            formatter.write_dl(rows)
 
     def resolve_command(self, ctx: click.Context, args: list[str]) -> Any:
         name = args[0]

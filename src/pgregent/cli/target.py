@@ -7,7 +7,8 @@ from typing import Any
 import click
 
 from pgregent.cli.options import dir_option
-from pgregent.client.target import CONFIG_VARIABLE, Source, Target, find_target, target_from
+from pgregent.client.target import Source, Target, find_target, target_from
+from pgregent.client.variables import CONFIG_VARIABLE
 from pgregent.core.errors import Refused
 
 

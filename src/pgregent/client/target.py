@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pgregent.api.client import TIMEOUT_S, Statuses, fetch_statuses
+from pgregent.client.variables import CONFIG_VARIABLE, PATRONICTL_VARIABLE
 from pgregent.core.codec import api_address, decode
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.record import Record
@@ -21,8 +22,6 @@ from pgregent.up.cluster_dir import ClusterDir, open_cluster, resolve_dir
 if TYPE_CHECKING:
     from pgregent.config.schema import AgentConfig
 
-CONFIG_VARIABLE = "PGREGENT_CONFIG_FILE"
-PATRONICTL_VARIABLE = "PATRONICTL_CONFIG_FILE"
 INSTALLED_FILE = "/etc/pgregent/agent.yml"
 Agents = Mapping[str, tuple[str, int]]
 """Each member's REST address by its name."""

@@ -14,7 +14,7 @@ import click
 
 from pgregent.cli.main import COMMANDS, Commands
 from pgregent.cli.options import confirm
-from pgregent.client.target import PATRONICTL_VARIABLE, Source
+from pgregent.client.variables import PATRONICTL_VARIABLE
 
 _SHARED = (
     *("topology", "dsn", "history", "switchover", "failover", "restart", "reinit", "reload"),
@@ -22,10 +22,13 @@ _SHARED = (
     *("promote-cluster", "demote-cluster"),
 )
 _OWN = {
-    "list": "patroni_names.members",
-    "query": "patroni_names.query",
-    "remove": "patroni_names.remove_cluster",
-    "version": "patroni_names.version",
+    "list": ("patroni_names.members", "List the members."),
+    "query": ("patroni_names.query", "Run SQL on a member, and print the last result."),
+    "remove": ("patroni_names.remove_cluster", "Delete the keys of CLUSTER in the DCS."),
+    "version": (
+        "patroni_names.version",
+        "Show the Patroni version that pgregent emulates, and with CLUSTER the members' versions.",
+    ),
 }
 Options = dict[str, Any]
 
@@ -109,6 +112,8 @@ def command(
     ctx: click.Context, config_file: str | None, dcs_url: str | None, insecure: bool
 ) -> None:
     """Show or change a pgregent cluster with Patroni's commands. `pgregent --help` has more."""
+    from pgregent.client.target import Source
+
     default = Path(click.get_app_dir("patroni"), "patronictl.yaml")
     path = Path(config_file).absolute() if config_file else default
     is_absent = path == default and not os.access(path, os.R_OK)
