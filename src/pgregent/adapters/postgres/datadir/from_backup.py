@@ -30,6 +30,8 @@ OUTPUT_FILE = "bootstrap.log"
 """The file in the state directory with the last output of a failed command or recovery."""
 LOOK_AHEAD = 4
 """How many files after a missing one are asked for, to tell a gap from the end of the archive."""
+LOOK_AHEAD_BYTES = 64 << 20
+"""With small segments, more files are asked for, to cover this much WAL."""
 TARGETS = tuple(f"recovery_target{kind}" for kind in ("", "_lsn", "_name", "_time", "_xid"))
 _KNOWN_TOOL = re.compile(r"archive-get|wal-fetch|wal-archive|barman-(cloud-)?wal-restore")
 """Commands whose exit codes for a missing file are restore_command.NOT_FOUND_CODES."""
@@ -127,7 +129,8 @@ async def recover(
         name = timelines.segment_in_history(history, wanted.timeline, number, size)
         return await archive.read(name) is not None
 
-    for number in (*range(last + 1, last + 1 + LOOK_AHEAD), *(n for n in forks if n > last)):
+    ahead = max(LOOK_AHEAD, LOOK_AHEAD_BYTES // size)
+    for number in (*range(last + 1, last + 1 + ahead), *(n for n in forks if n > last)):
         if not await is_archived(number):
             continue
         if done.missed is not None and await is_archived(last):

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from pgregent.adapters.postgres.atomic_files import set_owner, write_file
+from pgregent.adapters.postgres.conf import wal_sizes
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.restore.repository import (
     READ_TIMEOUT_S,
@@ -39,7 +40,6 @@ _ARCHIVED = re.compile(
 )
 _TABLESPACE = re.compile(r"pg_tblspc/(\d+)(/.*?)?=(\{.*\})")
 _OTHER_ERROR = 99
-_USUAL_SEGMENT_SIZE = 16 << 20
 
 
 def split_call(command: str) -> tuple[list[str], list[str]] | None:
@@ -61,6 +61,24 @@ def call_in(command: str) -> list[str] | None:
         has_value = "=" in word or word.startswith("--no-")
         call.append(word if has_value else f"{word}={next(rest, '')}")
     return call
+
+
+def infer_segment_size(backups: Sequence[Any], own_size: int) -> int:
+    """Return the size at which the backups' LSNs are in the segments that `info` names. Just after
+    each multiple of 4 GB several sizes fit, and the member's own is the likeliest."""
+    pairs = [
+        (parse_lsn(backup["lsn"][end]), backup["archive"][end][8:])
+        for backup in backups
+        for end in ("start", "stop")
+    ]
+    for size in (own_size, wal_sizes.INITDB_DEFAULT, *sorted(SEGMENT_SIZES)):
+        # An LSN on a boundary may be counted to either segment.
+        if all(
+            name in (segment_name(0, at // size, size)[8:] for at in (lsn, lsn - 1))
+            for lsn, name in pairs
+        ):
+            return size
+    return own_size
 
 
 class PgBackRest:
@@ -91,24 +109,19 @@ class PgBackRest:
             if not self._info["backup"]:
                 why = "; ".join(self.warnings) or self._info["status"]["message"]
                 raise Refused(f"{self.description} cannot be used: {why}; see `pgbackrest info`")
-            return [self._backup(found) for found in self._info["backup"] if "lsn" in found]
+            size = await asyncio.to_thread(wal_sizes.segment_size, self._config)
+            return [self._backup(found, size) for found in self._info["backup"] if "lsn" in found]
         except (ValueError, LookupError, TypeError) as error:
             raise unreadable("the output of `pgbackrest info`", error) from error
 
-    def _backup(self, found: Any) -> Backup:
+    def _backup(self, found: Any, own_size: int) -> Backup:
         cluster = self._cluster(found)
         peers = [b for b in self._info["backup"] if "lsn" in b and self._cluster(b) == cluster]
-        pairs = [(parse_lsn(b["lsn"]["start"]), b["archive"]["start"][8:]) for b in peers]
-        sizes = (
-            size
-            for size in (_USUAL_SEGMENT_SIZE, *sorted(SEGMENT_SIZES))
-            if all(segment_name(0, lsn // size, size)[8:] == name for lsn, name in pairs)
-        )
         return Backup(
             found["label"],
             cluster["system-id"],
             int(float(cluster["version"])),
-            next(sizes, _USUAL_SEGMENT_SIZE),
+            infer_segment_size(peers, own_size),
             int(found["archive"]["stop"][:8], 16),
             parse_lsn(found["lsn"]["start"]),
             parse_lsn(found["lsn"]["stop"]),
