@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from pgregent.config.load import check_config
 from pgregent.hosts.cluster_file import Cluster
 from tests.cli.refusals import assert_names
 from tests.cli.test_init import HOSTS, contents, edit, run, share
@@ -31,6 +32,8 @@ def out(generated: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pat
     ("keys", "named"),
     [
         ("agent: {log: {level: DEBUG}}\nagent: {}", "[duplicate_key]"),
+        ("wal_segment_size: 4MB", "power of two"),
+        ("wal_segment_size: 4\nagent: {bootstrap: {initdb: [locale: C]}}", "wal-segsize: 4"),
         ("pg_verison: 17", '"pg_version"'),
         ("backup_schedule: {ful: ''}", '"full"'),
         ("agent: {postgresql: {pg_hba: [host all all 192.0.2.1 trust]}}", "[invalid_hba]"),
@@ -75,3 +78,21 @@ def test_a_misread_passphrase_stays_in_use(out: Path) -> None:
 def test_the_manual_has_every_key() -> None:
     page = (Path(__file__).parents[2] / "docs/cluster-file.md").read_text()
     assert not [key for key in Cluster.model_fields if f"`{key}`" not in page]
+
+
+def test_the_segment_size_is_chosen_once(tmp_path: Path) -> None:
+    init = ("init", "-o", str(tmp_path))
+    run(*init, *HOSTS, "--wal-segment-size=3", code=2)
+    assert "warning" not in run(*init, *HOSTS, "--wal-segment-size=4")
+    config, _ = check_config((tmp_path / "db2/agent.yml").read_text())
+    assert config and config.bootstrap.initdb == ("--wal-segsize=4",)
+    assert {"max_wal_size", "wal_buffers"} <= config.bootstrap.dcs.postgresql.parameters.keys()
+    before = contents(tmp_path)
+    assert "warning" not in run(*init)
+    assert_names(run(*init, "--wal-segment-size=16", code=2), "--wal-segment-size", "cluster.yml")
+    assert contents(tmp_path) == before
+
+
+def test_an_edited_segment_size_is_reported(out: Path) -> None:
+    share(out, "wal_segment_size: 4")
+    assert_names(run("init"), "warning", "wal_segment_size")

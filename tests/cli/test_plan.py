@@ -5,11 +5,13 @@ import socket
 from pathlib import Path
 
 import pytest
+import yaml
 
 from pgregent.adapters.postgres.process.installation import REQUIRED
 from pgregent.core.errors import Refused
 from pgregent.up import free_ports, plan
-from pgregent.up.cluster_dir import ClusterDir, Server
+from pgregent.up.agent_file import agent_yaml
+from pgregent.up.cluster_dir import ClusterDir, Server, open_cluster, save_cluster
 from pgregent.up.plan import UpOptions
 from tests.cli.refusals import refused
 
@@ -85,6 +87,21 @@ def test_options_that_contradict_the_directory_are_refused(cluster: ClusterDir) 
         plan.check_resume(cluster, UpOptions(nodes=2, bin_dir=Path("/opt/other/bin"), scope="x"))
     for words in ("--nodes 2 (was 3)", "--bin-dir /opt/other/bin", "--scope x (was demo)"):
         assert words in str(caught.value)
+
+
+def test_the_segment_size_is_chosen_once(tmp_path: Path) -> None:
+    small = UpOptions(wal_segment_size=4)
+    save_cluster(plan.plan_cluster(tmp_path, small, SERVER))
+    cluster = open_cluster(tmp_path)
+    for name in ("restapi", "superuser", "replication"):
+        cluster.secret_file(name).parent.mkdir(exist_ok=True)
+        cluster.secret_file(name).write_text("secret")
+    bootstrap = yaml.safe_load(agent_yaml(cluster, "n1"))["bootstrap"]
+    assert {"wal-segsize": 4} in bootstrap["initdb"]
+    assert bootstrap["dcs"]["postgresql"]["parameters"]["max_wal_size"] == "1024MB"
+    plan.check_resume(cluster, small)
+    with refused("cluster_mismatch", "--wal-segment-size"):
+        plan.check_resume(cluster, UpOptions(wal_segment_size=16))
 
 
 def test_a_missing_or_old_postgresql_is_refused(tmp_path: Path) -> None:

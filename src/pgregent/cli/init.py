@@ -5,7 +5,7 @@ from typing import Any
 
 import click
 
-from pgregent.cli.options import keep_option
+from pgregent.cli.options import keep_option, wal_segment_size_option
 
 
 @click.command("init")
@@ -44,6 +44,7 @@ from pgregent.cli.options import keep_option
     type=int,
     help="PostgreSQL's major version [default: the newest installed one].",
 )
+@wal_segment_size_option
 @click.option(
     "--layout",
     type=click.Choice(["debian", "rpm"]),

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from pgregent.adapters.postgres.conf import wal_sizes
 from pgregent.config.files import read_document
 from pgregent.config.load import check_config, read, refusal
 from pgregent.config.warnings import INVALID_HBA, hba_warnings, number_warnings
@@ -23,7 +24,9 @@ def check_input(directory: Path, cluster: Cluster) -> list[str]:
     """Return the warnings about cluster.yml, before anything is written. Raises Refused."""
     file = directory / cluster_file.NAME
     document = read_document(file)
-    _check_agent(document, cluster)
+    text = host_files(cluster, next(iter(cluster.members)), "", "")["agent.yml"]
+    _check_agent(document, text)
+    _check_segment_size(document, cluster, text, directory)
     _check_pgbackrest(document, cluster, directory)
     if document.errors:
         raise refusal(str(file), document.errors)
@@ -33,8 +36,7 @@ def check_input(directory: Path, cluster: Cluster) -> list[str]:
     return [one.format(str(file)) for one in sorted(document.warnings, key=lambda w: w.line)]
 
 
-def _check_agent(document: Document, cluster: Cluster) -> None:
-    text = host_files(cluster, next(iter(cluster.members)), "", "")["agent.yml"]
+def _check_agent(document: Document, text: str) -> None:
     places = {dotted(keys[1:]): keys for keys in document.lines if keys[0] == "agent"}
     for found in check_config(text)[1]:
         # In agent.yml, the generated lines of pg_hba shift the operator's.
@@ -44,6 +46,28 @@ def _check_agent(document: Document, cluster: Cluster) -> None:
         if keys[-1] == "pg_hba" and isinstance(document.at(keys), list):
             for found in hba_warnings(document, keys[:-1]):
                 (document.errors if found.code == INVALID_HBA else document.warnings).append(found)
+
+
+def _segment_megabytes(agent: str) -> int | None:
+    config, _ = check_config(agent)
+    return None if config is None else wal_sizes.initdb_size(config.bootstrap.initdb) >> 20
+
+
+def _check_segment_size(document: Document, cluster: Cluster, agent: str, directory: Path) -> None:
+    """A change is only a warning, because the folders may not be installed yet."""
+    keys, size = ("wal_segment_size",), _segment_megabytes(agent)
+    if document.has(keys) and size != cluster.wal_segment_size:
+        entry = f"`wal-segsize: {cluster.wal_segment_size}`"
+        text = f"agent.bootstrap.initdb overrides this key: put {entry} into that list"
+        document.error(keys, text, "invalid_value")
+    bases = (read_text(directory / BASES / name / "agent.yml") for name in cluster.members)
+    before = next(map(_segment_megabytes, filter(None, bases)), None)
+    if before not in (None, size):
+        document.warn(
+            keys,
+            f"changed from {before} to {size} MB, but a cluster keeps the size that it was created "
+            "with: if you have already installed the folders, change it back",
+        )
 
 
 def _check_pgbackrest(document: Document, cluster: Cluster, directory: Path) -> None:

@@ -25,6 +25,7 @@ from pgregent.core.types.settings import site_key
 from pgregent.hosts.layouts import LayoutName
 
 NAME = "cluster.yml"
+DEFAULT_SEGMENT_MB = 16
 _DCS_SERVERS = 3
 _LABEL = "[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 _HEADER = """\
@@ -96,6 +97,12 @@ def _option(value: object) -> Option:
     return value
 
 
+def _segment_size(value: object) -> int:
+    if type(value) is not int or value not in (1, 2, 4, 8, 16, 32, 64):
+        raise ValueError(f"found {value!r}, expected megabytes as a power of two from 1 to 64")
+    return value
+
+
 def _option_name(text: str) -> str:
     if not re.fullmatch("[a-z][a-z0-9-]*", text) or re.match(r"pg\d*-", text):
         raise ValueError("expected an option of pgBackRest's section [global], such as repo1-path")
@@ -134,6 +141,7 @@ class Cluster(BaseModel):
     passwords: Passwords
     layout: LayoutName = "debian"
     pg_version: Annotated[int, Field(ge=MAJOR_MIN, le=MAJOR_MAX)] | None = None
+    wal_segment_size: Annotated[int, PlainValidator(_segment_size)] = DEFAULT_SEGMENT_MB
     virtual_ip: Annotated[str, AfterValidator(_address)] | None = None
     host_sites: dict[HostName, Annotated[str, PlainValidator(_site)]] = {}
     """The site of every host, or of none."""
@@ -191,6 +199,7 @@ class Request:
     pgbackrest: str | None
     virtual_ip: str | None
     local_reads: bool = False
+    wal_segment_size: int | None = None
 
 
 def read(directory: Path) -> Cluster | None:
@@ -210,12 +219,11 @@ def apply(request: Request, before: Cluster | None, file: Path) -> Cluster:
     """Return the cluster that results from the request. Raises Refused."""
     given, sites = _parse_hosts(request.hosts, before.hosts if before else {})
     values = _new(request, given, sites) if before is None else before.model_dump()
-    fixed = {"scope": request.scope, "dcs": request.dcs, "witness": request.witness}
-    fixed["layout"] = request.layout
-    for key, value in fixed.items():
+    for key in ("scope", "dcs", "witness", "layout", "wal_segment_size"):
+        value, option = getattr(request, key), key.replace("_", "-")
         if value not in (None, values[key]):
             raise Refused(
-                f"--{key}: found {value}, but {file} has {values[key] or 'none'}: for another "
+                f"--{option}: found {value}, but {file} has {values[key] or 'none'}: for another "
                 "cluster, choose another --output",
                 "cluster_mismatch",
             )
@@ -342,6 +350,7 @@ def _new(request: Request, hosts: dict[str, str], sites: Mapping[str, str]) -> d
         "pgbouncer": False,
         "aliases": [],
         "layout": request.layout or "debian",
+        "wal_segment_size": request.wal_segment_size or DEFAULT_SEGMENT_MB,
         "passwords": {key: secrets.token_hex(16) for key in Passwords.model_fields},
     }
 

@@ -4,6 +4,7 @@ import json
 import shlex
 
 from pgregent.adapters.entry import haproxy, pgbouncer
+from pgregent.adapters.postgres.conf import wal_sizes
 from pgregent.config.downtime import hold_seconds
 from pgregent.config.dynamic import DYNAMIC_HBA
 from pgregent.config.load import check_config, format_errors
@@ -132,6 +133,8 @@ def _agent(cluster: Cluster, name: str) -> str:
         for member, one in cluster.members.items()
     )
     auth_file = f"  pgbouncer_auth_file: {ETC}/userlist.txt\n" if cluster.pgbouncer else ""
+    size = cluster.wal_segment_size
+    initdb = "" if size == cluster_file.DEFAULT_SEGMENT_MB else f"  initdb: [wal-segsize: {size}]\n"
     dynamic = sites.dynamic_keys(cluster).items()
     site_keys = "".join(f"    {key}: {_quoted(value)}\n" for key, value in dynamic)
     return f"""\
@@ -151,7 +154,7 @@ restapi:
 
 # Only for a new cluster: `pgregent edit-config` changes these settings later.
 bootstrap:
-  dcs:
+{initdb}  dcs:
     synchronous_mode: quorum
     synchronous_node_count: 1
 {site_keys}\
@@ -198,6 +201,10 @@ def _with_shared_keys(agent: str, cluster: Cluster) -> str:
     if cluster.pg_version is not None:
         bin_dir = LAYOUTS[cluster.layout].bin_dir.format(cluster.pg_version)
         agent = overlay(agent, {"postgresql": {"bin_dir": bin_dir}})
+    if sizes := wal_sizes.for_small_segments(cluster.wal_segment_size):
+        # The automatic value of wal_buffers is at most one segment.
+        parameters = {**sizes, "wal_buffers": "16MB"}
+        agent = overlay(agent, {"bootstrap": {"dcs": {"postgresql": {"parameters": parameters}}}})
     if cluster.pgbackrest:
         schedule = cluster.backup_schedule.model_dump(exclude_none=True)
         agent = overlay(agent, pgbackrest.agent_keys(cluster.scope, schedule))

@@ -5,6 +5,7 @@ from typing import Any
 
 import yaml
 
+from pgregent.adapters.postgres.conf import wal_sizes
 from pgregent.config.dynamic import DYNAMIC_HBA
 from pgregent.config.schema import Pgregent
 from pgregent.ports.time_limits import timeout_factor
@@ -46,6 +47,7 @@ def agent_yaml(cluster: ClusterDir, name: str) -> str:
                         "max_replication_slots": 20,
                         "wal_keep_size": "128MB",
                         "max_slot_wal_keep_size": "1GB",
+                        **wal_sizes.for_small_segments(cluster.wal_segment_size),
                     },
                 },
             },

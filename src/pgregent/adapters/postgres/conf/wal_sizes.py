@@ -1,7 +1,7 @@
 """min_wal_size and max_wal_size: PostgreSQL starts only if each is at least two WAL segments."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import segments
@@ -19,8 +19,21 @@ def segment_size(config: ServerConfig) -> int:
     try:
         return segments.segment_size(config.data_dir)
     except Refused:
-        given = [int(found[1]) for found in map(_OPTION.fullmatch, config.initdb) if found]
-        return given[-1] << 20 if given else INITDB_DEFAULT
+        return initdb_size(config.initdb)
+
+
+def initdb_size(options: Sequence[str]) -> int:
+    """Return the segment size of a cluster that initdb creates with these options."""
+    given = [int(found[1]) for found in map(_OPTION.fullmatch, options) if found]
+    return given[-1] << 20 if given else INITDB_DEFAULT
+
+
+def for_small_segments(megabytes: int | None) -> dict[str, str]:
+    """Return parameters for a new cluster. initdb sets max_wal_size to 64 segments, so smaller
+    segments would otherwise cause more checkpoints."""
+    if megabytes is None or megabytes << 20 >= INITDB_DEFAULT:
+        return {}
+    return {name: f"{default}MB" for name, default in BUILT_IN_MB.items()}
 
 
 def defaults(size: int) -> dict[str, str]:
