@@ -1,6 +1,7 @@
 """Run the benchmarks of docs/benchmarks.md, and print their tables as Markdown."""
 
 import argparse
+import math
 import signal
 import sys
 from collections.abc import Callable, Sequence
@@ -10,16 +11,16 @@ from pathlib import Path
 from bench import failover, idle, soak, throughput, two_members, workloads
 from bench.hosts.network import why_unavailable
 from bench.tables import describe_machine
-from bench.targets import readme, results, table
+from bench.targets import plan, readme, results, table
 from bench.targets.cases import CASES
-from bench.targets.run import Run, schedule
+from bench.targets.run import Run
 from tests.cluster import servers
 from tests.page import PAGE, fill
 
 PARTS = ("targets", "other_faults", "two_members", "throughput", "idle", "soak")
 _OTHER_FAULTS = {"c", "e", "f", "f2"}
 _ROUNDS = 10
-_WORKLOADS = workloads.ALL
+_SCALE = 10
 
 
 def _any_of(known: Sequence[str]) -> Callable[[str], list[str]]:
@@ -44,7 +45,7 @@ def _rounds(given: str) -> dict[str, int]:
     for item in given.split(","):
         name, _, count = item.rpartition("=")
         if name:
-            _any_of(_WORKLOADS)(name)
+            _any_of(workloads.ALL)(name)
         found[name] = _positive(count)
     return found
 
@@ -58,10 +59,13 @@ def _parser() -> argparse.ArgumentParser:
         help="rounds per fault, such as 10 or 10,bulk-load=5")  # fmt: skip
     add("--soak-minutes", type=float, default=soak.MINUTES)
     add("--bin-dir", type=Path, default=servers.preferred())
-    add = parser.add_argument_group("the part `targets`").add_argument
-    for option, known in (("--workloads", _WORKLOADS), ("--cases", [c.name for c in CASES])):
-        add(option, type=_any_of(known), default=",".join(known), help="any of %(default)s")
-    add("--scale", type=_positive, default=workloads.SCALE, help="pgbench's scale")
+    add = parser.add_argument_group(
+        "the part `targets`", "Without --workloads and --cases, it measures what the manual shows."
+    ).add_argument
+    for option, known in (("--workloads", workloads.ALL), ("--cases", [c.name for c in CASES])):
+        add(option, type=_any_of(known), help=f"any of {', '.join(known)}")
+    add("--minutes", type=_positive, default=math.inf, help="begin no round after this time")
+    add("--scale", type=_positive, default=_SCALE, help="pgbench's scale")
     add("--json", type=Path, default=results.FILE, help="where the results are stored")
     add("--logs", type=Path, help="keep the logs of agents and servers in this directory")
     add("--resume", action="store_true", help="add only the rounds that the stored results lack")
@@ -114,15 +118,22 @@ def _measure_targets(options: argparse.Namespace) -> results.Results:
     else:
         date = datetime.now(UTC).strftime("%Y-%m-%d")
         found = results.Results(date, describe_machine(options.bin_dir), options.scale)
-    rounds = {name: options.rounds.get(name, options.rounds[""]) for name in options.workloads}
+    names = options.workloads or workloads.ALL
+    rounds = {name: options.rounds.get(name, options.rounds[""]) for name in names}
     delays = [name for name in rounds if name in workloads.DELAYS]
     if delays and (why := why_unavailable()):
         emit(f"**Not measured: {', '.join(delays)}**, because {why}.\n")
         rounds = {name: count for name, count in rounds.items() if name not in delays}
-    cases = [case for case in CASES if case.name in options.cases]
+    cases = [case for case in CASES if not options.cases or case.name in options.cases]
+    series = plan.select(names, cases) if options.workloads or options.cases else plan.DEFAULT
     if options.logs:
         options.logs.mkdir(parents=True, exist_ok=True)
-    Run(options.bin_dir, found, options.json, options.logs).play(schedule(found, rounds, cases))
+    run = Run(options.bin_dir, found, options.json, options.logs, options.minutes)
+    run.play(plan.schedule(found, rounds, series))
+    # Replace the rounds that failed. The tables still list their failures.
+    run.play(plan.schedule(found, rounds, series))
+    if missing := plan.schedule(found, rounds, series):
+        emit(f"**{len(missing)} measurements are missing.** Add them with `--resume`.\n")
     return found
 
 

@@ -158,8 +158,8 @@ class Workload:
     @property
     def parameters(self) -> dict[str, str]:
         """The servers' parameters. pg_rewind copies all of pg_wal, so max_wal_size is low."""
-        sizes = {"shared_buffers": "1GB", "max_wal_size": "256MB"} if self.has_tables else {}
-        return sizes | (_ARCHIVING if self.archives else {})
+        sizes = {"shared_buffers": "1GB", "max_wal_size": "256MB", "min_wal_size": "80MB"}
+        return (sizes if self.has_tables else {}) | (_ARCHIVING if self.archives else {})
 
     def create_tables(self, bin_dir: Path, dsn: str) -> None:
         """Create and fill the tables. Raises RuntimeError if pgbench fails."""

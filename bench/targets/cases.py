@@ -4,18 +4,10 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from bench.floor import Script
-from bench.workloads import BULK_LOAD, DELAYS
+from bench.workloads import ARCHIVING, BULK_LOAD, DELAYS, EMPTY
 
-SUSPECT_AFTER_MS = 1000
-"""The default of pgregent.suspect_after."""
 FASTEST_SILENCE_TIMEOUT_S = 1.3
 """The least primary_silence_timeout."""
-MORE_ROUND_TRIPS = 4
-"""The target with a delay: at most so many round trips more than the floor."""
-STREAMS_AGAIN_S = 5.0
-"""The target for the old primary after a switchover in a bulk load, unless the floor needs more."""
-_DEFAULT_TARGET_MS = 21_500
-"""The default ttl - loop_wait, and 1.5 s."""
 
 
 class Fault(StrEnum):
@@ -58,27 +50,35 @@ class Case:
         """A delay matters little to a case that waits for a lease."""
         return workload not in DELAYS or not (self.fastest or self.needs_lease)
 
-    def target_ms(
-        self, workload: str, floor_ms: float, synchronous_ms: float | None
-    ) -> float | None:
-        """Return the highest median downtime that meets the target. `synchronous_ms` is the median
-        of `SYNC_POSTGRES`. None if that is needed, but was not measured."""
-        if not self.synchronous and self.fault is Fault.POSTGRES_KILLED:
-            return None if synchronous_ms is None else synchronous_ms + 100
-        if self.waits_long:
-            return _DEFAULT_TARGET_MS
-        if self.needs_lease:
-            allowance = SUSPECT_AFTER_MS + 500
-        elif self.fault is Fault.NODE_FROZEN:
-            allowance = SUSPECT_AFTER_MS
-        else:
-            allowance = 200 if workload == BULK_LOAD else 50
-        return 1.5 * floor_ms + allowance
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """The median downtime has to be below a multiple of the floor's, plus an allowance."""
+
+    factor: float = 1
+    allowance_ms: int = 0
+
+    def limit_ms(self, floor_ms: float) -> float:
+        return self.factor * floor_ms + self.allowance_ms
+
+    def __str__(self) -> str:
+        multiple = "floor" if self.factor == 1 else f"{self.factor} × floor"
+        return f"{multiple} + {self.allowance_ms}" if self.allowance_ms else multiple
 
 
-SYNC_POSTGRES = Case("sync-postgres", Fault.POSTGRES_KILLED, Script.SYNCHRONOUS_KILL)
+TARGETS = {
+    (EMPTY, "sync-postgres"): Target(1.5, 50),
+    (EMPTY, "sync-node"): Target(1.5, 50),
+    (EMPTY, "switchover"): Target(1.5),
+    (ARCHIVING, "switchover"): Target(1.5, 50),
+    (BULK_LOAD, "switchover"): Target(1.5, 200),
+    ("delay-30", "switchover"): Target(),
+    ("delay-80", "switchover"): Target(),
+}
+"""By the names of workload and case."""
+
 CASES = (
-    SYNC_POSTGRES,
+    Case("sync-postgres", Fault.POSTGRES_KILLED, Script.SYNCHRONOUS_KILL),
     Case("sync-node", Fault.NODE_KILLED, Script.SYNCHRONOUS_KILL),
     Case("sync-frozen", Fault.NODE_FROZEN, Script.SYNCHRONOUS_KILL),
     Case("switchover", Fault.SWITCHOVER, Script.SWITCHOVER),

@@ -1,10 +1,8 @@
 """README's table "What to expect", from the results of one run."""
 
-from collections.abc import Collection
-
 from bench.tables import markdown
 from bench.targets.results import Results
-from bench.workloads import DELAYS, NAMES
+from bench.workloads import EMPTY
 from tests.page import PAGE
 
 README = PAGE.parents[1] / "README.md"
@@ -26,24 +24,18 @@ _BY_DESIGN = (
 
 
 def table(results: Results) -> str:
-    """Return the medians in seconds. A cell has one for each workload, or for each delay."""
-    delays = ", ".join(map(str, DELAYS.values()))
-    header = ["event", "synchronous", f"synchronous, round trips of {delays} ms", "asynchronous"]
+    """Return the medians of an empty database, in seconds."""
+    header = ["event", "synchronous", "synchronous, round trip of 80 ms", "asynchronous"]
     rows = [
         (
             event,
-            _cell(results, NAMES, sync),
-            _cell(results, DELAYS, sync),
-            _cell(results, NAMES, other),
+            _seconds(results.median_ms(EMPTY, sync)),
+            _seconds(results.median_ms("delay-80", sync)),
+            _seconds(results.median_ms(EMPTY, other)),
         )
         for event, sync, other in _MEASURED
     ]
     return markdown(header, [*rows, *_BY_DESIGN]) + "\n"
-
-
-def _cell(results: Results, workloads: Collection[str], case: str) -> str:
-    figures = [_seconds(results.median_ms(workload, case)) for workload in workloads]
-    return figures[0] if len(set(figures)) == 1 else ", ".join(figures).rstrip(", -")
 
 
 def _seconds(ms: float | None) -> str:

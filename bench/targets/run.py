@@ -1,10 +1,11 @@
 """Runs the rounds. pgregent and the floor take turns, and only one of them has clients."""
 
+import math
 import shutil
 import subprocess
 import tempfile
 import time
-from collections.abc import Generator, Mapping, Sequence
+from collections.abc import Generator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from itertools import groupby
@@ -18,49 +19,21 @@ from bench.measurement import Measurement
 from bench.tables import print_progress
 from bench.targets.cases import Case
 from bench.targets.failovers import Failovers
+from bench.targets.plan import Step
 from bench.targets.results import Failure, Results, Round
-from bench.workloads import DELAYS, Workload
+from bench.workloads import Workload
 
 _ERRORS = (
     AssertionError,
+    LookupError,
     OSError,
     RuntimeError,
     ValueError,
     psycopg.Error,
     subprocess.SubprocessError,
 )
-_MAX_FAILURES = 5
+_MAX_FAILURES = 3
 """After so many failed rounds, the workloads that share a pair of clusters are given up."""
-_MOST_LONG_ROUNDS = 3
-"""Of a case whose downtime is mostly a timer of 20 s."""
-
-Step = tuple[Workload, Case | Script]
-
-
-def schedule(results: Results, rounds: Mapping[str, int], cases: Sequence[Case]) -> list[Step]:
-    """Return what `results` still lacks of each workload's rounds. In every round, a floor comes
-    just before its cases. The cases of one configuration stay together. The delays take turns."""
-    steps: list[Step] = []
-    for _, group in groupby(rounds, lambda name: name in DELAYS or name):
-        names = list(group)
-        wanted = [case for case in cases if case.runs_under(names[0])]
-        for _, of_mode in groupby(wanted, lambda case: (case.synchronous, case.fastest)):
-            turn: list[Case | Script] = []
-            for script, of_floor in groupby(of_mode, lambda case: case.floor):
-                turn += [script, *of_floor]
-            steps += [
-                (Workload(name, results.scale), subject)
-                for number in range(max(rounds.values()))
-                for name in names
-                for subject in turn
-                if len(results.of(name, _name(subject))) <= number < rounds[name]
-                and (number < _MOST_LONG_ROUNDS or not _waits_long(subject))
-            ]
-    return steps
-
-
-def _waits_long(subject: Case | Script) -> bool:
-    return isinstance(subject, Case) and subject.waits_long
 
 
 def _name(subject: Case | Script) -> str:
@@ -93,28 +66,37 @@ def _keep(files: Sequence[Path], logs: Path, data: Workload) -> None:
 
 class Run:
     """Saves the results after each round. A round that fails is recorded, and the next one gets new
-    clusters."""
+    clusters. No round begins after `minutes`."""
 
     def __init__(
-        self, bin_dir: Path, results: Results, file: Path, logs: Path | None = None
+        self,
+        bin_dir: Path,
+        results: Results,
+        file: Path,
+        logs: Path | None = None,
+        minutes: float = math.inf,
     ) -> None:
         self._bin_dir, self._results, self._file, self._logs = bin_dir, results, file, logs
         self._began = time.monotonic()
+        self._deadline = self._began + 60 * minutes
         self._done = self._total = 0
 
     def play(self, steps: Sequence[Step]) -> None:
-        self._total = len(steps)
+        self._total = self._done + len(steps)
         for _, on_same_clusters in groupby(steps, lambda step: step[0].clusters):
             left = list(on_same_clusters)
             for _ in range(_MAX_FAILURES):
-                if left:
+                if left and self._has_time():
                     self._play_until_failure(left)
+
+    def _has_time(self) -> bool:
+        return time.monotonic() < self._deadline
 
     def _play_until_failure(self, left: list[Step]) -> None:
         step = left[0]
         try:
             with _clusters(self._bin_dir, step[0], self._logs) as (failovers, floor):
-                while left:
+                while left and self._has_time():
                     step = left.pop(0)
                     self._done += 1
                     self._record(step, self._measure(failovers, floor, step))

@@ -1,173 +1,146 @@
 """The results as Markdown: each case beside its floor and its target, and the phases. The manual
 gets an excerpt."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from statistics import linear_regression, median
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from statistics import median
 
-from bench.floor import Script
 from bench.measurement import ETCD_LEADERS, Measurement
 from bench.tables import markdown
-from bench.targets.cases import CASES, MORE_ROUND_TRIPS, STREAMS_AGAIN_S, SYNC_POSTGRES, Case, Fault
+from bench.targets.cases import CASES, TARGETS, Case, Fault
 from bench.targets.results import Results
-from bench.workloads import BULK_LOAD, DELAYS, EMPTY, IN_USE, RATE
+from bench.workloads import ALL, ARCHIVING, BULK_LOAD, DELAYS, EMPTY, IN_USE, SEGMENTS
 from pgregent.agent.downtime import PHASES
 
-_TITLES = {EMPTY: "empty", IN_USE: "in use", BULK_LOAD: "in use, with a bulk load"}
-_DELAY_TITLES = {name: f"round trip of {ms} ms" for name, ms in DELAYS.items()}
-_ALL_TITLES = _TITLES | _DELAY_TITLES
-_DOWNTIME = ("rounds", "median", "worst", "floor", "target", "result", "lost rows")
-_MISSED = "**missed**"
+_TITLES = {
+    EMPTY: "",
+    IN_USE: "pgbench",
+    BULK_LOAD: "bulk load",
+    ARCHIVING: "archiving",
+    **{name: f"{ms} ms" for name, ms in DELAYS.items()},
+    **{name: f"{mb} MB segments" for name, mb in SEGMENTS.items()},
+}
+_DOWNTIME = ("write downtime, ms", "rounds", "median", "worst", "floor", "target", "result")
+_SWITCHOVER = ("median (floor)", "all pauses, ms", "all stream again, s")
+_LOAD = ("median (floor)", "downtime, ms", "transactions/s", "archived files")
+_POSITION = ("median (floor)", "segment used at the fault", "at the new timeline")
+_PHASES = ("median, ms", *("elected" if phase == "appointed" else phase for phase in PHASES))
+_LEADERS = ("median ms, by etcd's leader", *ETCD_LEADERS)
 
-Cells = Callable[[Results, str, Case], list[str]]
-_PHASE_TITLES = tuple("elected" if phase == "appointed" else phase for phase in PHASES)
+Figure = Callable[[Measurement], float | None]
+
+
+@dataclass(frozen=True, slots=True)
+class _Row:
+    """The rounds of one case under one workload, and those of its floor."""
+
+    workload: str
+    case: Case
+    own: Sequence[Measurement]
+    floor: Sequence[Measurement]
+
+    @property
+    def title(self) -> str:
+        case = self.case.fault if self.case.synchronous else self.case.title
+        return ", ".join(filter(None, [case, _TITLES[self.workload]]))
+
+    def both(self, figure: Figure, style: str = ",.0f") -> str:
+        return f"{_median(self.own, figure, style)} ({_median(self.floor, figure, style)})"
 
 
 def text(results: Results) -> str:
     """Return everything that was measured."""
-    paragraphs = [
-        _setup(results),
-        _table(results, _TITLES, "write downtime, ms", _DOWNTIME, _downtime),
-        _streams_again(results),
-        _round_trips(results),
-        _table(
-            results, _DELAY_TITLES, "median ms (rounds), by etcd's leader", ETCD_LEADERS, _by_leader
-        ),
-        *_notes(results),
-        _table(results, _ALL_TITLES, "median of each phase, ms", _PHASE_TITLES, _phases),
-    ]
-    return "\n".join(filter(None, paragraphs)) + "\n"
+    rows = _rows(results)
+    return _join(
+        *_summary(results, rows),
+        _table(_LOAD, _load, [row for row in rows if row.own[0].rate]),
+        _table(_POSITION, _position, rows),
+        _table(_LEADERS, _by_leader, [row for row in rows if row.workload in DELAYS]),
+        *(f"**A round of `{f.case}` failed ({f.workload}):** {f.why}\n" for f in results.failures),
+    )
 
 
 def excerpt(results: Results) -> str:
-    """Return the part of the page that `make bench` writes: a column for each workload."""
-    rows = [
-        [
-            case.title,
-            *(_short_downtime(results, workload, case) for workload in _TITLES),
-            _lost(results, _TITLES, case),
-        ]
-        for case in CASES
-        if any(results.of(workload, case.name) for workload in _TITLES)
-    ]
-    paragraphs = [
-        _setup(results),
-        markdown(["ms, median–worst (floor)", *_TITLES.values(), "lost rows"], rows),
-        _rates(results, IN_USE),
-        _streams_again(results),
-        _round_trips(results),
-    ]
-    if failed := [f"`{f.case}`, {f.workload}" for f in results.failures]:
-        paragraphs.append(f"Rounds that failed, and are not included: {'; '.join(failed)}.\n")
+    """Return the manual's part: the cases that have a target, and the sizes of segments."""
+    rows = _rows(results)
+    failed = "; ".join(f"`{each.case}`, {each.workload}" for each in results.failures)
+    return _join(
+        *_summary(results, [row for row in rows if (row.workload, row.case.name) in TARGETS]),
+        _table(_LOAD, _load, [row for row in rows if row.workload in SEGMENTS]),
+        failed and f"Rounds that failed, and are not included: {failed}.\n",
+    )
+
+
+def _join(*paragraphs: str) -> str:
     return "\n".join(filter(None, paragraphs)) + "\n"
 
 
-def _setup(results: Results) -> str:
-    return f"Measured on {results.date} at pgbench scale {results.scale}: {results.machine}.\n"
-
-
-def _short_downtime(results: Results, workload: str, case: Case) -> str:
-    if not results.of(workload, case.name):
-        return "-"
-    _, middle, worst, floor, _, verdict, _ = _downtime(results, workload, case)
-    return (
-        f"**{middle}**–{worst} ({floor})" if verdict == _MISSED else f"{middle}–{worst} ({floor})"
-    )
-
-
-def _table(
-    results: Results, workloads: Mapping[str, str], title: str, header: Sequence[str], cells: Cells
-) -> str:
-    rows: list[list[str]] = []
-    for workload, heading in workloads.items():
-        if cases := [case for case in CASES if results.of(workload, case.name)]:
-            rows.append([f"**{heading}**", *[""] * len(header)])
-            rows += [[case.title, *cells(results, workload, case)] for case in cases]
-    return markdown([title, *header], rows) if rows else ""
-
-
-def _times(rounds: Sequence[Measurement]) -> list[float]:
-    return [each.downtime_ms for each in rounds]
-
-
-def _lost(results: Results, workloads: Iterable[str], case: Case) -> str:
-    return str(sum(each.lost for name in workloads for each in results.of(name, case.name)))
-
-
-def _downtime(results: Results, workload: str, case: Case) -> list[str]:
-    rounds = results.of(workload, case.name)
-    middle, comparison = median(_times(rounds)), ["-"] * 3
-    if (floor := results.median_ms(workload, case.floor)) is not None:
-        comparison[0] = f"{floor:,.0f}"
-        synchronous = results.median_ms(workload, SYNC_POSTGRES.name)
-        if (target := case.target_ms(workload, floor, synchronous)) is not None:
-            comparison[1:] = [f"{target:,.0f}", "met" if middle <= target else _MISSED]
+def _rows(results: Results) -> list[_Row]:
     return [
-        str(len(rounds)),
-        f"{middle:,.0f}",
-        f"{max(_times(rounds)):,.0f}",
-        *comparison,
-        _lost(results, [workload], case),
-    ]
-
-
-def _streams_again(results: Results) -> str:
-    own, floor = (
-        [s for each in results.of(BULK_LOAD, name) if (s := each.streams_again_s) is not None]
-        for name in (Fault.SWITCHOVER, Script.SWITCHOVER)
-    )
-    if not own or not floor:
-        return ""
-    target = max(STREAMS_AGAIN_S, median(floor))
-    return (
-        f"After a switchover in a bulk load, the old primary streamed again in {median(own):.1f}–"
-        f"{max(own):.1f} s (floor {median(floor):.1f} s). The target of {target:.1f} s is "
-        f"{'met' if median(own) <= target else _MISSED}.\n"
-    )
-
-
-def _round_trips(results: Results) -> str:
-    """Return the medians at each delay, and the round trips: the slope of a line through them."""
-    rows = [
-        [case.title, *_delay_cells(results, case), _lost(results, DELAYS, case)]
+        _Row(workload, case, own, results.of(workload, case.floor))
         for case in CASES
-        if any(results.of(name, case.name) for name in DELAYS)
+        for workload in ALL
+        if (own := results.of(workload, case.name))
     ]
-    delays = [f"{ms} ms" for ms in DELAYS.values()]
-    more = f"more than the floor (target {MORE_ROUND_TRIPS})"
-    header = ["median ms (floor), by round trip", *delays, "round trips", more, "lost rows"]
-    return markdown(header, rows) if rows else ""
 
 
-def _delay_cells(results: Results, case: Case) -> list[str]:
-    medians = {
-        ms: (own, floor)
-        for name, ms in DELAYS.items()
-        if (own := results.median_ms(name, case.name)) is not None
-        and (floor := results.median_ms(name, case.floor)) is not None
-    }
-    cells = [
-        "{:,.0f} ({:,.0f})".format(*medians[ms]) if ms in medians else "-" for ms in DELAYS.values()
+def _summary(results: Results, rows: Sequence[_Row]) -> list[str]:
+    return [
+        f"Measured on {results.date} at pgbench scale {results.scale}: {results.machine}.\n",
+        _table(_DOWNTIME, _downtime, rows),
+        _lost(_rows(results)),
+        *map(_load_ended, rows),
+        _table(_SWITCHOVER, _switchover, [r for r in rows if r.case.fault is Fault.SWITCHOVER]),
+        _table(_PHASES, _phases, rows),
     ]
-    if len(medians) < 2:
-        return [*cells, "-", "-"]
-    own, floor = (
-        linear_regression(list(medians), times).slope
-        for times in zip(*medians.values(), strict=True)
-    )
-    more = round(own - floor, 1)
-    verdict = f"{more}" if more <= MORE_ROUND_TRIPS else f"**{more}**"
-    return [*cells, f"{own:z.1f} ({floor:z.1f})", verdict]
 
 
-def _by_leader(results: Results, workload: str, case: Case) -> list[str]:
-    rounds = results.of(workload, case.name)
-    groups = [[each for each in rounds if each.etcd_leader == name] for name in ETCD_LEADERS]
-    return [f"{median(_times(group)):,.0f} ({len(group)})" if group else "-" for group in groups]
+def _table(header: Sequence[str], cells: Callable[[_Row], list[str]], rows: Sequence[_Row]) -> str:
+    return markdown(header, [[row.title, *cells(row)] for row in rows]) if rows else ""
 
 
-def _phases(results: Results, workload: str, case: Case) -> list[str]:
+def _median(rounds: Sequence[Measurement], figure: Figure, style: str = ",.0f") -> str:
+    values = [value for each in rounds if (value := figure(each)) is not None]
+    return format(median(values), style) if values else "-"
+
+
+def _downtime_ms(measured: Measurement) -> float:
+    return measured.downtime_ms
+
+
+def _downtime(row: _Row) -> list[str]:
+    times, verdict = [each.downtime_ms for each in row.own], ["-", "-"]
+    if row.floor and (target := TARGETS.get((row.workload, row.case.name))):
+        limit = target.limit_ms(median(each.downtime_ms for each in row.floor))
+        is_met = median(times) < limit and not any(each.lost for each in row.own)
+        verdict = [f"{target} = {limit:,.0f}", "met" if is_met else "**missed**"]
+    figures = (f"{value:,.0f}" for value in (len(times), median(times), max(times)))
+    return [*figures, _median(row.floor, _downtime_ms), *verdict]
+
+
+def _switchover(row: _Row) -> list[str]:
+    return [row.both(lambda m: m.pauses_ms), row.both(lambda m: m.streams_again_s, ".1f")]
+
+
+def _load(row: _Row) -> list[str]:
+    return [row.both(_downtime_ms), row.both(lambda m: m.rate), row.both(lambda m: m.archived)]
+
+
+def _position(row: _Row) -> list[str]:
+    return [
+        row.both(lambda m: m.segment_at_fault, ".0%"),
+        row.both(lambda m: m.segment_at_fork, ".0%"),
+    ]
+
+
+def _by_leader(row: _Row) -> list[str]:
+    groups = ([each for each in row.own if each.etcd_leader == name] for name in ETCD_LEADERS)
+    return [_median(group, _downtime_ms) for group in groups]
+
+
+def _phases(row: _Row) -> list[str]:
     """A phase that a failover did not go through counts as zero."""
-    timed = [each.phases_ms for each in results.of(workload, case.name) if each.phases_ms]
+    timed = [each.phases_ms for each in row.own if each.phases_ms]
     return [
         f"{median(each.get(phase, 0) for each in timed):,.0f}"
         if any(phase in each for each in timed)
@@ -176,27 +149,16 @@ def _phases(results: Results, workload: str, case: Case) -> list[str]:
     ]
 
 
-def _rates(results: Results, workload: str) -> str:
-    """Say what pgbench reached: a small machine cannot keep up with the requested rate."""
-    own = [each.rate for case in CASES for each in results.of(workload, case.name)]
-    floor = [each.rate for script in Script for each in results.of(workload, script)]
-    if not own or not floor:
+def _lost(rows: Sequence[_Row]) -> str:
+    losses = [f"{n} ({row.title})" for row in rows if (n := sum(each.lost for each in row.own))]
+    return f"Acknowledged rows that pgregent lost: {'; '.join(losses) or 'none'}.\n"
+
+
+def _load_ended(row: _Row) -> str:
+    own, floor = (sum(each.copy_committed for each in side) for side in (row.own, row.floor))
+    if not own and not floor:
         return ""
     return (
-        f"{_TITLES[workload].capitalize()}, pgbench reached a median of {median(own):,.0f} of "
-        f"{RATE:,} transactions/s before the fault, and {median(floor):,.0f} on the floor's "
-        "servers.\n"
+        f"The bulk load ended before writes stopped in {own} rounds of `{row.case.name}`, and in"
+        f" {floor} of its floor.\n"
     )
-
-
-def _notes(results: Results) -> list[str]:
-    notes = [note for workload in (IN_USE, BULK_LOAD) if (note := _rates(results, workload))]
-    for case in dict.fromkeys(r.case for r in results.rounds if r.measured.copy_committed):
-        early = [each.copy_committed for each in results.of(BULK_LOAD, case)]
-        notes.append(
-            f"The bulk load ended before writes stopped in {sum(early)} of {len(early)} rounds of "
-            f"`{case}`.\n"
-        )
-    return notes + [
-        f"**A round of `{f.case}` failed ({f.workload}):** {f.why}\n" for f in results.failures
-    ]
