@@ -34,6 +34,7 @@ REMOVED_HEADER = (
     "# Taken out of postgresql.auto.conf (ALTER SYSTEM) by pgregent, the newest last.\n"
 )
 NAME_BYTES_MAX = 63
+SLOW_RETRY_INTERVAL = "1s"
 
 ROLE_PARAMETERS = frozenset(
     {
@@ -126,6 +127,10 @@ class Role:
     """Keep clients from writing while logical slots are not ready for that."""
     synchronized_slots: tuple[str, ...] = ()
     """The standbys' slots for which logical consumers wait."""
+    retries_slowly: bool = False
+    """Start a walreceiver only every SLOW_RETRY_INTERVAL."""
+    sparse_segments: bool = False
+    """Do not fill new WAL segments with zeros."""
 
 
 def conf_value(value: Value) -> str:
@@ -250,6 +255,10 @@ def role_conf(role: Role) -> str:
             _setting("synchronous_standby_names", role.synchronous_standby_names),
             _setting("recovery_min_apply_delay", 0) if role.no_apply_delay else "",
             _setting("wal_retrieve_retry_interval", "5s") if role.from_archive else "",
+            _setting("wal_retrieve_retry_interval", SLOW_RETRY_INTERVAL)
+            if role.retries_slowly
+            else "",
+            _setting("wal_init_zero", False) if role.sparse_segments else "",
             _setting("default_transaction_read_only", True) if role.read_only else "",
             _setting("synchronized_standby_slots", awaited) if awaited else "",
         )

@@ -80,10 +80,14 @@ class LiveConfig:
         if self._follows_upstream_cluster() and self.role.upstream != (
             new := self._upstream_cluster()
         ):
-            self.role = replace(self.role, upstream=new)
-            with contextlib.suppress(Refused, Unavailable):
-                await self._files(conf_files.write_role, self._config(), self.role)
-                await self._supervisor.reload()
+            await self.try_role(replace(self.role, upstream=new))
+
+    async def try_role(self, role: RoleSettings) -> None:
+        """Write and reload a change of the role that no commit's safety depends on."""
+        self.role = role
+        with contextlib.suppress(Refused, Unavailable):
+            await self._files(conf_files.write_role, self._config(), role)
+            await self._supervisor.reload()
 
     async def pending_restart(self) -> Mapping[str, tuple[str, str]]:
         """Wait for the last reload, and return the parameters that need a restart."""

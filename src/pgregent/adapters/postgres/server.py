@@ -47,6 +47,7 @@ from pgregent.adapters.postgres.slots import logical, physical
 from pgregent.adapters.postgres.slots.manager import MemberSlots
 from pgregent.adapters.postgres.standby import catch_up_from_peer, wal_repair
 from pgregent.adapters.postgres.standby.seal import wait_until_sealed
+from pgregent.adapters.postgres.standby.walreceiver_tuning import WalreceiverTuning
 from pgregent.adapters.postgres.supervisor import Supervisor
 from pgregent.adapters.postgres.upgrade.upgrader import Upgrader
 from pgregent.adapters.postgres.wal.records import is_record_end
@@ -108,6 +109,7 @@ class LocalServer:
         self.certificates = ServerCertificates(self._observer, self._supervisor.reload)
         self.passwords = PasswordChange(self._config, self._use_role, self._observer, self._files)
         self._upstream_login = UpstreamLogin()
+        self._tuning = WalreceiverTuning(self._observer, self._live)
         self._primary: Upstream | None = None
         """The primary, as of the last `keep_slots` call."""
         self.request_restart: Callable[[str], None] = lambda why: None
@@ -146,6 +148,7 @@ class LocalServer:
         self._health.start_due_tasks(observed, self._live.role.names)
         self.certificates.start_due_task(self.config, observed)
         self.passwords.start_due_task(observed)
+        self._tuning.start_due_tasks(observed)
         self._upstream_login.start_due_task(self.config, observed, self._live.role.upstream)
         if self._upstream_login.error:
             observed = replace(observed, upstream_error=self._upstream_login.error)
@@ -297,6 +300,7 @@ class LocalServer:
         self.certificates.cancel()
         self.passwords.cancel()
         self._upstream_login.cancel()
+        self._tuning.cancel()
         await self._observer.close()
         await self.slots.logical_copies.close()
         await self._replacement.close()
@@ -355,6 +359,7 @@ class LocalServer:
     async def _apply_role(self, role: RoleSettings, **options: bool) -> None:
         """`options` are those of `conf_files.write_role`."""
         self._live.role = role
+        self._tuning.reset()
         self._background.cancel_upstream_tasks()
         if role.upstream is not None:
             self._observer.expect_wal()
@@ -373,7 +378,8 @@ class LocalServer:
             await self.stop(immediate=True)
             await self.start(label, names, upstream, True, None)
         else:
-            await self._apply_role(RoleSettings(label, names, upstream))
+            is_new = self._wal.checked  # Otherwise it streams from this upstream already.
+            await self._apply_role(RoleSettings(label, names, upstream, sparse_segments=is_new))
 
     async def seal(self, round_: int, names: str, read_archive: bool = False) -> Sealed:
         await self._apply_role(RoleSettings(names=names))
@@ -434,6 +440,7 @@ class LocalServer:
 
     async def repair_wal(self, source: Upstream, start: int, until: Position) -> None:
         await wal_repair.repair(self.config, self._files, source, start, until)
+        self._tuning.reset()
 
     async def promote(
         self,

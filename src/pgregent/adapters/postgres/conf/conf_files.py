@@ -1,6 +1,7 @@
 """Writes the configuration files of a member's server, and prepares its directory for a start."""
 
 import logging
+import shutil
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -48,6 +49,9 @@ REMOVED_CONF = "alter-system.removed.conf"
 """The file in the state directory that keeps the lines removed from postgresql.auto.conf."""
 NO_TRIGGER_FILE_SINCE = 16
 """The first major version of PostgreSQL without the parameter promote_trigger_file."""
+SPARSE_NEEDS_BYTES = 4 << 30
+"""The free space that sparse segments require. On a full disk, a write to one ends the server,
+whereas a failure to fill a segment with zeros ends only the walreceiver."""
 _ENVIRONMENT_OVERRIDES = {
     "password": "",
     "hostaddr": "",
@@ -69,6 +73,9 @@ class RoleSettings:
     upstream: Upstream | None = None
     standbys: tuple[str, ...] = ()
     """The members that must have a commit before logical consumers get it; none on a standby."""
+    retries_slowly: bool = False
+    sparse_segments: bool = False
+    """Both apply only to a standby that streams: see standby.walreceiver_tuning."""
 
 
 def prepare_start(config: ServerConfig, role: RoleSettings, standby: bool) -> bool:
@@ -225,6 +232,8 @@ def write_role(
             upstream=source,
             slot=own_slot if upstream.slot is None else upstream.slot,
             synchronous_standby_names=given.names,
+            retries_slowly=given.retries_slowly,
+            sparse_segments=given.sparse_segments and _allows_sparse_segments(config),
         )
     text = conf_format.role_conf(role)
     manual_edits.save_and_log(config.conf_dir / conf_format.ROLE_CONF, config.state_dir)
@@ -234,6 +243,14 @@ def write_role(
         # On a full disk a standby must still be able to seal: an election may need its vote.
         if not overwrite_in_place(config.conf_dir / conf_format.ROLE_CONF, text):
             raise
+
+
+def _allows_sparse_segments(config: ServerConfig) -> bool:
+    try:
+        free = shutil.disk_usage(config.data_dir / "pg_wal").free
+    except OSError:
+        return False
+    return free >= SPARSE_NEEDS_BYTES and "wal_init_zero" not in config.parameters
 
 
 def _host_selection_options(upstream: Upstream) -> Mapping[str, str]:

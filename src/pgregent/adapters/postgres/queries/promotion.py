@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import LiteralString
 
-from pgregent.adapters.postgres.asyncio_tasks import POLL_INTERVAL
 from pgregent.adapters.postgres.queries.slots import create_slot
 from pgregent.adapters.postgres.sql import APPLICATION_NAME, Connection, fetch, value
 from pgregent.core.errors import Refused
@@ -54,9 +53,8 @@ async def promote(conn: Connection, *, timeout: float, slots: Sequence[str] = ()
         for name in slots:
             await create_slot(conn, name, timeout=timeout)
     while (left := deadline - loop.time()) > 0:
-        if timeline := await new_timeline(conn, timeout=left):
+        if timeline := await value(conn, _AWAIT_TIMELINE, timeout=left):
             return timeline
-        await asyncio.sleep(POLL_INTERVAL)
     raise TimeoutError
 
 
@@ -64,6 +62,11 @@ _TIMELINE: LiteralString = """
 SELECT CASE WHEN NOT pg_is_in_recovery()
             THEN ('x' || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8))::bit(32)::int
        END AS timeline
+"""
+# Polling in the server takes far less CPU time from the promotion than a query for each poll.
+_AWAIT_TIMELINE: LiteralString = f"""
+{_TIMELINE} FROM generate_series(1, 50)
+WHERE CASE WHEN pg_is_in_recovery() THEN pg_sleep(0.002) IS NULL ELSE true END LIMIT 1
 """
 
 
