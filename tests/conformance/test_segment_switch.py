@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from pgregent.adapters.postgres.archive.saved_state import read
-from pgregent.adapters.postgres.segment_switch import Wal, is_worthwhile
+from pgregent.adapters.postgres.segment_switch import Wal, useful_padding
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.wal.segments import segment_name
 from tests.conformance.members import shown
@@ -31,11 +31,17 @@ async def fill_half_a_segment(primary: LocalServer) -> int:
 
 @pytest.mark.postgresql(15, 18)
 async def test_a_handover_forks_at_the_start_of_a_segment(trio: RealTrio) -> None:
+    for name in NAMES:
+        configure(member(trio, name), {"wal_level": "logical"})
     n1, n2, n3 = await real_standbys(trio)
     half = await fill_half_a_segment(n1)
     rows = await trio.acknowledged("n1")
     await n1.checkpoint()
     assert await segment(n1) == half, "a restart gains nothing from a switch"
+    await shown(n1, "SELECT pg_create_logical_replication_slot('consumer', 'pgoutput')")
+    await n1.checkpoint(hands_over=True)
+    assert await segment(n1) == half, "the consumer would get the padding"
+    await shown(n1, "SELECT pg_drop_replication_slot('consumer')")
     for _ in range(2):
         await n1.checkpoint(hands_over=True)
         assert await segment(n1) == half + 1
@@ -56,6 +62,8 @@ async def test_with_archiving_only_the_shutdown_switches(trio: RealTrio) -> None
     half = await fill_half_a_segment(n1)
     await n1.checkpoint(hands_over=True)
     assert await segment(n1) == half
+    end = (await n2.observe()).position
+    assert end and end.lsn % SEGMENT_SIZE > 12 * MB, "the shutdown has little left to pad"
     await observe_until(n2, "it tracks the archive", lambda: read(n2.config.state_dir).watermark)
     await n1.stop(False, hands_over=True)
     await promote(n2, 2)
@@ -65,10 +73,11 @@ async def test_with_archiving_only_the_shutdown_switches(trio: RealTrio) -> None
 
 
 def test_no_switch_is_made_that_would_cost_more_than_it_saves() -> None:
-    wal, free = Wal(40 * MB, 16 * MB, False, 2, True, 40 * MB), 10_000 * MB
-    assert is_worthwhile(wal, MB, free)
-    assert not is_worthwhile(wal, 50 * MB, free), "a bulk load"
-    assert not is_worthwhile(wal, 0, 20 * MB), "a full disk"
+    wal, free = Wal(40 * MB, 16 * MB, False, 2, True, 40 * MB, False), 10_000 * MB
+    assert useful_padding(wal, MB, free) == 8 * MB
+    assert 0 < useful_padding(replace(wal, archives=True), MB, free) < 6 * MB
+    assert not useful_padding(wal, 50 * MB, free), "a bulk load"
+    assert not useful_padding(wal, 0, 20 * MB), "a full disk"
     for other in (
         replace(wal, lsn=49 * MB),
         replace(wal, segment_size=64 * MB),
@@ -76,4 +85,4 @@ def test_no_switch_is_made_that_would_cost_more_than_it_saves() -> None:
         replace(wal, synchronous=False),
         replace(wal, standby_lsn=MB),
     ):
-        assert not is_worthwhile(other, 0, free), other
+        assert not useful_padding(other, 0, free), other

@@ -1,12 +1,16 @@
-"""Starts a new WAL segment before a handover, so that the timeline forks near a segment's start.
+"""Fills the current WAL segment before a handover, so that little WAL travels during the downtime.
 
 The new primary's first synchronous commit waits until a standby has streamed the fork's segment
-from its start twice, once for each timeline. A switch pads the rest of the segment instead, and
-commits wait while that travels once. So it is done only where it saves more than it costs.
+from its start twice, once for each timeline. With archiving, the shutdown instead pads the segment,
+and waits until the standbys have the padding.
+
+After pg_switch_wal(), commits would wait behind the whole padding, for seconds on a distant link.
+So the agent writes logical messages, each once the standbys have the previous one.
 """
 
 import asyncio
 import logging
+import math
 import shutil
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,13 +19,19 @@ from typing import LiteralString
 from pgregent.adapters.postgres import promotion, sql
 from pgregent.adapters.postgres.asyncio_tasks import Poll, now
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.time_limits import time_limit
 
 MAX_PADDING = 16 << 20
-"""Bytes for which commits may have to wait, however large the segments are."""
+"""The most bytes that are added, however large the segments are."""
+FIRST_PIECE = 16 << 10
 SPARE_SEGMENTS = 4
 """A server that has no room for its next segment crashes."""
-SHUTDOWN_WITHIN = 1.0
-"""Seconds for which clients are assumed to go on writing after the switch."""
+SPARE_BYTES = 512 << 10
+SHUTDOWN_WITHIN = 3.0
+"""Clients are assumed to write SPARE_BYTES, and for these seconds, before the shutdown."""
+COMMIT_DELAY = 0.03
+"""Seconds that a piece may take, beyond twice the time of the fastest one."""
+FILL_TIMEOUT = 6.0
 STANDBY_TIMEOUT = 1.0
 """Seconds without progress after which the standbys are no longer waited for."""
 QUERY_TIMEOUT = 10.0
@@ -31,9 +41,15 @@ SELECT (pg_current_wal_flush_lsn() - '0/0')::int8 AS lsn,
        pg_size_bytes(current_setting('wal_segment_size')) AS segment_size,
        current_setting('archive_mode') <> 'off' AS archives,
        count(*) AS standbys, coalesce(bool_or(s.sync_priority > 0), false) AS synchronous,
-       coalesce(min(s.flush_lsn - '0/0'), 0)::int8 AS standby_lsn
+       coalesce(min(s.flush_lsn - '0/0'), 0)::int8 AS standby_lsn,
+       EXISTS (SELECT FROM pg_get_replication_slots()
+               JOIN pg_stat_get_activity(pg_backend_pid()) ON datoid = datid) AS is_decoded
 FROM pg_stat_get_wal_senders() s, pg_stat_get_activity(s.pid) a
 WHERE s.state = 'streaming' AND s.replay_lsn IS NOT NULL AND a.datid IS NULL
+"""
+_PAD: LiteralString = """
+SELECT set_config('synchronous_commit', 'local', true),
+       pg_logical_emit_message(true, 'pgregent', repeat(repeat(' ', 256), %s))
 """
 
 log = logging.getLogger("pgregent")
@@ -49,52 +65,72 @@ class Wal:
     standbys: int
     synchronous: bool
     standby_lsn: int
+    is_decoded: bool
+    """Whether the agent's database has a logical slot, whose consumer would get the messages."""
 
 
-def is_worthwhile(wal: Wal, bytes_per_second: float, free_bytes: int) -> bool:
-    """Whether a switch would shorten the time for which clients wait."""
+def useful_padding(wal: Wal, bytes_per_second: float, free_bytes: int) -> int:
+    """Return how many bytes of padding would shorten the downtime."""
     used = wal.lsn % wal.segment_size
-    return (
-        # With archiving the shutdown switches, and would then have a whole segment to pad.
-        not wal.archives
-        and wal.synchronous
-        and wal.standbys > 1
-        and wal.segment_size - used <= min(2 * used, MAX_PADDING)
-        and bytes_per_second * SHUTDOWN_WITHIN < used
-        and wal.lsn - wal.standby_lsn < MAX_PADDING
-        and free_bytes >= SPARE_SEGMENTS * wal.segment_size
-    )
+    padding = wal.segment_size - used
+    expected = SPARE_BYTES + int(bytes_per_second * SHUTDOWN_WITHIN)
+    if wal.archives:
+        # If the WAL reached the next segment, the shutdown would have to pad all of that.
+        padding -= expected
+    elif not (wal.synchronous and wal.standbys > 1) or used < max(expected, padding // 2):
+        return 0
+    keep_up = wal.standbys > 0 and wal.lsn - wal.standby_lsn < MAX_PADDING
+    has_room = free_bytes >= SPARE_SEGMENTS * wal.segment_size
+    is_harmless = keep_up and has_room and not wal.is_decoded
+    return padding if is_harmless and 0 < padding <= MAX_PADDING else 0
 
 
 async def checkpoint_and_switch(
     conn: sql.Connection, postmaster: int | None, data_dir: Path
 ) -> None:
-    """Run CHECKPOINT on a primary. Then switch the segment if that is worthwhile, and wait until
-    the standbys have the padding. Raises Refused, Unavailable, but not for a failed switch."""
+    """Run CHECKPOINT on a primary, and fill its segment if that is useful. Raises Refused,
+    Unavailable, but not if only the filling fails."""
     began, before = now(), await _read(conn)
     await promotion.checkpoint(conn, postmaster)
     try:
         wal = await _read(conn)
         rate = (wal.lsn - before.lsn) / (now() - began)
         disk = await asyncio.to_thread(shutil.disk_usage, data_dir / "pg_wal")
-        if is_worthwhile(wal, rate, disk.free):
-            await sql.fetch(conn, "SELECT pg_switch_wal()", timeout=QUERY_TIMEOUT)
-            # Its record makes every server create the next file now, instead of in the downtime.
+        if padding := useful_padding(wal, rate, disk.free):
+            await _fill(conn, wal.lsn + padding)
             await promotion.checkpoint(conn, postmaster)
-            await _wait_for_standbys(conn)
     except (Refused, Unavailable, OSError) as error:
-        log.warning("could not switch the WAL segment, so the handover may take longer: %s", error)
+        log.warning("could not fill the WAL segment, so the handover may take longer: %s", error)
 
 
-async def _wait_for_standbys(conn: sql.Connection) -> None:
+async def _fill(conn: sql.Connection, end: int) -> None:
+    """Write WAL up to `end`, in pieces that grow for as long as they hardly delay commits."""
+    piece, fastest, deadline = FIRST_PIECE, math.inf, now() + time_limit(FILL_TIMEOUT)
+    wal = await _wait_for_standbys(conn)
+    while (rest := end - wal.lsn) > 0:
+        if (began := now()) > deadline:
+            if wal.archives:
+                return
+            piece = rest  # A segment that is left nearly full would travel twice.
+        # Page headers add about one byte to every 256.
+        await sql.value(conn, _PAD, min(piece, rest) // 257 + 1, timeout=QUERY_TIMEOUT)
+        wal = await _wait_for_standbys(conn)
+        took = now() - began
+        fastest = min(fastest, took)
+        piece = max(FIRST_PIECE, int(piece * min(2, (2 * fastest + COMMIT_DELAY) / took)))
+
+
+async def _wait_for_standbys(conn: sql.Connection) -> Wal:
+    """Wait until the standbys have the present WAL. Raises Unavailable."""
     first = last = await _read(conn)
-    async for poll in Poll(STANDBY_TIMEOUT, 0.02):
+    async for poll in Poll(time_limit(STANDBY_TIMEOUT)):
         wal = await _read(conn)
-        if not wal.standbys or wal.standby_lsn >= first.lsn:
-            return
+        if wal.standby_lsn >= first.lsn:
+            return wal
         if wal.standby_lsn > last.standby_lsn:
             last = wal
             poll.extend()
+    raise Unavailable("postgres", "a standby has stopped receiving WAL")
 
 
 async def _read(conn: sql.Connection) -> Wal:
