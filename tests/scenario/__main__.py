@@ -44,6 +44,7 @@ def main() -> int:
     add("--mode", choices=("sync", "async"), default="sync")
     add("--dcs", choices=STORES, default="etcd")
     add("--seed", type=int, default=1)
+    add("--wal-segment-size", type=int, choices=(4, 8, 16), default=16, metavar="MB")
     add("--operations", type=int, default=100)
     add("--only", type=_names, default=list(OPERATIONS), help="draw from these operations: a,b")
     add("--sequence", type=_names, help="apply exactly these operations: a,b,a")
@@ -77,7 +78,14 @@ def main() -> int:
         names = [name for name in names if sites or name not in WITH_SITES]
         operations = given.sequence or draw(given.seed, given.operations, names)
         plan = Plan(
-            given.postgresql, given.mode == "sync", given.seed, operations, logs, *options, sites
+            given.postgresql,
+            given.mode == "sync",
+            given.seed,
+            operations,
+            logs,
+            *options,
+            sites,
+            given.wal_segment_size,
         )
         try:
             run(plan)

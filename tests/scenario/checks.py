@@ -17,7 +17,7 @@ from tests.scenario.system import WITHIN_S, System, say, wait_through_errors
 _KEYS = f"SELECT key FROM {TABLE}"
 _SEGMENT = "SELECT pg_walfile_name(pg_current_wal_lsn())"
 _STIR_S = 4.0
-_KEPT_SEGMENTS = 12
+_KEPT_BYTES = 192 << 20
 """Twice the sum of wal_keep_size and max_wal_size."""
 
 
@@ -251,10 +251,11 @@ class Checks:
 
     def _wal_shrinks(self, mark: _Mark) -> None:
         query = "SELECT name FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$'"
+        size = self._system.active.machine.segment_size
 
         def small(name: str) -> bool:
-            oldest = min(segment_number(file) for (file,) in self._system.sql(name, query))
-            if oldest >= segment_number(mark.segment) - _KEPT_SEGMENTS:
+            oldest = min(segment_number(file, size) for (file,) in self._system.sql(name, query))
+            if oldest >= segment_number(mark.segment, size) - _KEPT_BYTES // size:
                 return True
             self._system.sql(name, "CHECKPOINT")
             return False

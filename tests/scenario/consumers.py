@@ -149,9 +149,9 @@ class Decoder(_Service):
         self._removed.update(extra)
 
 
-def segment_number(name: str) -> int:
+def segment_number(name: str, size: int) -> int:
     """The position of a WAL segment, whatever its timeline."""
-    return int(name[8:16], 16) * 256 + int(name[16:24], 16)
+    return int(name[8:16], 16) * ((1 << 32) // size) + int(name[16:24], 16)
 
 
 class WalReceiver(_Service):
@@ -162,6 +162,7 @@ class WalReceiver(_Service):
     def __init__(self, machine: Machine, conninfo: str) -> None:
         super().__init__(machine, "pg_receivewal", conninfo, ["--directory=wal", "--synchronous"])
         self._wal = directory(self._host / "wal")
+        self._size = machine.segment_size
 
     def _files(self) -> list[Path]:
         return sorted(p for p in self._wal.iterdir() if p.suffix in ("", ".partial"))
@@ -189,11 +190,14 @@ class WalReceiver(_Service):
         """Remove all but the newest segments, to save memory."""
         files = self._files()
         for file in files:
-            if segment_number(file.name) < segment_number(files[-1].name) - 4:
+            if (
+                segment_number(file.name, self._size)
+                < segment_number(files[-1].name, self._size) - 4
+            ):
                 file.unlink()
 
     def gaps(self) -> list[int]:
-        numbers = {segment_number(file.name) for file in self._files()}
+        numbers = {segment_number(file.name, self._size) for file in self._files()}
         return sorted(set(range(min(numbers), max(numbers))) - numbers)
 
 

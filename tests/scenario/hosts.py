@@ -28,6 +28,7 @@ class Machine:
     tablespace: Path
     """The tablespace's location, as every host sees it. It has to be short: pg_basebackup allows
     99 characters, and a clone adds 23."""
+    segment_size: int = 16 << 20
 
     def on(self, host: Path) -> list[str]:
         """The prefix that runs a command in a mount namespace with this host's tablespace."""

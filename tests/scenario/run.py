@@ -56,6 +56,7 @@ class Plan:
     store: Store = STORES["etcd"]
     sites: bool = True
     """Whether the first cluster's members have sites."""
+    segment_megabytes: int = 16
 
 
 def draw(seed: int, count: int, names: Sequence[str]) -> list[str]:
@@ -92,7 +93,8 @@ def run(plan: Plan) -> None:
         stack.callback(kill_all_of, base)
         owner = installation.service_owner()
         oldest, *newer = (installation.reachable_bin_dir(one, owner, base) for one in plan.versions)
-        machine, version = Machine(base, oldest, location), installation.postgres_version(oldest)
+        machine = Machine(base, oldest, location, plan.segment_megabytes << 20)
+        version = installation.postgres_version(oldest)
         tool = PgBackRest if version.major <= LAST_FOR_PGBACKREST else BaseBackup
         backups = tool(machine, plan.inline_environment)
         dcs, store = stack.enter_context(plan.store.running())
@@ -112,6 +114,7 @@ def run(plan: Plan) -> None:
         say(f"PostgreSQL {version}, {tool.__name__}; the standby cluster follows by {how}")
         try:
             _build(plan, machine, system, consumers)
+            assert system.execute("SHOW wal_segment_size") == [(f"{plan.segment_megabytes}MB",)]
             clients = [Client(1, system.conninfo, pace=_PACE)]
             if plan.pooler:
                 pooled.follow_active_cluster()

@@ -76,7 +76,8 @@ class Cluster(ConfiguredCluster):
         if self.sites:
             document["site"] = self.sites[name]
         document["restapi"]["connect_address"] = document["restapi"]["listen"]
-        document["bootstrap"]["initdb"] = [{"encoding": "UTF8"}, "data-checksums"]
+        size = {"wal-segsize": str(self.machine.segment_size >> 20)}
+        document["bootstrap"]["initdb"] = [{"encoding": "UTF8"}, "data-checksums", size]
         document["postgresql"] |= {
             "pgpass": str(place / "pgpass"),
             "pg_hba": [
