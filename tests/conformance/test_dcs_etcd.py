@@ -399,6 +399,19 @@ async def test_stalled_watch_is_detected(
         await next_of(changes)
 
 
+async def test_stalled_watch_is_detected_while_reads_replace_its_polls(server: EtcdServer) -> None:
+    async with stalling_proxy_to(server) as (host, stall), client(host) as dcs:
+        changes = dcs.watch(PREFIX)
+        await next_of(changes)
+        await stall()
+        await dcs.read(PREFIX)
+        await asyncio.to_thread(put, server, KEY, b"x")
+        change = asyncio.ensure_future(next_of(changes))
+        while not (await asyncio.wait({change}, timeout=POLL_S / 20))[0]:
+            await dcs.read(PREFIX)
+        await change
+
+
 @asynccontextmanager
 async def stalling_proxy_to(
     server: EtcdServer,

@@ -63,6 +63,9 @@ class Link(HttpLink):
         self._token = ""
         self._shared = shared or SharedToken()
         self._authenticating = asyncio.Lock()
+        self.revision: object = None
+        """etcd's revision in the response to the last transaction. Every write changes it."""
+        self.revision_at = float("-inf")
 
     async def _check(self, deadline: float) -> None:
         """Check that the member is part of a majority, and log in if it asks for that. Each of the
@@ -137,7 +140,10 @@ class Link(HttpLink):
     async def _post(self, path: str, message: Message, deadline: float) -> Message:
         request = self._request_to(path, json.dumps(message).encode())
         response = await self._exchange(request, deadline)
-        return self._parse_response(response, needs_header=path != ALARMS)
+        answer = self._parse_response(response, needs_header=path != ALARMS)
+        if path == "kv/txn":
+            self.revision, self.revision_at = answer["header"].get("revision"), time.monotonic()
+        return answer
 
     def _parse_response(self, response: Response, *, needs_header: bool) -> Message:
         """Parse a response. Raises Rejected or OutcomeUnknown."""
