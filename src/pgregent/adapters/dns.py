@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import lru_cache
 
 FIRST_LOOKUP_S = 6.0
 """Seconds to wait for the first look-up of a name. An unreachable DNS server costs five."""
@@ -168,6 +169,7 @@ def _name(host: str) -> _Name:
     return _names.get(host) or _names.setdefault(host, _Name(host))
 
 
+@lru_cache(maxsize=256)
 def is_address(host: str) -> bool:
     """Whether the text is an IP address, not a host name."""
     try:

@@ -98,6 +98,8 @@ class Agent:
         self._tasks: list[asyncio.Task[None]] = []
         self._cas_tasks: set[asyncio.Task[None]] = set()
         self._addresses: dict[str, tuple[str, int]] = {}
+        self._addresses_of: tuple[Durable | None, float] = None, 0.0
+        """From which durable state the addresses were last chosen, and when."""
         self._peer_addresses = PeerAddresses()
         self._duplicate_addresses = DuplicateAddressCheck(state)
 
@@ -249,6 +251,10 @@ class Agent:
 
     def _connect_peers(self, peers: Peers) -> None:
         state, now = self.state, self.state.now
+        durable, at = self._addresses_of
+        if state.agent.settled and durable is state.durable and now - at < HEARD_WITHIN:
+            return
+        self._addresses_of = state.durable, now
         recorded = {
             name: address
             for name, url in state.durable.api_urls.items()

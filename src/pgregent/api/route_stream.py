@@ -49,8 +49,11 @@ class RouteStream:
 
     def on_heartbeat(self, record: Record) -> None:
         """Schedule a line if one is due. The main loop calls this, so it sends nothing itself."""
+        if not self._gates:
+            self._urgent = None
+            return
         urgent, now = urgent_part(record), self._node.state.now
-        if self._gates and (urgent != self._urgent or now >= self._due_at):
+        if urgent != self._urgent or now >= self._due_at:
             self._due_at = now + KEEP_ALIVE_S
             self._due.set()
         self._urgent = urgent

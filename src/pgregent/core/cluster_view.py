@@ -175,9 +175,11 @@ def _is_duplicate_or_foreign(state: State, record: Record) -> bool:
 def _report_duplicate(state: State, peer: Peer, record: Record) -> None:
     """Report that two agents use one name, if another one was heard since this one's last
     record."""
+    if not peer.duplicate:
+        return
     same = peer.record is not None and _agent_identity(peer.record) == _agent_identity(record)
     # The DCS may have shown meanwhile that the supposed second agent is the member's next one.
-    another = peer.duplicate not in ("", _describe_agent(record))
+    another = peer.duplicate != _describe_agent(record)
     if another and same and peer.duplicate != peer.duplicate_reported:
         peer.duplicate_reported = peer.duplicate
         state.announce(

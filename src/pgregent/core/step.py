@@ -226,15 +226,15 @@ def _plan_operation(state: State, register: Register) -> bool:
 
 def _apply_event(state: State, event: Event) -> None:
     match event:
+        case PeerHeard(record):
+            note_contact(state)
+            handle_peer_record(state, record)
         case Tick():
             pass
         case RegisterRead() | DcsFailed() | MemberPut() | CasAnswer():
             _apply_dcs_event(state, event)
         case RegisterChanged(register):
             accept_register(state, register)
-        case PeerHeard(record):
-            note_contact(state)
-            handle_peer_record(state, record)
         case PeerClosed() | Probed():
             handle_peer_evidence(state, event)
         case PoolerHeard(report):

@@ -26,12 +26,15 @@ class Keyring:
         self._of_file = of_file
         self._learned_at = float("-inf")
         self._learning = asyncio.Lock()
+        self.renewed = asyncio.Event()
+        """Set by each new key. The task that saves the key clears it."""
 
     def renew(self, key: bytes) -> None:
         """Sign with `key` from now on."""
         if key != self._newest:
             self._until[self._newest] = time.monotonic() + EARLIER_S
             self._newest = key
+            self.renewed.set()
 
     def revoke(self, key: bytes) -> None:
         """Stop accepting an earlier key."""

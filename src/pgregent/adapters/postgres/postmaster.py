@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from pgregent.adapters.postgres.small_files import read_small_file
 from pgregent.core.errors import Unavailable
 
 KILL_TIMEOUT_S = 10.0
@@ -114,7 +115,7 @@ def _processes() -> dict[int, ProcessStat]:
 
 def process_stat(pid: int) -> ProcessStat | None:
     try:
-        fields = Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(")")[2].split()
+        fields = read_small_file(f"/proc/{pid}/stat").rpartition(b")")[2].decode().split()
     except OSError:
         return None
     return ProcessStat(fields[0], int(fields[1]), int(fields[4]), int(fields[19]))
@@ -160,7 +161,7 @@ def postmaster_status(data_dir: Path, postmaster: int | None) -> str:
     """Return the status in postmaster.pid: "starting" (also if not written yet), "ready", "standby"
     (hot_standby is off, so no connections are accepted) or "stopping"."""
     try:
-        lines = (data_dir / "postmaster.pid").read_text(errors="replace").splitlines()
+        lines = read_small_file(f"{data_dir}/postmaster.pid").decode(errors="replace").splitlines()
     except OSError:
         return "starting"
     written = len(lines) > 7 and lines[0].strip() == str(postmaster)

@@ -57,6 +57,7 @@ from pgregent.core.effects import FindLosses
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import LossesFound, Promoted, Sealed, SuspensionChanged
 from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.types.large_value import updated
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import Position, Restore
 from pgregent.ports.postgres import FOLLOWED, Answer, Donor, OnExit, Upstream
@@ -157,7 +158,7 @@ class LocalServer:
             is_standby = (self.config.data_dir / "standby.signal").exists()
             observed = replace(observed, starts_as_standby=is_standby)
         if observed.state in RECOVERING:
-            observed = replace(observed, divergence=self._background.divergence)
+            observed = updated(observed, divergence=self._background.divergence)
         in_lineage = self._background.is_in_upstream_history(self.config, observed)
         self._archiving.start_due_work(self.config, observed, self._root_upstream(), in_lineage)
         upstream = self._live.role.upstream
@@ -188,10 +189,10 @@ class LocalServer:
         present += (*self._observer.problems, *self._background.failing_work)
         present += self.passwords.problems
         steps, supervisor = observed.promotion_steps + self.upgrade.progress, self._supervisor
-        observed = replace(observed, problems=present, promotion_steps=steps)
+        observed = updated(observed, problems=present, promotion_steps=steps)
         watchdog_error = supervisor.watchdog.attempts.report
         observed = self._health.with_findings(observed, watchdog_error, closing=supervisor.closing)
-        return replace(observed, problems=(*observed.problems, *past))
+        return updated(observed, problems=(*observed.problems, *past))
 
     def _root_upstream(self) -> Upstream | None:
         """Return the primary, even for a cascading standby; in a standby cluster, the upstream."""

@@ -1,6 +1,7 @@
 """Reads PostgreSQL's replication slot files (ReplicationSlotOnDisk in slot.c), and stores the
 agent's own lists of slots."""
 
+import os
 import struct
 from collections.abc import Iterable
 from contextlib import suppress
@@ -10,6 +11,7 @@ from pathlib import Path
 from pgregent.adapters.postgres import state_files
 from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.small_files import read_small_file
 from pgregent.adapters.postgres.wal.intact_records import crc32c
 
 CREATED_FILE = "slots"
@@ -79,12 +81,13 @@ def usable_logical_slots(data_dir: Path) -> dict[str, int]:
 def _logical_states(data_dir: Path) -> dict[str, bytes]:
     found: dict[str, bytes] = {}
     with suppress(OSError):  # The data directory may be being replaced.
-        for file in (data_dir / "pg_replslot").glob("*/state"):
-            with suppress(FileNotFoundError):  # It is being dropped.
-                state = file.read_bytes()
-                named = not file.parent.name.endswith(".tmp")
+        for name in os.listdir(f"{data_dir}/pg_replslot"):
+            # The slot is being dropped, or the entry is no slot.
+            with suppress(FileNotFoundError, NotADirectoryError, PermissionError):
+                state = read_small_file(f"{data_dir}/pg_replslot/{name}/state")
+                named = not name.endswith(".tmp")
                 if named and len(state) >= _FIELDS.size and _FIELDS.unpack_from(state)[0]:
-                    found[file.parent.name] = state
+                    found[name] = state
     return found
 
 

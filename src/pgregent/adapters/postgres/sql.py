@@ -338,7 +338,7 @@ async def fetch(
 
     async def work() -> list[DictRow]:
         cursor = await conn.execute(query, arguments or None)
-        return await cursor.fetchall() if cursor.description else []
+        return await cursor.fetchall() if cursor.pgresult and cursor.pgresult.nfields else []
 
     timeout = time_limit(timeout)
     try:

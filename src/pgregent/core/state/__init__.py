@@ -102,9 +102,11 @@ class State:
     @property
     def is_primary(self) -> bool:
         """Whether the newest register names this very incarnation as the primary."""
-        register = self.durable.register
-        named = register is not None and register.primary == self.durable.incarnation
-        return named and not self.is_standby_leader
+        register, me = self.durable.register, self.durable.incarnation
+        if register is None:
+            return False
+        primary = register.primary  # Each step asks this many times, and `==` would be a call.
+        return primary.id == me.id and primary.name == me.name and not register.follows
 
     @property
     def votes_early(self) -> bool:

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from enum import Enum
 
+from pgregent.core.types.large_value import large_value
 from pgregent.core.types.register import Position
 
 
@@ -77,7 +78,7 @@ class Divergence:
     """Seconds for which restore_command has not delivered the removed WAL; inf if it cannot."""
 
 
-@dataclass(frozen=True, slots=True)
+@large_value
 class Postgres:
     """The latest observation of the local server."""
 

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from pgregent.core.types.large_value import large_value
 from pgregent.core.types.observation import PgState, Problem
 from pgregent.core.types.register import Incarnation, Position, Register
 
@@ -69,7 +70,7 @@ class PoolerReport:
     """The last `Record.pooler_check` that it has answered, and why clients were not served then."""
 
 
-@dataclass(frozen=True, slots=True)
+@large_value
 class Record:
     """A member's heartbeat: its state, sent up to ten times a second and at every change."""
 

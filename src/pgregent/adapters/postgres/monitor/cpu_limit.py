@@ -6,9 +6,11 @@ The kernel does not count throttled processes as runnable, so the machine looks 
 import contextlib
 import os
 import time
+from functools import lru_cache
 from pathlib import Path
 
 from pgregent.adapters.postgres.postmaster import children_titled
+from pgregent.adapters.postgres.small_files import read_small_file
 
 SAMPLE_EVERY = 1.0
 SATURATED = 0.5
@@ -24,7 +26,7 @@ class CpuLimit:
 
     def __init__(self, proc: Path = Path("/proc"), cgroups: Path = Path("/sys/fs/cgroup")) -> None:
         self._proc, self._cgroups = proc, cgroups
-        self._counters: dict[Path, tuple[int, int]] = {}
+        self._counters: dict[str, tuple[int, int]] = {}
         self._sampled_at = self._saturated_at = float("-inf")
         self._is_limited: bool = False
 
@@ -61,28 +63,33 @@ class CpuLimit:
             return False
         return is_equal and self._groups(postmaster) == self._groups(os.getpid())
 
-    def _read(self, pid: int) -> dict[Path, tuple[int, int]]:
+    def _read(self, pid: int) -> dict[str, tuple[int, int]]:
         """Return the number of all periods, and of the throttled ones, for each group."""
-        found: dict[Path, tuple[int, int]] = {}
+        found: dict[str, tuple[int, int]] = {}
         for group in self._groups(pid):
             with contextlib.suppress(OSError, KeyError, ValueError):
-                stat = dict(line.split() for line in (group / "cpu.stat").read_text().splitlines())
+                words = read_small_file(f"{group}/cpu.stat").decode().split()
+                stat = dict(zip(words[::2], words[1::2], strict=True))
                 found[group] = int(stat["nr_periods"]), int(stat["nr_throttled"])
         return found
 
-    def _groups(self, pid: int) -> list[Path]:
-        """Return the process's group and those above it. A container may see its own as the top."""
+    def _groups(self, pid: int) -> tuple[str, ...]:
         try:
-            lines = (self._proc / str(pid) / "cgroup").read_text(errors="replace").splitlines()
+            return _directories(self._cgroups, read_small_file(f"{self._proc}/{pid}/cgroup"))
         except OSError:
-            return []
-        groups: list[Path] = []
-        for line in lines:
-            controllers, _, name = line.partition(":")[2].partition(":")
-            if not controllers or "cpu" in controllers.split(","):
-                top, path = self._cgroups / ("cpu" if controllers else ""), Path(name.lstrip("/"))
-                groups += [top / group for group in (path, *path.parents)]
-        return groups
+            return ()
+
+
+@lru_cache(maxsize=4)
+def _directories(cgroups: Path, membership: bytes) -> tuple[str, ...]:
+    """Return a process's group and those above it. A container may see its own as the top."""
+    groups: list[str] = []
+    for line in membership.decode(errors="replace").splitlines():
+        controllers, _, name = line.partition(":")[2].partition(":")
+        if not controllers or "cpu" in controllers.split(","):
+            top, path = cgroups / ("cpu" if controllers else ""), Path(name.lstrip("/"))
+            groups += [str(top / group) for group in (path, *path.parents)]
+    return tuple(groups)
 
 
 def make_server_nicer(postmaster: int) -> None:

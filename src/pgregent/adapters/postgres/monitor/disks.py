@@ -10,7 +10,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.monitor.tablespace_disks import TablespaceDisks
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.segments import segment_size
+from pgregent.adapters.postgres.wal.segments import SEGMENT_SIZES, segment_size
 from pgregent.core.errors import Refused
 from pgregent.core.types.observation import Fault, Postgres, Problem
 from pgregent.ports.postgres import DISK_PROBE_EVERY
@@ -26,17 +26,23 @@ WRITE_EVERY seconds. Advancing WAL already shows that the disk works, however sl
 
 def full_disk_message(data_dir: Path, *others: Path) -> str:
     """Return a message about the first directory whose disk is full; empty if there is none."""
-    needed = MIN_FREE_BYTES
-    with suppress(Refused):
-        needed = max(needed, segment_size(data_dir) + MIN_FREE_BYTES // 2)
     for directory in (data_dir, *others):
         try:
             found = os.statvfs(directory)
         except OSError:
             continue
-        if found.f_blocks and found.f_bavail * found.f_frsize < needed:
+        if found.f_blocks and not _is_enough(found.f_bavail * found.f_frsize, data_dir):
             return f"the disk of {os.path.realpath(directory)} is full; free some space"
     return ""
+
+
+def _is_enough(free: int, data_dir: Path) -> bool:
+    """The control file is read only if the size of a segment can make a difference."""
+    for_segment = free - MIN_FREE_BYTES // 2
+    with suppress(Refused):
+        if for_segment < max(SEGMENT_SIZES) and for_segment < segment_size(data_dir):
+            return False
+    return free >= MIN_FREE_BYTES
 
 
 class DiskMonitor:

@@ -1,7 +1,6 @@
 """Runs the checks of a server that only lead to problems and faults in its observation."""
 
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
 
 from pgregent.adapters.postgres.asyncio_tasks import FileRunner
 from pgregent.adapters.postgres.monitor import disks
@@ -9,6 +8,7 @@ from pgregent.adapters.postgres.monitor.locales import LocaleMonitor
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.safety_settings import SettingsMonitor
 from pgregent.adapters.postgres.monitor.wraparound import WraparoundMonitor
+from pgregent.core.types.large_value import updated
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT
 
@@ -43,7 +43,7 @@ class HealthChecks:
         else:
             self._disks.close()
         found += (*self._locales.problems, *self._wraparound.problems, *self._disks.problems)
-        return replace(seen, problems=(*seen.problems, *found), fault=fault)
+        return updated(seen, problems=(*seen.problems, *found), fault=fault)
 
     def close(self) -> None:
         """Stop all checks, because the agent stops."""

@@ -22,6 +22,7 @@ from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.adapters.postgres.wal.timelines import wal_timeline_at
 from pgregent.core.damaged_wal import damage_problem
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.large_value import updated
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT, STANDBY_STUCK
 
@@ -73,7 +74,7 @@ class ReplayMonitor:
             # While it streams, it still confirms commits.
             problem = Problem(STANDBY_STUCK if seen.streaming else MEMBER_UNFIT, _frozen_text(lsn))
             return replace(seen, problems=(*seen.problems, problem))
-        return replace(seen, replay_delayed=lsn == self._delayed_lsn and not seen.streaming)
+        return updated(seen, replay_delayed=lsn == self._delayed_lsn and not seen.streaming)
 
     async def _check(self) -> None:
         with contextlib.suppress(Refused, Unavailable, OSError):
