@@ -65,10 +65,10 @@ class Login:
             try:
                 return await self._connect(parameters | dict(keys))
             except psycopg.OperationalError:
-                self._keys.forget()
                 if not self._was_password_rejected:
                     raise
                 # The same password may have been set again, which changes its salt.
+                self._keys.forget()
         return await self._connect(parameters)
 
     async def _connect(self, parameters: dict[str, Any]) -> sql.Connection:
