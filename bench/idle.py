@@ -1,13 +1,19 @@
 """Measure the memory and CPU use of idle clusters of three, and the startup time of `up`.
 
-python -m bench.idle --seconds 15
+python -m bench.idle --seconds 20
+
+A member's CPU time is that of its agent and guard, or of Patroni, and of their sessions in
+PostgreSQL. Patroni runs with its default timers, so measure for a multiple of its loop of 10 s.
 """
 
 import argparse
 import compileall
+import os
+import statistics
 import sys
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -16,15 +22,19 @@ from bench.tables import markdown, print_progress, show_logs_on_failure
 from tests.cluster import servers
 from tests.cluster.cluster import Cluster
 from tests.cluster.configured import ConfiguredCluster
-from tests.cluster.processes import pss_bytes, read_process
+from tests.cluster.processes import command_line, descendants, pss_bytes
 from tests.waiting import until
 
-TARGET_MB, TARGET_PERCENT = 50.0, 1.5
+TARGET_MB = 50.0
 """For one agent with its guard."""
+TARGET_RATIO = 30
+"""Of a member's CPU time to that under Patroni."""
 SETTLE_S = 6.0
 UP = "local-sync"
 """The case that `pgregent up` runs."""
-CASES = (UP, "local-async", "etcd-sync", "etcd-async")
+PATRONI, LIKE_PATRONI = "patroni", "etcd-sync"
+CASES = (UP, "local-async", LIKE_PATRONI, "etcd-async", PATRONI)
+_KINDS = ("agent", "guard", "postmaster")
 _NAMES = ("n1", "n2", "n3")
 
 
@@ -47,10 +57,23 @@ class Idle:
 
 
 def _cpu_seconds(pid: int) -> float:
-    process = read_process(pid)
-    if not process:
-        raise RuntimeError(f"process {pid} ended while it was being measured")
-    return process.cpu_seconds
+    """Read the process's CPU clock: the ticks in /proc are too coarse for Patroni."""
+    return time.clock_gettime(~pid << 3 | 2)
+
+
+def _sessions_cpu_seconds(postmaster: int) -> float:
+    """Count the postmaster, which forks the sessions, its ended children, and the open sessions."""
+    fields = Path(f"/proc/{postmaster}/stat").read_text().rpartition(")")[2].split()
+    seconds = (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+    for pid in descendants(postmaster):
+        if pid == postmaster or " postgres postgres " in " ".join(command_line(pid)):
+            with suppress(OSError):  # The session has just ended.
+                seconds += _cpu_seconds(pid)
+    return seconds
+
+
+def _used_by(title: str, pid: int) -> float:
+    return _sessions_cpu_seconds(pid) if title.startswith("postmaster ") else _cpu_seconds(pid)
 
 
 def _wake_ups(pid: int) -> int:
@@ -62,7 +85,7 @@ def _wake_ups(pid: int) -> int:
 def measure(pids: Mapping[str, int], seconds: float) -> dict[str, Cost]:
     """Let the processes settle, then measure them for `seconds`."""
     time.sleep(SETTLE_S)
-    before = {pid: _cpu_seconds(pid) for pid in pids.values()}
+    before = {pid: _used_by(title, pid) for title, pid in pids.items()}
     woken = {pid: _wake_ups(pid) for pid in pids.values()}
     start = time.monotonic()
     time.sleep(seconds)
@@ -70,7 +93,7 @@ def measure(pids: Mapping[str, int], seconds: float) -> dict[str, Cost]:
     return {
         title: Cost(
             pss_bytes(pid) / 1e6,
-            (_cpu_seconds(pid) - before[pid]) / passed * 100,
+            (_used_by(title, pid) - before[pid]) / passed * 100,
             (_wake_ups(pid) - woken[pid]) / passed,
         )
         for title, pid in pids.items()
@@ -78,8 +101,7 @@ def measure(pids: Mapping[str, int], seconds: float) -> dict[str, Cost]:
 
 
 def _of_members(members: Mapping[str, Mapping[str, int]]) -> dict[str, int]:
-    kinds = ("agent", "guard")
-    return {f"{kind} {name}": pids[kind] for name, pids in members.items() for kind in kinds}
+    return {f"{kind} {name}": pids[kind] for name, pids in members.items() for kind in _KINDS}
 
 
 def _measure_up(bin_dir: Path, seconds: float, idle: Idle) -> None:
@@ -106,6 +128,19 @@ def _measure_agents(bin_dir: Path, seconds: float, case: str) -> dict[str, Cost]
         return measure(_of_members(members), seconds)
 
 
+def _measure_patroni(bin_dir: Path, seconds: float) -> dict[str, Cost]:
+    with ConfiguredCluster(bin_dir, _NAMES, {"synchronous_mode": True}, dcs="etcd") as cluster:
+        cluster.start_patroni(*_NAMES)
+        until("two standbys", lambda: len(cluster.passes("/replica")) == 2, timeout=90)
+        until("a synchronous standby", lambda: cluster.passes("/sync"), timeout=60)
+        pids = {f"postmaster {name}": cluster.postmaster(name) for name in _NAMES}
+        for name in _NAMES:
+            if (patroni := cluster.node(name).agent) is None:
+                raise RuntimeError(f"Patroni has ended on {name}")
+            pids[f"agent {name}"] = patroni
+        return measure(pids, seconds)
+
+
 def run(bin_dir: Path, seconds: float, cases: Sequence[str] = CASES) -> Idle:
     """Measure one cluster after the other: more processes would share more pages."""
     # As after an installation. Compiling at each start leaves the processes larger.
@@ -115,6 +150,8 @@ def run(bin_dir: Path, seconds: float, cases: Sequence[str] = CASES) -> Idle:
         print_progress(f"measuring {case}")
         if case == UP:
             _measure_up(bin_dir, seconds, idle)
+        elif case == PATRONI:
+            idle.costs[case] = _measure_patroni(bin_dir, seconds)
         else:
             idle.costs[case] = _measure_agents(bin_dir, seconds, case)
     return idle
@@ -123,15 +160,22 @@ def run(bin_dir: Path, seconds: float, cases: Sequence[str] = CASES) -> Idle:
 def report(idle: Idle) -> str:
     """Return the Markdown tables."""
     rows = [[case, *_members_row(costs)] for case, costs in idle.costs.items()]
-    rows.append(["target", f"{TARGET_MB:.1f}", "", f"{TARGET_PERCENT:.2f}", ""])
+    rows.append(["target", f"{TARGET_MB:.1f}", "", "", "", ""])
     header = [
-        "idle agent with its guard",
+        "idle member",
         "PSS MB",
         "the guard's part",
         "CPU % of a core",
+        "the sessions' part",
         "wake-ups/s",
     ]
     tables = [markdown(header, rows)]
+    if {PATRONI, LIKE_PATRONI} <= idle.costs.keys():
+        ours, theirs = (
+            statistics.mean(_cpu_of_members(idle.costs[case])) for case in (LIKE_PATRONI, PATRONI)
+        )
+        row = [f"{ours:.2f}", f"{theirs:.2f}", f"{ours / theirs:.1f}", str(TARGET_RATIO)]
+        tables.append(markdown([f"mean CPU %: {LIKE_PATRONI}", PATRONI, "ratio", "target"], [row]))
     if UP in idle.costs:
         others = {name: idle.costs[UP][name] for name in ("gate", "up")}
         rows = [[name, f"{c.pss_mb:.1f}", f"{c.cpu_percent:.2f}"] for name, c in others.items()]
@@ -141,26 +185,38 @@ def report(idle: Idle) -> str:
     return "\n".join(tables)
 
 
+def _parts(costs: Mapping[str, Cost], kind: str) -> list[Cost]:
+    """Return each member's process of this kind. Patroni has no guard."""
+    names = [title.removeprefix("agent ") for title in costs if title.startswith("agent ")]
+    return [costs.get(f"{kind} {name}", Cost(0.0, 0.0, 0.0)) for name in names]
+
+
+def _cpu_of_members(costs: Mapping[str, Cost]) -> list[float]:
+    members = zip(*(_parts(costs, kind) for kind in _KINDS), strict=True)
+    return [sum(part.cpu_percent for part in member) for member in members]
+
+
 def _members_row(costs: Mapping[str, Cost]) -> list[str]:
     """Return the range of each figure over the members."""
-    agents = [title for title in costs if title.startswith("agent ")]
-    pairs = [(costs[title], costs[title.replace("agent", "guard", 1)]) for title in agents]
+    pairs = list(zip(_parts(costs, "agent"), _parts(costs, "guard"), strict=True))
     memory = [agent.pss_mb + guard.pss_mb for agent, guard in pairs]
-    cpu = [agent.cpu_percent + guard.cpu_percent for agent, guard in pairs]
+    cpu = _cpu_of_members(costs)
+    sessions = max(part.cpu_percent for part in _parts(costs, "postmaster"))
     wake_ups = [agent.wake_ups + guard.wake_ups for agent, guard in pairs]
     guards = max(guard.pss_mb for _, guard in pairs)
     return [
         f"{min(memory):.1f}–{max(memory):.1f}",
         f"{guards:.1f}",
         f"{min(cpu):.2f}–{max(cpu):.2f}",
+        f"{sessions:.2f}",
         f"{min(wake_ups):.0f}–{max(wake_ups):.0f}",
     ]
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seconds", type=float, default=15)
-    parser.add_argument("--cases", nargs="+", choices=CASES, default=CASES)
+    parser.add_argument("--seconds", type=float, default=20)
+    parser.add_argument("--cases", nargs="+", choices=CASES, default=(UP, LIKE_PATRONI, PATRONI))
     parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     options = parser.parse_args()
     sys.stdout.write(report(run(options.bin_dir, options.seconds, options.cases)))
