@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from pgregent.adapters.faults import frozen
 from pgregent.adapters.postgres.archive.saved_state import read
 from pgregent.adapters.postgres.segment_switch import Wal, useful_padding
 from pgregent.adapters.postgres.server import LocalServer
@@ -70,6 +71,16 @@ async def test_with_archiving_only_the_shutdown_switches(trio: RealTrio) -> None
     assert await segment(n2) == half + 1
     for name in (segment_name(1, number, SEGMENT_SIZE) for number in (half - 1, half)):
         assert (archive / name).read_bytes() == (n1.config.data_dir / "pg_wal" / name).read_bytes()
+
+
+async def test_a_frozen_standby_ends_the_filling(trio: RealTrio) -> None:
+    n1, _, n3 = await real_standbys(trio)
+    half = await fill_half_a_segment(n1)
+    with frozen([int(str((await shown(n3, "SELECT pid FROM pg_stat_wal_receiver"))[0][0]))]):
+        await n1.checkpoint(hands_over=True)
+    await n1.checkpoint(hands_over=True)
+    end = (await n1.observe()).position
+    assert end and end.lsn < half * SEGMENT_SIZE + 9 * MB
 
 
 def test_no_switch_is_made_that_would_cost_more_than_it_saves() -> None:

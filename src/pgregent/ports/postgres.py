@@ -239,7 +239,7 @@ class PostgresServer(Protocol):
         ...
 
     async def checkpoint(self, hands_over: bool = False) -> None:
-        """CHECKPOINT. A primary that `hands_over` next may also start a new WAL segment."""
+        """CHECKPOINT. A primary that `hands_over` next may also fill its WAL segment."""
         ...
 
     async def initdb(self) -> str:

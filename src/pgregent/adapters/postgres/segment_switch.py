@@ -24,6 +24,8 @@ from pgregent.ports.time_limits import time_limit
 MAX_PADDING = 16 << 20
 """The most bytes that are added, however large the segments are."""
 FIRST_PIECE = 16 << 10
+MAX_PIECE = 512 << 10
+"""Less than the default maximum_lag_on_failover, in case the primary dies meanwhile."""
 SPARE_SEGMENTS = 4
 """A server that has no room for its next segment crashes."""
 SPARE_BYTES = 512 << 10
@@ -31,11 +33,13 @@ SHUTDOWN_WITHIN = 3.0
 """Clients are assumed to write SPARE_BYTES, and for these seconds, before the shutdown."""
 COMMIT_DELAY = 0.03
 """Seconds that a piece may take, beyond twice the time of the fastest one."""
-FILL_TIMEOUT = 6.0
+FILL_TIMEOUT = 8.0
 STANDBY_TIMEOUT = 1.0
-"""Seconds without progress after which the standbys are no longer waited for."""
+"""Seconds for one piece to reach all standbys. The shutdown would wait for the slowest, too."""
 QUERY_TIMEOUT = 10.0
 
+_TOO_SLOW = "a standby receives WAL too slowly"
+_FLUSHED: LiteralString = "SELECT (pg_current_wal_flush_lsn() - '0/0')::int8"
 _WAL: LiteralString = """
 SELECT (pg_current_wal_flush_lsn() - '0/0')::int8 AS lsn,
        pg_size_bytes(current_setting('wal_segment_size')) AS segment_size,
@@ -85,52 +89,60 @@ def useful_padding(wal: Wal, bytes_per_second: float, free_bytes: int) -> int:
     return padding if is_harmless and 0 < padding <= MAX_PADDING else 0
 
 
-async def checkpoint_and_switch(
-    conn: sql.Connection, postmaster: int | None, data_dir: Path
-) -> None:
-    """Run CHECKPOINT on a primary, and fill its segment if that is useful. Raises Refused,
-    Unavailable, but not if only the filling fails."""
-    began, before = now(), await _read(conn)
-    await promotion.checkpoint(conn, postmaster)
-    try:
-        wal = await _read(conn)
-        rate = (wal.lsn - before.lsn) / (now() - began)
-        disk = await asyncio.to_thread(shutil.disk_usage, data_dir / "pg_wal")
-        if padding := useful_padding(wal, rate, disk.free):
-            await _fill(conn, wal.lsn + padding)
-            await promotion.checkpoint(conn, postmaster)
-    except (Refused, Unavailable, OSError) as error:
-        log.warning("could not fill the WAL segment, so the handover may take longer: %s", error)
+class SegmentFiller:
+    """Tries each segment once, although a switchover may repeat its checkpoint."""
+
+    def __init__(self) -> None:
+        self._tried: tuple[int | None, int] | None = None
+
+    async def checkpoint_and_fill(
+        self, conn: sql.Connection, postmaster: int | None, data_dir: Path
+    ) -> None:
+        """Run CHECKPOINT on a primary, and fill its segment if that is useful. Raises Refused,
+        Unavailable, but not if only the filling fails."""
+        began, before = now(), await sql.value(conn, _FLUSHED, timeout=QUERY_TIMEOUT)
+        await promotion.checkpoint(conn, postmaster)
+        try:
+            async with asyncio.timeout(time_limit(FILL_TIMEOUT)):
+                wal = await _read(conn)
+                rate = (wal.lsn - before) / (now() - began)
+                disk = await asyncio.to_thread(shutil.disk_usage, data_dir / "pg_wal")
+                segment = postmaster, wal.lsn // wal.segment_size
+                if segment != self._tried and (padding := useful_padding(wal, rate, disk.free)):
+                    self._tried = segment
+                    await _fill(conn, wal, wal.lsn + padding)
+        except (Refused, Unavailable, OSError) as error:
+            log.info("handing over without filling the WAL segment: %s", str(error) or _TOO_SLOW)
 
 
-async def _fill(conn: sql.Connection, end: int) -> None:
-    """Write WAL up to `end`, in pieces that grow for as long as they hardly delay commits."""
-    piece, fastest, deadline = FIRST_PIECE, math.inf, now() + time_limit(FILL_TIMEOUT)
-    wal = await _wait_for_standbys(conn)
+async def _fill(conn: sql.Connection, wal: Wal, end: int) -> None:
+    """Write WAL up to `end`, in pieces that grow for as long as they hardly delay commits. Give up
+    early if they stay too small: a fuller segment makes the handover longer. Raises Unavailable."""
+    piece, fastest, speed = FIRST_PIECE, math.inf, 0.0
+    since, limit = now(), time_limit(FILL_TIMEOUT)
     while (rest := end - wal.lsn) > 0:
-        if (began := now()) > deadline:
-            if wal.archives:
-                return
-            piece = rest  # A segment that is left nearly full would travel twice.
+        began = now()
+        if began - since > limit / 5 and rest > speed * (since + limit - began):
+            raise Unavailable("postgres", _TOO_SLOW)
         # Page headers add about one byte to every 256.
         await sql.value(conn, _PAD, min(piece, rest) // 257 + 1, timeout=QUERY_TIMEOUT)
-        wal = await _wait_for_standbys(conn)
+        wal = await _wait_for_standbys(conn, wal.standbys)
         took = now() - began
-        fastest = min(fastest, took)
-        piece = max(FIRST_PIECE, int(piece * min(2, (2 * fastest + COMMIT_DELAY) / took)))
+        fastest, speed = min(fastest, took), max(speed, piece / took)
+        growth = min(2, (2 * fastest + COMMIT_DELAY) / took)
+        piece = min(max(FIRST_PIECE, int(piece * growth)), MAX_PIECE)
 
 
-async def _wait_for_standbys(conn: sql.Connection) -> Wal:
-    """Wait until the standbys have the present WAL. Raises Unavailable."""
-    first = last = await _read(conn)
-    async for poll in Poll(time_limit(STANDBY_TIMEOUT)):
+async def _wait_for_standbys(conn: sql.Connection, standbys: int) -> Wal:
+    """Wait until so many standbys have the present WAL. Raises Unavailable."""
+    end = 0
+    async for _ in Poll(time_limit(STANDBY_TIMEOUT)):
         wal = await _read(conn)
-        if wal.standby_lsn >= first.lsn:
+        if wal.standbys < standbys:
+            raise Unavailable("postgres", "a standby has disconnected")
+        if wal.standby_lsn >= (end := end or wal.lsn):
             return wal
-        if wal.standby_lsn > last.standby_lsn:
-            last = wal
-            poll.extend()
-    raise Unavailable("postgres", "a standby has stopped receiving WAL")
+    raise Unavailable("postgres", _TOO_SLOW)
 
 
 async def _read(conn: sql.Connection) -> Wal:
