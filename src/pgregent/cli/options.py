@@ -96,11 +96,15 @@ def _cell(value: object) -> str:
     return "" if value is None else str(value).replace("\t", " ").replace("\n", " ")
 
 
+def _as_number(_context: click.Context, _option: click.Parameter, text: str | None) -> int | None:
+    return None if text is None else int(text)
+
+
 wal_segment_size_option = click.option(
     "--wal-segment-size",
     metavar="MB",
     type=click.Choice([str(1 << bits) for bits in range(7)]),
-    callback=lambda _context, _option, text: text and int(text),
+    callback=_as_number,
     help="Size of a new cluster's WAL segments, a power of two from 1 to 64. Smaller ones shorten "
     "a failover, but make more files to archive [default: 16].",
 )
