@@ -25,7 +25,8 @@ def _section(lines: list[str], values: Mapping[str, Any], indent: str) -> list[s
             new[key] = value
             continue
         end, inner = start + 1, f"{indent}  "
-        while end < len(lines) and lines[end].startswith(inner):
+        # `_dump` does not indent the items of a list.
+        while end < len(lines) and lines[end].startswith((inner, f"{indent}- ")):
             end += 1
         if key == _EXTENDED and isinstance(value, list):
             lines[end:end] = _dump(cast(list[Any], value), inner)
