@@ -7,6 +7,7 @@ import pytest
 
 from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.asyncio_tasks import Poll, now
+from pgregent.adapters.postgres.atomic_files import temporary_path
 from pgregent.adapters.postgres.conf import conf_files
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.standby import walreceiver_tuning
@@ -46,8 +47,17 @@ async def test_a_standby_without_its_upstream_starts_few_walreceivers(
             await n2.observe()
         assert 0 < failed_walreceivers(n2) - before <= 2 * (now() - began) + 3
 
-        await n1.start("", "", None, False, trio.deadline)
+        n2.tuning.awaits_promotion = lambda: True
         await observe_until(n2, INTERVAL, "20ms")
+
+        # A change that cannot be written is tried again.
+        obstacle = temporary_path(n2.config.passfile)
+        obstacle.mkdir()
+        n2.tuning.awaits_promotion = lambda: False
+        async for _ in Poll(2.0, 0.05):
+            await n2.observe()
+        obstacle.rmdir()
+        await observe_until(n2, INTERVAL, "1s")
 
 
 async def test_neither_a_returning_upstream_nor_a_failover_waits_for_the_next_retry(

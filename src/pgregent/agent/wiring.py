@@ -65,6 +65,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.events import Leave, Restart, RestartAgent
 from pgregent.core.site_problems import settings_refusal
 from pgregent.core.state import State
+from pgregent.core.types.observation import PgState
 from pgregent.ports import dcs as port
 from pgregent.ports.peers import Introduction
 
@@ -173,8 +174,8 @@ async def serve(
     )
     runner = await _listen(rest.application([*channel.routes(), *routes], access), config, port_tls)
     await channel.start()
-    agent.peers, server.request_restart = channel, partial(_restart_standby, agent)
-    agent.on_heartbeat = gates.on_heartbeat
+    _set_server_callbacks(server, agent)
+    agent.peers, agent.on_heartbeat = channel, gates.on_heartbeat
     _handle_signals(agent, reload)
     tasks = [asyncio.create_task(_finish_start(backup_config))] + [
         _start_task(work)
@@ -292,6 +293,18 @@ async def _listen(
             f"restapi.listen: could not listen on {listen}: {error.strerror}", "cannot_listen"
         ) from error
     return runner
+
+
+def _set_server_callbacks(server: LocalServer, agent: Agent) -> None:
+    server.request_restart = partial(_restart_standby, agent)
+    server.tuning.awaits_promotion = partial(_awaits_promotion, agent.state)
+
+
+def _awaits_promotion(state: State) -> bool:
+    if (register := state.register) is None or register.follows:
+        return False
+    elected = state.recent_record(register.primary.name)
+    return elected is not None and elected.state is PgState.STANDBY
 
 
 def _restart_standby(agent: Agent, why: str) -> None:

@@ -82,12 +82,15 @@ class LiveConfig:
         ):
             await self.try_role(replace(self.role, upstream=new))
 
-    async def try_role(self, role: RoleSettings) -> None:
-        """Write and reload a change of the role that no commit's safety depends on."""
+    async def try_role(self, role: RoleSettings) -> bool:
+        """Write and reload a change of the role that no commit's safety depends on. Return True on
+        success."""
         self.role = role
         with contextlib.suppress(Refused, Unavailable):
             await self._files(conf_files.write_role, self._config(), role)
             await self._supervisor.reload()
+            return True
+        return False
 
     async def pending_restart(self) -> Mapping[str, tuple[str, str]]:
         """Wait for the last reload, and return the parameters that need a restart."""

@@ -111,7 +111,7 @@ class LocalServer:
         self.certificates = ServerCertificates(self._observer, self._supervisor.reload)
         self.passwords = PasswordChange(self._config, self._use_role, self._observer, self._files)
         self._upstream_login = UpstreamLogin()
-        self._tuning = WalreceiverTuning(self._observer, self._live)
+        self.tuning = WalreceiverTuning(self._observer, self._live)
         self._primary: Upstream | None = None
         """The primary, as of the last `keep_slots` call."""
         self.request_restart: Callable[[str], None] = lambda why: None
@@ -150,7 +150,7 @@ class LocalServer:
         self._health.start_due_tasks(observed, self._live.role.names)
         self.certificates.start_due_task(self.config, observed)
         self.passwords.start_due_task(observed)
-        self._tuning.start_due_tasks(observed)
+        self.tuning.start_due_tasks(observed)
         self._upstream_login.start_due_task(self.config, observed, self._live.role.upstream)
         if self._upstream_login.error:
             observed = replace(observed, upstream_error=self._upstream_login.error)
@@ -302,7 +302,7 @@ class LocalServer:
         self.certificates.cancel()
         self.passwords.cancel()
         self._upstream_login.cancel()
-        self._tuning.cancel()
+        self.tuning.cancel()
         await self._observer.close()
         await self.slots.logical_copies.close()
         await self._replacement.close()
@@ -361,7 +361,7 @@ class LocalServer:
     async def _apply_role(self, role: RoleSettings, **options: bool) -> None:
         """`options` are those of `conf_files.write_role`."""
         self._live.role = role
-        self._tuning.reset()
+        self.tuning.reset()
         self._background.cancel_upstream_tasks()
         if role.upstream is not None:
             self._observer.expect_wal()
@@ -442,7 +442,7 @@ class LocalServer:
 
     async def repair_wal(self, source: Upstream, start: int, until: Position) -> None:
         await wal_repair.repair(self.config, self._files, source, start, until)
-        self._tuning.reset()
+        self.tuning.reset()
 
     async def promote(
         self,

@@ -7,6 +7,8 @@ A walreceiver fills a new timeline's first segment with zeros while commits wait
 file has the same size and contents, but is slower to sync, and reserves no disk space.
 """
 
+import asyncio
+from collections.abc import Callable
 from dataclasses import replace
 
 from pgregent.adapters.postgres import sql
@@ -24,6 +26,8 @@ quickly after it last had a reason to expect WAL."""
 PROBE_EVERY = 0.1
 PROBE_ANSWERING_EVERY = 2.0
 """Seconds between probes of an upstream that is away, and of one that answers but sends no WAL."""
+REWRITE_AFTER = 1.0
+"""Seconds after which a failed change of the settings is tried again."""
 
 
 class WalreceiverTuning:
@@ -35,6 +39,9 @@ class WalreceiverTuning:
         self._reset_at = self._progress_at = now()
         self._progress: object = None
         self._was_streaming = self._is_upstream_away = False
+        self._unwritten: RoleSettings | None = None
+        self.awaits_promotion: Callable[[], bool] = lambda: False
+        """True while an elected member is still a standby, however long that takes."""
 
     def reset(self) -> None:
         """Count the time from now, because the server's role or WAL has been changed."""
@@ -47,6 +54,8 @@ class WalreceiverTuning:
 
     def start_due_tasks(self, seen: Postgres) -> None:
         """Start the tasks that are due after this observation."""
+        if self.awaits_promotion():
+            self.reset()
         progress = self._observer.postmaster, seen.replay_lsn, self._observer.restored_at
         # A walreceiver that the upstream rejects can show as streaming in a single observation.
         if progress != self._progress or (seen.streaming and self._was_streaming):
@@ -54,7 +63,7 @@ class WalreceiverTuning:
         self._was_streaming, role = seen.streaming, self._live.role
         if seen.state not in (PgState.STARTING, PgState.STANDBY):
             return
-        if self._due_role() != role:
+        if self._needs_rewrite():
             self._rewrite.start(self._apply)
         # No commit waits for a standby leader, so it may find its upstream a second later.
         elif role.retries_slowly and role.upstream and role.upstream.name != FOLLOWED:
@@ -70,10 +79,16 @@ class WalreceiverTuning:
         slowly = now() - self._progress_at >= FAILOVER_S
         return replace(role, sparse_segments=sparse, retries_slowly=slowly)
 
+    def _needs_rewrite(self) -> bool:
+        return self._live.role is self._unwritten or self._due_role() != self._live.role
+
     async def _apply(self) -> None:
         # The role is read only now, so that a seal since the observation is not undone.
-        if self._observer.postmaster is not None and (role := self._due_role()) != self._live.role:
-            await self._live.try_role(role)
+        if self._observer.postmaster is not None and self._needs_rewrite():
+            role, self._unwritten = self._due_role(), None
+            if not await self._live.try_role(role):
+                self._unwritten = role
+                await asyncio.sleep(REWRITE_AFTER)
 
     async def _check_upstream(self, upstream: Upstream) -> None:
         """Retry quickly again as soon as the upstream is back."""
