@@ -1,13 +1,14 @@
 """Measure the memory and CPU use of idle clusters of three, and the startup time of `up`.
 
-python -m bench.idle --seconds 20
+python -m bench.idle --seconds 15
 
 A member's CPU time is that of its agent and guard, or of Patroni, and of their sessions in
-PostgreSQL. Patroni runs with its default timers, so measure for a multiple of its loop of 10 s.
+PostgreSQL. Patroni runs with its default timers, and is measured for a whole number of its loops.
 """
 
 import argparse
 import compileall
+import math
 import os
 import statistics
 import sys
@@ -30,6 +31,7 @@ TARGET_MB = 50.0
 TARGET_RATIO = 30
 """Of a member's CPU time to that under Patroni."""
 SETTLE_S = 6.0
+PATRONI_LOOP_S = 10
 UP = "local-sync"
 """The case that `pgregent up` runs."""
 PATRONI, LIKE_PATRONI = "patroni", "etcd-sync"
@@ -138,7 +140,7 @@ def _measure_patroni(bin_dir: Path, seconds: float) -> dict[str, Cost]:
             if (patroni := cluster.node(name).agent) is None:
                 raise RuntimeError(f"Patroni has ended on {name}")
             pids[f"agent {name}"] = patroni
-        return measure(pids, seconds)
+        return measure(pids, math.ceil(seconds / PATRONI_LOOP_S) * PATRONI_LOOP_S)
 
 
 def run(bin_dir: Path, seconds: float, cases: Sequence[str] = CASES) -> Idle:
@@ -215,7 +217,7 @@ def _members_row(costs: Mapping[str, Cost]) -> list[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seconds", type=float, default=20)
+    parser.add_argument("--seconds", type=float, default=15)
     parser.add_argument("--cases", nargs="+", choices=CASES, default=(UP, LIKE_PATRONI, PATRONI))
     parser.add_argument("--bin-dir", type=Path, default=servers.preferred())
     options = parser.parse_args()
