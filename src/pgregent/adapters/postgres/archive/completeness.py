@@ -29,6 +29,8 @@ from pgregent.ports.postgres import FOLLOWED, Upstream
 PASS_EVERY = 1.0
 BUSY_PASS_EVERY = 0.05
 """Seconds between passes: normally, and on a new primary whose archiver is making progress."""
+AFTER_PROMOTION = 0.5
+"""Seconds for which a new primary leaves its disk to the first commits, if a slot keeps its WAL."""
 FAILING_AFTER = 5.0
 STALLED_AFTER = 60.0
 """Seconds without archiving progress before a report: if the archiver counts failures, and if it
@@ -102,13 +104,14 @@ class Archiving:
         # One that has found archive_mode off is kept too: a new one would only cost a login.
         aware = self._loop is not None and (self._loop.has_seen_primary or self._loop.is_off)
         unaware = promoted and not aware
+        can_wait = unaware and self._loop is not None and self._loop.has_slot
         if unaware or self._observer.postmaster is None:
             self.stop()  # A standby's pass may be waiting for its dead upstream.
         if self._observer.postmaster is None or seen.state not in _ANSWERING:
             return
         if self._loop is None:
             self._loop = _ArchiveLoop(self._observer, self._files, config)
-            self._job.start(self._loop.run)
+            self._job.start(self._loop.run, AFTER_PROMOTION if can_wait else 0.0)
         self._loop.config, self._loop.upstream = config, upstream
         self._standby = seen.state is PgState.STANDBY
         is_leader = upstream is not None and upstream.name == FOLLOWED
@@ -157,7 +160,7 @@ class _ArchiveLoop:
         self._switched_at = float("-inf")
         self._stuck: tuple[Problem, ...] = ()
         self._guessed = False
-        self.is_off = False
+        self.is_off = self.has_slot = False
 
     @property
     def problems(self) -> tuple[Problem, ...]:
@@ -170,9 +173,10 @@ class _ArchiveLoop:
         """True if a pass has found the server to be a primary."""
         return self._inherited is not None
 
-    async def run(self) -> None:
+    async def run(self, delay: float) -> None:
         """Run until cancelled, or until archive_mode is off, which only a restart can change."""
         try:
+            await asyncio.sleep(delay)
             while await self._try_pass():
                 busy = self._inherited is not None and self._inherited.is_busy
                 soon = busy and time.monotonic() - self._progress_at < FAILING_AFTER
@@ -215,6 +219,7 @@ class _ArchiveLoop:
     async def _run_pass(self, config: ServerConfig, conn: sql.Connection) -> bool:
         """Run one pass. Return True if archive_mode is on or always."""
         status = await archive_queries.status(conn)
+        self.has_slot = bool(status.slot_lsn)
         self._stuck = await self._check_progress(config, status)
         stored = await asyncio.to_thread(saved_state.read, config.state_dir)
         notes = stored if stored.system_id == status.system_id else ArchiveState(status.system_id)
