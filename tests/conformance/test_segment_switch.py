@@ -1,6 +1,7 @@
 """Where in its WAL segment a handover forks the timeline."""
 
 from dataclasses import replace
+from typing import LiteralString
 
 import pytest
 
@@ -18,7 +19,7 @@ from tests.conformance.trio import NAMES, RealTrio, any_of, real_standbys
 MB = 1 << 20
 
 
-async def segment(server: LocalServer, function: str = "pg_current_wal_flush_lsn") -> int:
+async def segment(server: LocalServer, function: LiteralString = "pg_current_wal_flush_lsn") -> int:
     return int(str((await shown(server, f"SELECT {function}() - '0/0'"))[0][0])) // SEGMENT_SIZE
 
 
@@ -26,7 +27,7 @@ async def fill_half_a_segment(primary: LocalServer) -> int:
     """Make commits synchronous, and return the number of the half-filled segment."""
     await primary.apply_names(any_of("n2", "n3"), True, True)
     await shown(primary, "SELECT pg_switch_wal()")
-    await shown(primary, f"SELECT pg_logical_emit_message(true, '', repeat('x', {8 * MB}))")
+    await shown(primary, "SELECT pg_logical_emit_message(true, '', repeat('x', 8388608))")
     return await segment(primary)
 
 
