@@ -11,7 +11,7 @@ from pathlib import Path
 from bench import failover, idle, soak, throughput, two_members, workloads
 from bench.hosts.network import why_unavailable
 from bench.tables import describe_machine
-from bench.targets import plan, readme, results, table
+from bench.targets import overview, plan, results, table
 from bench.targets.cases import CASES
 from bench.targets.run import Run
 from tests.cluster import servers
@@ -83,7 +83,7 @@ def main() -> None:
     if options.report:
         stored = results.read(options.json)
         fill(PAGE, "targets", table.excerpt(stored))
-        fill(readme.README, "downtime", readme.table(stored))
+        fill(PAGE, "downtime", overview.table(stored))
         emit(table.text(stored))
         return
     # Exit as on Ctrl-C, so that every cluster is stopped.

@@ -16,7 +16,7 @@ from bench.race.picture import draw
 from bench.race.plan import COMPETITORS, Plan
 from bench.race.rounds import FAULTS, WORKLOADS
 from bench.race.run import run
-from bench.race.table import excerpt, mode_name, text
+from bench.race.table import excerpt, headline, mode_name, text
 from bench.workloads import DELAYS, EMPTY, SCALE, Workload
 from tests.page import PAGE, fill
 
@@ -92,6 +92,7 @@ def main() -> None:
             sys.exit(str(error))
     if options.report or options.json == results.FILE:
         report(options.json, PAGE, PICTURE)
+        fill(PAGE.parents[1] / "README.md", "race", headline(results.read(options.json)))
     else:
         print(text(results.read(options.json)), end="")
 

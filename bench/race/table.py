@@ -64,6 +64,18 @@ def excerpt(results: Results, picture: str) -> str:
     return "\n".join([*parts, ""])
 
 
+def headline(results: Results) -> str:
+    """Return README's table: each competitor's write downtime with an empty database."""
+    rows: list[list[str]] = []
+    for mode in (True, False):
+        figures = [_figures(results, title, mode, EMPTY) for title in results.settings]
+        for fault in FAULTS:
+            if any(found := [row[fault.name] for row in figures]):
+                cells = [_short(one.value) if one else "-" for one in found]
+                rows.append([f"{mode_name(mode)}: {fault.name.replace('node', 'host')}", *cells])
+    return markdown(["seconds without writes", *results.settings], rows) + "\n"
+
+
 def _raced(results: Results) -> list[str]:
     raced = {each.workload for each in (*results.rounds, *results.failures)}
     return [workload for workload in WORKLOADS if workload in raced]

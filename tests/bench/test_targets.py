@@ -7,7 +7,7 @@ import pytest
 
 from bench.floor import Script
 from bench.measurement import ETCD_LEADERS, Measurement, Window
-from bench.targets import readme
+from bench.targets import overview
 from bench.targets.cases import CASES, TARGETS
 from bench.targets.plan import DEFAULT, schedule, select
 from bench.targets.results import Failure, Results, Round, read
@@ -73,7 +73,7 @@ def test_a_stall_before_the_outage_is_a_pause_but_a_round_trip_is_not() -> None:
     assert window.pauses_ms([9, 9.95, 10.05, 10.45, 10.55, 11.55, 11.65, 13], 80) == 1400
 
 
-def test_the_default_run_has_all_rounds_of_each_target_and_fills_readme() -> None:
+def test_the_default_run_has_all_rounds_of_each_target_and_fills_the_overview() -> None:
     results, rounds = Results("", "", 10), dict.fromkeys(ALL, 10)
 
     for workload, subject in schedule(results, rounds, DEFAULT):
@@ -81,7 +81,7 @@ def test_the_default_run_has_all_rounds_of_each_target_and_fills_readme() -> Non
         results.rounds += make_rounds(workload.name, name, 290)
 
     assert {len(results.of(*target)) for target in TARGETS} == {10}
-    assert readme.table(results).count("0.29") == 12
+    assert overview.table(results).count("0.29") == 12
     assert schedule(results, rounds, DEFAULT) == []
 
 
@@ -111,12 +111,12 @@ def test_each_timing_has_its_own_turns_and_long_waits_have_few_rounds() -> None:
     assert cases == [fastest] * 5 + [default] * 2
 
 
-def test_readme_has_one_figure_in_each_cell() -> None:
+def test_the_overview_has_one_figure_in_each_cell() -> None:
     times = {EMPTY: 290, BULK_LOAD: 996, "delay-2": 310, "delay-30": 640, "delay-80": 1240}
     rounds = [each for name, ms in times.items() for each in make_rounds(name, "sync-node", ms)]
     rounds += make_rounds(EMPTY, "async-node", 20_800)
 
-    written = readme.table(Results("", "", 50, rounds))
+    written = overview.table(Results("", "", 50, rounds))
 
     assert "killed | 0.29 | 1.2 | 21 |" in written
     assert "| planned switchover | - | - | - |" in written

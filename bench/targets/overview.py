@@ -1,11 +1,9 @@
-"""README's table "What to expect", from the results of one run."""
+"""The manual's overview of write downtime in both modes, from the results of one run."""
 
 from bench.tables import markdown
 from bench.targets.results import Results
 from bench.workloads import EMPTY
-from tests.page import PAGE
 
-README = PAGE.parents[1] / "README.md"
 _MEASURED = (
     ("PostgreSQL crashes on the primary", "sync-postgres", "async-postgres"),
     ("all processes on its host are killed", "sync-node", "async-node"),
@@ -13,7 +11,7 @@ _MEASURED = (
     ("planned switchover", "switchover", "async-switchover"),
 )
 _LOST = (
-    "[those that no standby had](docs/safety.md#asynchronous-replication), unless only PostgreSQL"
+    "[those that no standby had](safety.md#asynchronous-replication), unless only PostgreSQL"
     " crashed"
 )
 _BY_DESIGN = (
