@@ -44,7 +44,7 @@ KINDS = {
     "site_critical": Kind(WARNING, "see docs/sites.md"),
     kinds.SITE_UNKNOWN: Kind(WARNING, "see docs/sites.md#set-it-up"),
     kinds.SITE_UNPROTECTED: Kind(WARNING, "see docs/sites.md#while-a-site-is-missing"),
-    "slow_failover": Kind(WARNING, "docs/safety.md#the-short-lease lists the causes"),
+    "slow_failover": Kind(WARNING, "docs/design.md#the-short-lease lists the causes"),
     "replication_limit": Kind(
         WARNING, "raise it with `pgregent edit-config --pg`, then run `pgregent restart --pending`"
     ),
