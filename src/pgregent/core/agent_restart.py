@@ -17,7 +17,8 @@ from pgregent.core.types.register import Register
 
 
 def awaited_term(state: State) -> int:
-    """The term of the primary whose next agent this member awaits; 0 if it awaits none."""
+    """The primary's term, if the primary has announced a restart of its agent and this standby is
+    still waiting for the new agent; otherwise 0."""
     register = state.register
     if register is None or register.electing or register.term == 0 or state.is_primary:
         return 0
@@ -31,8 +32,9 @@ def awaited_term(state: State) -> int:
 
 
 def may_be_suspended(state: State) -> bool:
-    """Whether an asynchronous primary has lost only its agent: its PostgreSQL has responded since
-    the last heartbeat, or was suspended by then. The short lease explains that server's silence."""
+    """Whether an asynchronous primary may be silent only because its guard has suspended PostgreSQL
+    at the end of the short lease. That is assumed if its last heartbeat reported a suspension, or
+    if its PostgreSQL responded after that heartbeat."""
     register = state.register
     if register is None or not register.rules or register.electing or state.is_primary:
         return False
@@ -43,9 +45,9 @@ def may_be_suspended(state: State) -> bool:
 
 
 def suspicion_timeouts(state: State, register: Register) -> tuple[float, float]:
-    """The seconds after which a primary is suspected: without any response from its agent or its
-    PostgreSQL; and without a heartbeat from its agent. An election ends replication, so it begins
-    no earlier than it has to."""
+    """Two limits, in seconds, after which a standby suspects that the primary has failed. The first
+    applies if both the primary's agent and its PostgreSQL are silent, the second if only the agent
+    is. An election stops replication, so it begins no earlier than necessary."""
     settings = state.settings
     lease = max(settings.lease, register.sync_set.lease)
     if awaited_term(state):
@@ -57,7 +59,8 @@ def suspicion_timeouts(state: State, register: Register) -> tuple[float, float]:
 
 
 def plan_agent_restart(state: State) -> None:
-    """End this agent once the guard gives the next one enough time, or nobody answers in time."""
+    """After a request to restart this agent, exit once the guard has confirmed that PostgreSQL may
+    run until the next agent starts. Exit anyway if that is not needed or takes too long."""
     since = state.agent.restart_since
     if state.now < since or state.agent.exiting:
         return

@@ -12,7 +12,8 @@ from pgregent.core.types.record import Record
 
 
 def accepts_slow_beats(state: State) -> bool:
-    """Whether this member does with slow heartbeats from other standbys."""
+    """Whether this member's `suspect_after` is long enough for other standbys to send it heartbeats
+    at the longer interval, SLOW_HEARTBEAT."""
     return state.settings.suspect_after >= 3 * SLOW_HEARTBEAT
 
 
@@ -33,7 +34,8 @@ def distant_peers(state: State) -> frozenset[str]:
 
 
 def _is_bystander(record: Record) -> bool:
-    """Whether the member runs no primary, knows of another one, and waits for no echo."""
+    """Whether less frequent heartbeats are enough for this member: it accepts them, it is not the
+    primary, and it is not helping to confirm that the DCS has lost its data."""
     register = record.register
     follows = register is not None and register.primary.name != record.incarnation.name
     return (

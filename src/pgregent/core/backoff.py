@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 
 ERROR_HEAD, ERROR_TAIL = 150, 650
-"""Characters that are kept of a long error: every heartbeat repeats them."""
+"""How many characters are kept from the start and the end of a long error message. The message is
+shortened because every heartbeat repeats it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,28 +24,28 @@ class Backoff:
 
 @dataclass(slots=True)
 class Retry:
-    """One kind of work whose last attempt has failed."""
+    """The retry state of one kind of work, such as a clone, whose last attempt has failed."""
 
     target: object
     """The member, sync set or upgrade that the attempts were for."""
     since: float
-    """When the first of these attempts failed."""
+    """When the current series of failures began."""
     lasted: float = 0.0
-    """Seconds from then to the last failure."""
+    """Seconds between the first and the latest failure."""
     error: str = ""
     failures: int = 0
     """The failures since the pauses were last reset."""
     due: float = 0.0
     due_epoch: float = 0.0
-    """The time of the next attempt, and the same by the wall clock."""
+    """The time of the next attempt by the wall clock. `due` is that time by the monotonic clock."""
     earliest: float = 0.0
-    """What `due` becomes at a reset."""
+    """The time of the next attempt if the pause is reset to its shortest length."""
     wanted_at: float = float("-inf")
     """When the work was last waiting for its pause to end, or running."""
 
 
 def shortened(error: str) -> str:
-    """One line, with the error's beginning and end."""
+    """The error message as one line, without its middle if it is too long."""
     line = " ".join(error.split())
     if len(line) <= ERROR_HEAD + ERROR_TAIL:
         return line

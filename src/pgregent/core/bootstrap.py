@@ -88,8 +88,9 @@ def _claim_register(state: State) -> None:
 
 
 def _whose_turn(state: State, absent_since: float) -> str:
-    """Who is to create the cluster before this member does; empty: it is this member's turn. The
-    first by name creates it, so that the first primary is predictable."""
+    """The member that should create the cluster instead of this one, for a message; empty if this
+    member may go ahead. The alphabetically first member gets a head start, so that the first
+    primary is predictable."""
     if state.now - state.started_at < SETTLE_TIME:
         return "any member that is still starting"
     if state.now - absent_since >= FIRST_BY_NAME:

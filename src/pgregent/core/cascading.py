@@ -26,8 +26,9 @@ from pgregent.core.upstream import root_upstream
 
 
 def application_name(state: State, register: Register) -> str:
-    """The application_name of this standby: the member's name, as with Patroni. If commits wait for
-    the member, it also identifies the incarnation, and no other program can have it."""
+    """The application_name that this standby streams under. It is the member's name, as with
+    Patroni. If commits wait for this standby, the name also identifies its copy of the data
+    (incarnation), so that no other client is mistaken for it."""
     record = state.last_record(register.primary.name)
     plain = record is not None and record.plain_names
     counts = any(sync_set.waits_for(state.me) for sync_set in register.rules)
@@ -35,7 +36,8 @@ def application_name(state: State, register: Register) -> str:
 
 
 def choose_upstream(state: State, role: Standby, register: Register) -> Incarnation:
-    """The member from which this standby streams now."""
+    """The member from which this standby should stream now: the standby that its tag replicatefrom
+    names if that is usable, and otherwise the primary."""
     record = configured_upstream(state, register)
     if register.follows:
         if record is not None and _cascades_in_standby_cluster(state, record):
@@ -72,8 +74,8 @@ def _is_needed_as_sync(state: State, register: Register) -> bool:
 
 
 def avoid_stuck_cascade(state: State, role: Standby, register: Register) -> bool:
-    """Switch this standby to the primary if its cascading upstream sends no WAL. Returns whether it
-    still streams from there, or did until now."""
+    """If this standby has been stuck for too long behind another standby, make it use the primary
+    for a while. Returns whether its current upstream is another standby."""
     if state.server.upstream in (None, register.primary):
         return False
     if state.now - state.server.stuck_since > STEP_TIMEOUT:
@@ -88,8 +90,9 @@ def streams_from_primary(state: State, register: Register) -> bool:
 
 
 def ensure_timeline_verified(state: State, register: Register, source: Incarnation) -> bool:
-    """Whether this standby may follow `source`, or be promoted, after it streamed from a cascading
-    upstream. If that is not known yet, this seals the server to find out."""
+    """Whether this standby may follow `source`, or be promoted. If it has streamed from another
+    standby, its newest timeline must first be shown not to come from a manual promotion. For that
+    check, this function stops the server from receiving WAL (seals it)."""
     durable, position = state.durable, state.postgres.position
     same_upstream = (durable.relayed, durable.relayed_in) == (source, register.term)
     if durable.relayed == NOBODY or same_upstream:
@@ -136,8 +139,8 @@ def _was_written_by(register: Register, timeline: int, member: Incarnation) -> b
 
 
 def _follows_timeline(state: State, cascade: Incarnation, timeline: int) -> bool:
-    """Whether the cascading upstream follows the primary of this timeline or a later one. Then all
-    its WAL is the cluster's: after a manual promotion it would be another incarnation."""
+    """Whether the standby `cascade` follows the primary of `timeline` or of a later timeline. That
+    proves that nobody has promoted `cascade` manually, so the WAL received from it is valid."""
     record = state.recent_record(cascade.name)
     if record is None or record.register is None or record.incarnation != cascade:
         return False
@@ -158,8 +161,8 @@ def configured_upstream(state: State, register: Register) -> Record | None:
 
 
 def can_be_upstream(record: Record, register: Register) -> bool:
-    """Whether the standby streams in this term itself. One of an older release does not say from
-    where, and keeps no slots for others."""
+    """Whether others may stream from this standby: it must itself be streaming the current term's
+    timeline. A standby of an older release does not qualify, since it keeps no slots for others."""
     current = record.register is not None and record.register.term == register.term
     streams = record.state is PgState.STANDBY and record.streaming and not record.leaving
     streams = streams and bool(record.upstream)

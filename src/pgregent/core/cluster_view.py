@@ -60,8 +60,8 @@ def accept_register(state: State, register: Register) -> None:
 
 
 def _may_have_created(state: State, register: Register) -> bool:
-    """Whether the cluster can be the one that this member was creating when it was last seen. The
-    register lists who wrote the newest MAX_TERMS terms."""
+    """Whether this member may be the creator of the cluster that `register` describes. The register
+    must list it as a past or present primary, unless that list may have been truncated."""
     forgotten = len(register.terms) >= MAX_TERMS
     listed = any(term.writer == state.me for term in register.terms)
     return state.durable.promoted > 0 and (listed or forgotten)
@@ -113,7 +113,8 @@ def handle_register_read(
 
 
 def _save_addresses(state: State) -> None:
-    """Only an intact DCS can show that a member has been removed since this agent's last run."""
+    """Save the members' API addresses on disk. An address from an earlier run of the agent is
+    dropped only after a read of an intact DCS has shown that its member is gone."""
     knows_all = state.dcs.read_at >= state.started_at and not state.dcs.lost
     urls = {} if knows_all else dict(state.durable.api_urls)
     urls |= {name: peer.record.api_url for name, peer in state.peers.items() if peer.record}
@@ -123,7 +124,8 @@ def _save_addresses(state: State) -> None:
 
 
 def handle_member_put(state: State, failure: str) -> None:
-    """Note whether the DCS takes writes. One that is full, for instance, still answers reads."""
+    """Record whether the write of this member's DCS key failed. Reads cannot show that: a full DCS,
+    for instance, still answers them."""
     state.dcs.put_failure = f"writes to the DCS fail: {failure}" if failure else ""
     if state.dcs.reads and not state.dcs.foreign:
         state.dcs.error = state.dcs.put_failure
@@ -149,16 +151,15 @@ def _note_register_lost(state: State, shown: int) -> None:
 
 
 def _note_register_restored(state: State, register: Register) -> None:
-    """Note that the DCS has the newest register, again if it was lost there."""
+    """Record that the DCS holds the newest register. If it had lost it, announce the recovery."""
     if state.dcs.lost:
         state.announce("dcs_restored", register.why)
     state.dcs.loss = None
 
 
 def _is_duplicate_or_foreign(state: State, record: Record) -> bool:
-    """Whether the record is from another agent than the member whose name it has: from a member of
-    another cluster in the same scope, or from a second agent that uses the name while the first one
-    is heard."""
+    """Whether to ignore a heartbeat record because of its sender: a member of another cluster, or a
+    second agent that uses the name of an agent which is still sending heartbeats."""
     if record.register is not None and is_foreign_register(state.register, record.register):
         return True
     peer = state.peer(record.incarnation.name)
@@ -173,8 +174,8 @@ def _is_duplicate_or_foreign(state: State, record: Record) -> bool:
 
 
 def _report_duplicate(state: State, peer: Peer, record: Record) -> None:
-    """Report that two agents use one name, if another one was heard since this one's last
-    record."""
+    """Report two agents with the same member name, once the known agent is heard again after the
+    second agent. That order rules out that the known agent was merely restarted."""
     if not peer.duplicate:
         return
     same = peer.record is not None and _agent_identity(peer.record) == _agent_identity(record)
@@ -222,7 +223,7 @@ def _handle_dcs_record(state: State, record: Record) -> None:
 
 
 def handle_cas_result(state: State, answer: CasAnswer) -> None:
-    """Note that a CAS was stored, that it was not, or that its outcome is unknown."""
+    """Handle the result of a compare-and-swap of the register: stored, rejected or unknown."""
     if state.dcs.cas != answer.effect:
         return
     state.dcs.cas = None
@@ -282,8 +283,8 @@ def handle_peer_record(state: State, record: Record) -> None:
 
 
 def _is_silence_harmless(state: State) -> bool:
-    """Whether an unanswered probe is no evidence against the primary: WAL still comes from it, or
-    only its agent is away."""
+    """Whether an unanswered connection attempt should not count against the primary, because its
+    WAL still arrives, its agent is restarting, or its guard may only have suspended it."""
     if state.server.vote is not None:
         return False
     receives_wal = state.register is not None and streams_from_primary(state, state.register)
@@ -306,7 +307,8 @@ def handle_peer_evidence(state: State, event: PeerClosed | Probed) -> None:
 
 
 def _note_serving_without_agent(state: State, peer: Peer, at: float) -> None:
-    """A primary whose agent is down takes writes until its guard ends it: that is no downtime."""
+    """Record that the primary still served at time `at`, if its PostgreSQL responded while its
+    agent was down. That period then does not count as write downtime."""
     register, record = state.register, peer.record
     if register is None or record is None or register.electing:
         return

@@ -39,7 +39,8 @@ T = TypeVar("T")
 _SCALARS = frozenset({int, float, bool, str, type(None)})
 _MALFORMED = (ValueError, KeyError, TypeError, AttributeError)
 _OWN_NAMES = {field.name: field.name for field in dataclasses.fields(Record)}
-"""A call matches the class's own strings with its parameters several times as fast as copies."""
+"""Maps each field name of Record to the class's own string object. Python matches keyword arguments
+several times faster with these objects than with equal strings parsed from JSON."""
 _NEXT_LINE = b",\n"
 _REGISTER_LINE = b'"register":'
 _to_json = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
@@ -111,7 +112,7 @@ class HeartbeatDecoder:
         self._lines: dict[bytes, dict[str, Any]] = {}
 
     def decode(self, data: bytes) -> Record:
-        """Raises Refused."""
+        """Parse one heartbeat. Raises Refused if it is corrupt or has an unknown format version."""
         try:
             return self._decode_lines(data)
         except _MALFORMED:
@@ -145,7 +146,7 @@ def _parse_line(line: bytes) -> dict[str, Any]:
 
 
 _parse_shared = lru_cache(maxsize=4)(_parse_line)
-"""For the line with the register, which all members send."""
+"""A cached parser for the heartbeat's register line, which is mostly the same from all members."""
 
 
 def plain(value: Any) -> Any:
@@ -211,7 +212,7 @@ def _reader(kind: Any) -> Callable[[Any], Any]:
 
 @lru_cache(maxsize=256, typed=True)
 def _position(timeline: object, lsn: object) -> Position:
-    """Every member's heartbeat has the positions of all members, and mostly the same ones."""
+    """Build a WAL position from JSON values. It is cached because heartbeats repeat positions."""
     return Position(_reader(int)(timeline), _reader(int)(lsn))
 
 

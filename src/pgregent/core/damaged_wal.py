@@ -1,9 +1,10 @@
 """What a standby does that has received WAL which it cannot replay.
 
-Its end of WAL still says which commits it may have confirmed, so it votes with that position: a
-lower one would let a member win that lacks them. But it is not promoted, and no other voter takes
-WAL from it. It repairs its WAL from a member that has replayed the same records. It gives up the
-WAL behind the damage only if a primary serves, or if the operator accepts the loss.
+The standby may have confirmed commits that lie after the damage. So it votes with its full end of
+WAL: a lower position would let a member win that lacks those commits. But the standby is not
+promoted, and no other voter takes WAL from it. It repairs its WAL from a member that has replayed
+the same records. It gives up the WAL after the damage only if a primary serves, or if the operator
+accepts the loss.
 
 Changes: durable, rejoining, server.
 """
@@ -36,8 +37,8 @@ def replayable_end(member: Postgres | Record) -> Position | None:
 
 
 def repair_wal(state: State, register: Register) -> float:
-    """Take the next step if this standby's WAL is damaged. Returns for how many seconds the repair
-    has not succeeded."""
+    """If this standby's WAL is damaged, try to repair it from another member. Returns the seconds
+    for which the damage has remained unrepaired, or 0 if there is nothing to repair."""
     postgres, server = state.postgres, state.server
     end = postgres.position
     if end is None or not postgres.damaged_wal or isinstance(state.pg, Stop):
@@ -79,7 +80,8 @@ def is_beyond_repair(state: State, register: Register) -> bool:
 
 
 def _intact_copies(state: State, register: Register, end: Position) -> list[RepairWal]:
-    """A repair from each running member that has replayed the damaged record."""
+    """The possible repairs: one for each running member that has replayed the WAL record which is
+    damaged on this standby, and so has an intact copy of it."""
     found: list[RepairWal] = []
     fork, start = fork_from(register, end.timeline), state.postgres.replay_lsn
     for name in sorted(state.peers):
@@ -97,7 +99,8 @@ def _intact_copies(state: State, register: Register, end: Position) -> list[Repa
 
 
 def give_up_damaged_wal(state: State) -> None:
-    """Restart the server, as a member that has lost WAL: its WAL then ends before the damage."""
+    """Discard the WAL from the damaged record on, by restarting PostgreSQL. The member gets a new
+    identity (incarnation), so that no election relies on it for the discarded commits."""
     text = damage_problem(state.postgres.replay_lsn).text
     state.explain("damaged_wal", f"{text}; restarting PostgreSQL without the WAL from there on")
     if request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop)):

@@ -27,17 +27,19 @@ from pgregent.core.types.observation import Postgres
 from pgregent.core.types.register import NOBODY, Incarnation, Register, Term
 
 SEQ_JUMP = 10
-"""A restored register's seq and round grow by at least this much, or to the time in milliseconds if
-that is more. No earlier election may have had the same round: its votes would count."""
+"""When the register is restored, its version (`seq`) and election round grow by at least this much,
+or to the Unix time in milliseconds if that is more. If a round number were reused, votes from the
+earlier election would count again."""
 RESTORE_SKIPPED_TERMS = 16
-"""Terms that are skipped if the operator restores a copy: an unknown primary may have used them."""
+"""How many term numbers are skipped when the operator restores the register. A primary that the
+remaining members never heard of may have used those numbers."""
 _ELECTION_UNKNOWN = (
     "an election was in progress, and its result is unknown: run `pgregent dcs restore`"
 )
 
 
 def plan_restore(state: State, loss: RegisterLoss) -> None:
-    """Restore the register, if this member may."""
+    """After the DCS has lost the register, write this member's copy back if that is safe."""
     register = state.register
     if register is None or state.dcs.cas is not None or state.now - state.dcs.cas_failed_at < TICK:
         return
@@ -61,8 +63,9 @@ def plan_restore(state: State, loss: RegisterLoss) -> None:
 
 
 def restore_by_operator(state: State, seq: int) -> None:
-    """The operator accepts that what only missing members know is lost. Nothing happens unless
-    the register is lost and this member's copy is the one (`seq`) that the operator was shown."""
+    """Carry out `pgregent dcs restore`: write this member's copy of the register to the DCS,
+    although unreachable members may have a newer copy. Does nothing unless the DCS has lost the
+    register and the copy still has the version `seq` that the operator was shown."""
     register, loss = state.register, state.dcs.loss
     if register is None or register.seq != seq or loss is None or state.dcs.cas is not None:
         return
@@ -111,7 +114,8 @@ def _restore_blocker(state: State, loss: RegisterLoss, register: Register) -> st
 def _members_confirming_loss(
     state: State, loss: RegisterLoss, register: Register
 ) -> set[Incarnation]:
-    """The members that confirmed the loss after this member had seen it, and hold the same copy."""
+    """This member, and the members that have the same copy of the register and also report that the
+    DCS has lost it. A report counts only if it was sent after this member noticed the loss."""
     return {state.me} | {
         record.incarnation
         for record in state.recent_records()

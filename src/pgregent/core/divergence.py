@@ -8,7 +8,8 @@ from pgregent.core.timing import LONG_WAIT
 from pgregent.core.types.observation import Postgres
 
 CONFIRMATIONS = 2
-"""Comparisons in succession that must agree: the upstream cluster may just have failed over."""
+"""How many WAL comparisons in a row must show that a standby has diverged from the upstream
+cluster. One is not enough, because that cluster may just have failed over."""
 
 
 def diverged_at(postgres: Postgres) -> int:

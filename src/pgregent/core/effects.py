@@ -8,7 +8,8 @@ from pgregent.core.types.register import Incarnation, Position, Register, Restor
 
 @dataclass(frozen=True, slots=True)
 class WriteRegister:
-    """CAS the register from `expected` (its seq; 0: absent) to `register`. Answer: CasAnswer."""
+    """Compare-and-swap: write `register` to the DCS if the stored register's version (`seq`) is
+    `expected`, where 0 means that none is stored. Answer: CasAnswer."""
 
     expected: int
     register: Register
@@ -16,9 +17,9 @@ class WriteRegister:
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """Start PostgreSQL. With `sync_set`: as the primary, closed to clients until AdmitClients.
-    Without: as a standby of `upstream` (None: sealed). The guard gets `deadline` before the server
-    starts."""
+    """Start PostgreSQL. With `sync_set`, it starts as the primary, closed to clients until
+    AdmitClients. Otherwise it starts as a standby of `upstream`, or without any source of WAL if
+    that is None. The guard is told first to stop the server at `deadline`."""
 
     term: int
     sync_set: SyncSet | None
@@ -36,13 +37,13 @@ class AdmitClients:
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """Stop PostgreSQL until no process of it is left. Not immediate: a fast shutdown, for as long
-    as it makes progress."""
+    """Stop PostgreSQL, and wait until all its processes are gone. Unless `immediate` is set, use a
+    fast shutdown for as long as that makes progress."""
 
     immediate: bool
     hands_over: bool = field(default=False, compare=False)
-    """Answer once the primary has shut down and sent its WAL, even if its postmaster is still
-    exiting. It is the same shutdown, so neither kind replaces the other."""
+    """Whether to report success once the primary has sent all its WAL, even if its postmaster is
+    still exiting. Comparisons ignore this field, so it never interrupts a running Stop."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,15 +68,16 @@ class Seal:
 
 @dataclass(frozen=True, slots=True)
 class CatchUp:
-    """Stream from `source`, another sealed voter of this election, until this member's WAL reaches
-    `until`, and seal again. Answer: Sealed. This acknowledges no commit of the old primary: neither
-    of the two takes WAL from it any more."""
+    """During an election, stream the missing WAL up to the LSN `until` from `source`, another
+    voter, and then stop receiving WAL again. Answer: Sealed. Neither member is connected to the old
+    primary, so this confirms none of its commits."""
 
     round: int
     source: Incarnation
     until: int
     later_timeline: bool = False
-    """`until` is on another timeline than this member's WAL, so a torn record stays incomplete."""
+    """Whether `until` is on a later timeline than this member's WAL. A partly received record at
+    the end of the old timeline is then never completed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,8 +89,8 @@ class ReadWalEnd:
 
 @dataclass(frozen=True, slots=True)
 class CompleteWal:
-    """Take the WAL that this standby lacks from the disk of `source`, a voter whose server is
-    stopped or locked, until the WAL comes to `until`, and seal again. Answer: Sealed."""
+    """During an election, copy the missing WAL up to the LSN `until` from the disk of `source`, a
+    voter that cannot stream because its server is stopped or blocked by a lock. Answer: Sealed."""
 
     round: int
     source: Incarnation
@@ -124,9 +126,9 @@ class Promote:
 
 @dataclass(frozen=True, slots=True)
 class ApplySyncSet:
-    """Set synchronous_standby_names, and confirm that on a new connection. `all_walsenders`:
-    terminate each walsender that does not show the new names, since it could release commits under
-    an older k."""
+    """Set synchronous_standby_names for `sync_set`, and verify it on a new connection. With
+    `all_walsenders`, terminate each walsender that has not loaded the new value, since it could
+    release commits after too few confirmations."""
 
     sync_set: SyncSet
     checkpoint: bool
@@ -135,8 +137,8 @@ class ApplySyncSet:
 
 @dataclass(frozen=True, slots=True)
 class Barrier:
-    """Commit on a new connection, and wait until that is acknowledged without a warning. `number`
-    distinguishes it from an earlier barrier under the same sync set."""
+    """Commit a transaction on a new connection, and wait until the standbys of `sync_set` confirm
+    it, which proves that they have all earlier WAL. `number` tells repeated barriers apart."""
 
     sync_set: SyncSet
     term: int
@@ -155,8 +157,8 @@ class Initdb:
 
 @dataclass(frozen=True, slots=True)
 class Rewind:
-    """pg_rewind from `source` (after a CHECKPOINT there). First keep the WAL from `lost_from` on
-    elsewhere: it may hold acknowledged commits that nobody else has. 0: there are none."""
+    """Run pg_rewind from `source`, after a CHECKPOINT there. Unless `lost_from` is 0, first save
+    the local WAL from that LSN on: it may hold acknowledged commits that nobody else has."""
 
     source: Incarnation
     term: int
@@ -187,16 +189,16 @@ class Clone:
     term: int
     donor: Incarnation | None = field(default=None, compare=False)
     basebackup: bool = False
-    """See PrepareClone."""
+    """Whether to use pg_basebackup even if create_replica_methods names other methods."""
     backup_of: str = ""
-    """A system identifier: `source` is down, so restore a backup of that cluster instead."""
+    """If set, `source` is down: restore a backup of the cluster with this system identifier."""
 
 
 @dataclass(frozen=True, slots=True)
 class SetAside:
-    """Rename the stopped server's data directory, which is from before `restore`, and keep it for
-    good. With `install`, the prepared directory takes its place. This ends a PrepareClone, and can
-    be repeated after an interruption."""
+    """After a restore of the cluster, rename this stopped server's old data directory, and keep it
+    permanently. With `install`, the restored directory takes its place. This effect cancels a
+    running PrepareClone, and can be repeated after an interruption."""
 
     restore: Restore
     install: bool
@@ -237,8 +239,8 @@ class CopyUpgrade(UpgradeStep):
 
 @dataclass(frozen=True, slots=True)
 class InstallUpgrade(UpgradeStep):
-    """Change to the new version's programs. `keep`: the new cluster becomes the data directory;
-    otherwise it is removed. The server is stopped. Result: Installed."""
+    """Switch the stopped server to the new major version's binaries. With `keep`, the upgraded
+    directory becomes the data directory; otherwise it is removed. Result: Installed."""
 
     keep: bool
 
@@ -274,8 +276,8 @@ class Slots:
 
 @dataclass(frozen=True, slots=True)
 class RunScript:
-    """Run one of the operator's scripts beside other effects, and kill any earlier one. `number`
-    distinguishes it from those. Answer: ScriptEnded."""
+    """Run one of the operator's scripts in the background, after killing any script that still
+    runs. `number` identifies this run. Answer: ScriptEnded."""
 
     name: str
     number: int
@@ -289,8 +291,9 @@ class KillScript:
 
 @dataclass(frozen=True, slots=True)
 class FindLosses:
-    """Look for backups on this primary and on `candidate`, and if `unlogged`, for unlogged tables
-    with rows. `at` is the time of the request. Answer: LossesFound."""
+    """Look for what an automatic failback to `candidate` would destroy: running backups on this
+    primary or on `candidate` and, if `unlogged` is set, rows in unlogged tables. `at` is the time
+    of the request. Answer: LossesFound."""
 
     candidate: str
     unlogged: bool
@@ -337,8 +340,8 @@ class PutMember:
 
     record: Record
     if_absent: bool = False
-    """Do not overwrite an existing key. That tests whether the DCS accepts writes, and adds nothing
-    to its history."""
+    """Whether to write only if the key is missing. Such a request tests whether the DCS accepts
+    writes, without adding a version of an existing key."""
 
 
 @dataclass(frozen=True, slots=True)

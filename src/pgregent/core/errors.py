@@ -10,8 +10,8 @@ class Bug(Exception):
 class Refused(Exception):
     """What was asked cannot be done; the message says what was found, expected, and what to do.
 
-    `code` names the cause for programs and tests, as in `not_primary`. It is an interface, and the
-    message is not. It is empty for input that the message names, and for another program's error.
+    `code` names the cause for programs and tests, as in `not_primary`. Codes are stable, whereas
+    messages may change. The code is empty for invalid input, and for another program's error.
     """
 
     def __init__(self, message: str, code: str = "") -> None:
@@ -20,8 +20,8 @@ class Refused(Exception):
 
 
 class Unavailable(Exception):
-    """`port` ("dcs", "postgres", "peer", …) failed or did not answer; `reason` says why.
-    `code` is that of a failed operation, as in `Refused`."""
+    """An outside system failed or did not answer. `port` names it ("dcs", "postgres", "peer", …),
+    `reason` says why, and `code`, if set, is a stable name of the cause for programs."""
 
     def __init__(self, port: str, reason: str, code: str = "") -> None:
         super().__init__(f"{port}: {reason}")

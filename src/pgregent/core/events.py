@@ -33,8 +33,8 @@ class RegisterRead:
 
 @dataclass(frozen=True, slots=True)
 class RegisterChanged:
-    """A watch showed `register`, a round trip before a read could. It may be outdated already, so
-    it renews no lease."""
+    """A watch on the DCS delivered a new `register`. A watch is faster than a read, but its result
+    may be outdated, so it does not renew the primary's lease."""
 
     register: Register
 
@@ -48,7 +48,7 @@ class DcsFailed:
 
 @dataclass(frozen=True, slots=True)
 class MemberPut:
-    """How a PutMember ended: `failure` is empty if the DCS took it."""
+    """The result of writing this member's key to the DCS. `failure` is empty on success."""
 
     failure: str = ""
 
@@ -73,7 +73,9 @@ class PeerHeard:
 
 @dataclass(frozen=True, slots=True)
 class PeerClosed:
-    """The channel to a peer closed; `positive`: by the peer's kernel."""
+    """The connection to a peer's agent closed. `positive` means that there is evidence of the
+    agent's end, rather than a timeout: its kernel closed the connection, or it exited as
+    announced."""
 
     name: str
     positive: bool
@@ -96,7 +98,8 @@ class CheckPoolers:
 
 @dataclass(frozen=True, slots=True)
 class ResetDamping:
-    """The failovers up to `term` were caused by a drill, and not by a flapping link."""
+    """A request not to count the failovers up to `term` towards damping, which delays failovers
+    after repeated ones. They were caused by a drill, and not by an unstable network."""
 
     term: int
 
@@ -111,13 +114,14 @@ class ScriptEnded:
 
 @dataclass(frozen=True, slots=True)
 class LossesFound:
-    """`backup` names a backup's member and process; `failure` says why a server could not tell."""
+    """The result of FindLosses, the check before a failback. `backup` names the member and process
+    of a running backup, if any. `failure` says why a server could not be checked."""
 
     effect: FindLosses
     backup: str = ""
     failure: str = ""
     has_unlogged: bool | None = False
-    """None if the search is incomplete."""
+    """Whether an unlogged table has rows; None if the search is incomplete."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,7 +145,7 @@ class DeadlineConfirmed:
 
 @dataclass(frozen=True, slots=True)
 class SuspendConfirmed:
-    """Answer to Suspend."""
+    """The guard has confirmed the suspension time that `effect` asked for."""
 
     effect: Suspend
 
@@ -157,8 +161,9 @@ class SuspensionChanged:
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """The local server as just observed. `effects_done` is the count of PostgreSQL effects that had
-    ended when the observation began: one from before the last effect's end is ignored."""
+    """A new observation of the local PostgreSQL. `effects_done` counts the actions on the server
+    that had ended when the observation began. If another has ended since, the observation is
+    outdated and ignored."""
 
     postgres: Postgres
     effects_done: int
@@ -176,7 +181,8 @@ class PostgresExited:
 
 @dataclass(frozen=True, slots=True)
 class Sealed:
-    """Answer to Seal."""
+    """The server receives no more WAL in this election `round`, and its WAL ends at `position`.
+    `newest_history` is the highest timeline for which it has a history file."""
 
     round: int
     position: Position
@@ -196,7 +202,7 @@ class Promoted:
 
 @dataclass(frozen=True, slots=True)
 class Created:
-    """Answer to Initdb."""
+    """The result of Initdb: the new data directory's system identifier."""
 
     system_id: str
 
@@ -253,15 +259,15 @@ class StartUpgrade:
     bin_dir: str
     major: int
     ends_sessions: bool = False
-    """See Switchover."""
+    """Whether sessions that keep a pooler from pausing may be ended."""
     kept: str = ""
-    """See Upgrade."""
+    """The standby that stays on the old version to allow a rollback; empty if none does."""
 
 
 @dataclass(frozen=True, slots=True)
 class RollBackUpgrade:
-    """The operator gives up all commits since this upgrade. The kept member has the old version,
-    `major`, in `bin_dir`."""
+    """The operator wants a major upgrade undone, and gives up all commits since. The standby that
+    was kept on the old version, `major`, takes over with the binaries in `bin_dir`."""
 
     id: int
     bin_dir: str
@@ -296,8 +302,8 @@ class RestartAgent:
 
 @dataclass(frozen=True, slots=True)
 class Switchover:
-    """The operator wants another primary than that of `term`: `candidate`, or if that is empty, the
-    best standby, in `site` if there is one."""
+    """A request to replace the primary of `term` by `candidate`. Without a candidate, the best
+    standby is chosen, from `site` if that is given."""
 
     term: int
     candidate: str = ""
@@ -305,11 +311,11 @@ class Switchover:
     """Whether sessions that keep a pooler from pausing may be ended."""
     site: str = ""
     is_failback: bool = False
-    """Whether the primary itself has asked."""
+    """Whether the primary requested this itself, to return to the preferred member or site."""
 
     @property
     def target(self) -> str:
-        """For messages."""
+        """The requested new primary, in words for a message."""
         return self.candidate or (f"site {self.site}" if self.site else "the best standby")
 
 
@@ -319,7 +325,7 @@ class Restart:
 
     why: str = "restart of PostgreSQL requested by the operator"
     ends_sessions: bool = False
-    """See Switchover."""
+    """Whether sessions that keep a pooler from pausing may be ended."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -333,8 +339,8 @@ class Reinitialize:
 
 @dataclass(frozen=True, slots=True)
 class RestoreDcs:
-    """The operator accepts the loss of what only missing members know, and restores the register
-    from the copy with this `seq`."""
+    """The operator wants the register, which the DCS has lost, restored from the copy with version
+    `seq`, and accepts that unreachable members may have newer state."""
 
     seq: int
 
@@ -350,8 +356,8 @@ class AcceptLoss:
 
 @dataclass(frozen=True, slots=True)
 class CutOver:
-    """The operator replaces the cluster by the data directory that this member has prepared.
-    `after` is the id of the last restore that the operator saw, or 0. See Restore for the rest."""
+    """The operator wants the cluster's data replaced by the restored directory that this member has
+    prepared. `after` is the id of the last restore that the operator saw, or 0."""
 
     after: int
     system_id: str

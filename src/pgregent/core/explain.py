@@ -36,7 +36,8 @@ def failover_candidates(state: State, own: Record, without: frozenset[str]) -> l
 def _successors(
     state: State, own: Record, register: Register, without: frozenset[str]
 ) -> tuple[list[str], str]:
-    """The candidates, and the reason in case there are none."""
+    """The standbys that could take over if the primary and the members in `without` failed now, and
+    the reason to show if that list is empty."""
     if state.settings.paused:
         return [], "the cluster is paused"
     if not state.dcs.ok:
@@ -98,7 +99,7 @@ def explain_silence(state: State, name: str) -> str:
 
 
 def explain_failures(state: State, own: Record) -> dict[str, str]:
-    """For each member, what would happen if its node died now."""
+    """For each member, a sentence that says what would happen if its host died now."""
     register = state.register
     found: dict[str, str] = {}
     for name in sorted(all_records(state, own)):
@@ -135,8 +136,9 @@ def _without_standby(state: State, own: Record, register: Register, name: str) -
 
 
 def keeps_committing(state: State, own: Record, sync_set: SyncSet, lost: tuple[str, ...]) -> bool:
-    """Whether the primary needs no DCS after this loss. An asynchronous one then has a lease only
-    if all its standbys respond."""
+    """Whether the primary could keep committing without the DCS if the members in `lost` failed. A
+    synchronous primary needs k standbys for that; an asynchronous primary needs all its standbys,
+    to renew its lease."""
     left = [m for m in running_members(state, own) if m in sync_set.members and m.name not in lost]
     return len(left) >= (sync_set.k or len(sync_set.members))
 

@@ -23,12 +23,13 @@ from pgregent.core.types.register import Register
 
 
 def silent_since(state: State) -> float:
-    """Since when the server could have responded, and has not."""
+    """The time from which the local PostgreSQL counts as unresponsive: its last response, moved
+    forward for periods in which it was suspended or the agent was frozen."""
     return max(state.postgres.answered_at, state.server.resumed_at, state.server.silent_since)
 
 
 def unresponsive_for(state: State) -> float:
-    """Seconds of that silence, without those of a suspension."""
+    """Seconds for which the local PostgreSQL has not responded, not counting a suspension."""
     return max(0.0, min(state.now, state.server.suspended_at) - silent_since(state))
 
 
@@ -39,8 +40,9 @@ def is_only_suspended(state: State) -> bool:
 
 
 def is_silence_explained(state: State, seen: Postgres) -> bool:
-    """Whether `seen` shows only that a healthy primary could not respond. After a freeze of the
-    host, an observation may come before the guard's report."""
+    """Whether to ignore the observation `seen`, in which the local primary did not respond, because
+    the guard had suspended it or the whole host was frozen. After a freeze, such an observation may
+    arrive before the guard reports the suspension."""
     if seen.state is not PgState.UNKNOWN or state.postgres.state is not PgState.PRIMARY:
         return False
     was_frozen = state.now - state.agent.awake_since < RESPONSE_GAP
@@ -52,12 +54,12 @@ def _has_responded(state: State) -> bool:
 
 
 def is_stalled(state: State) -> bool:
-    """Whether its server has a fault that the others should know of."""
+    """Whether the local server's disk or new sessions have failed for long enough to tell peers."""
     return state.postgres.fault is not None and state.postgres.fault.seconds >= STALL
 
 
 def do_sessions_fail(state: State) -> bool:
-    """Whether every new session of its server fails."""
+    """Whether every new session on the local PostgreSQL fails."""
     return state.postgres.fault is not None and not state.postgres.fault.of_disk
 
 
@@ -69,8 +71,8 @@ def last_wal_from_primary(state: State, register: Register) -> float:
 
 def slow_limit(problems: tuple[Problem, ...]) -> float:
     """Seconds for which a primary with these problems may leave its agent without a response, while
-    its postmaster runs and its WAL still arrives. Under a CPU limit, the agent is as slow as its
-    server, and the next primary would be no faster."""
+    its postmaster runs and its WAL still arrives. There is no limit while its CPU is throttled: the
+    agent is as slow as its server, and the next primary would be no faster."""
     return float("inf") if any(p.kind == CPU_THROTTLED for p in problems) else SLOW_LIMIT
 
 
@@ -81,13 +83,14 @@ def is_still_committing(state: State) -> bool:
 
 
 def lasting_fault(state: State) -> Fault | None:
-    """The fault of its server, if that has lasted for too long."""
+    """The local server's disk or session fault, if it has lasted long enough to act on."""
     fault, limit = state.postgres.fault, give_up_fault_after(state.settings.suspect_after)
     return fault if fault is not None and fault.seconds >= limit else None
 
 
 def why_unfit(state: State) -> str:
-    """Why this member could not take over, whatever the operator has chosen; empty if it could."""
+    """The fault that makes this member unfit to become the primary; empty if there is none. The
+    operator's choices, such as the tag nofailover, are not considered."""
     if (fault := lasting_fault(state)) is not None:
         return fault.text
     problems = (*state.postgres.problems, *unfit_for_locale(state))
@@ -101,9 +104,9 @@ def is_eligible(state: State) -> bool:
 
 
 def has_healthy_candidate(state: State, register: Register, fault: Fault) -> bool:
-    """Whether the standbys without a fault could elect one of them. One of an earlier release does
-    not report disk faults, and may share the primary's disk. A candidate must have been healthy for
-    a while: it may see the end of a shared fault shortly before the primary does."""
+    """Whether the healthy standbys could elect a replacement for this primary, which has `fault`. A
+    standby must have been healthy for a while, since a shared fault may end there first. For a disk
+    fault, standbys of releases that do not report such faults are not counted."""
     healthy = [
         record
         for name, peer in state.peers.items()
@@ -118,8 +121,8 @@ def has_healthy_candidate(state: State, register: Register, fault: Fault) -> boo
 
 
 def needs_restart(state: State) -> bool:
-    """Whether new sessions keep failing, and a restart, which mostly cures that, is due. If all
-    standbys have the same fault, the primary waits to see whether a restart cures it there."""
+    """Whether to restart PostgreSQL because new sessions keep failing. If all standbys have that
+    fault too, the primary first waits to see whether their restarts cure it."""
     heard = [peer for name, peer in state.peers.items() if state.recent_record(name) is not None]
     if state.is_primary and heard and all(peer.sessions_fail for peer in heard):
         return False

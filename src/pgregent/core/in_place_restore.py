@@ -18,7 +18,8 @@ from pgregent.core.types.register import Register, Term
 
 
 def is_restored(state: State, register: Register) -> bool:
-    """Whether this stopped primary's data is on another timeline than the one that it wrote."""
+    """Whether a backup seems to have been restored into this stopped primary's data directory: the
+    data is on another timeline than the one that this primary wrote."""
     postgres, durable, role = state.postgres, state.durable, state.role
     stopped = postgres.state is PgState.STOPPED and postgres.was_primary
     if not isinstance(role, Primary) or not stopped:
@@ -53,8 +54,8 @@ def others_have_no_data(state: State, register: Register) -> bool:
 
 
 def serving_backup(state: State, register: Register) -> Register:
-    """The register of a cluster that begins with the backup. It lists no earlier terms, so that a
-    member that comes back with old data sets that aside."""
+    """The register for a cluster that starts again from a restored backup. It lists no earlier
+    terms, so a member that returns with old data sets that data aside and is cloned."""
     term = state.postgres.disk_timeline
     why = f"{state.me.name} starts the cluster from a restored backup"
     return replace(

@@ -1,8 +1,8 @@
-"""Notices that this member was cut off itself, so that another one's silence proves nothing.
+"""Notices that this member was cut off itself, so that a peer's silence proves nothing.
 
 After a fault of the whole network, every member has heard nothing for long, and the connections
-return one by one. Whoever acted on the first of them would replace a healthy primary, or stop
-waiting for a healthy standby.
+return one by one. A member that acted as soon as its first connection returned would replace a
+healthy primary, or stop waiting for a healthy standby.
 
 Changes: network.
 """
@@ -22,8 +22,9 @@ def note_contact(state: State) -> None:
 
 
 def explains_silence(state: State, name: str) -> bool:
-    """Whether this member was cut off for most of the time since it last heard that peer, and still
-    is or just was. Shorter gaps do not count: a slow DCS would otherwise prevent any action."""
+    """Whether the silence of peer `name` may be due to this member's own isolation. The isolation
+    must be current or just over, and cover at least half of the silence. If shorter gaps counted, a
+    slow DCS would prevent any action."""
     peer = state.peer(name)
     if peer.closed or state.recent_record(name, ISOLATED_AFTER) is not None:
         return False

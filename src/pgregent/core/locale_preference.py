@@ -13,8 +13,9 @@ from pgregent.core.types.problem_kinds import LOCALE_MISSING, MEMBER_UNFIT
 
 
 def unfit_for_locale(state: State) -> tuple[Problem, ...]:
-    """The problem of a standby that gives way to one with all locales. It stops giving way in an
-    election that the other one does not win in time."""
+    """A problem that marks this standby as unfit, if it lacks a database's locale and another
+    eligible standby has all locales. The problem is dropped if an election takes too long, so that
+    this standby can still win."""
     register = state.register
     if not _lacks_locale(state.postgres.problems) or not register or register.primary == state.me:
         return ()

@@ -1,7 +1,8 @@
-"""The only place that reads an agent's sentences: those of releases that lack a field or a code.
+"""Interprets the messages of agents of older releases, whose replies lack a field or a code.
 
-These sentences can no longer change. Each function prefers the field, and takes an unknown sentence
-for the answer that does no harm. Do not add a sentence of the current release: give it a code.
+No other module may parse an agent's wording. Each function uses the field if it is present, and
+gives the harmless answer for an unknown message. Do not add a message of the current release here:
+give it a code.
 """
 
 import re

@@ -8,15 +8,16 @@ from pgregent.core.timing import RECOVERY_LIMIT
 
 @dataclass(slots=True)
 class PauseTimer:
-    """The last request, until a primary serves without one."""
+    """Tracks the primary's latest request to pause a pooler, and when that pause must end."""
 
     number: int = 0
     limit_at: float = 0.0
     requested_at: float = 0.0
 
     def update(self, primary: TimedRecord | None, now: float, *, serves: bool) -> int:
-        """The number of the request to be paused for; 0: resume. `primary` is the last record of
-        the member that the newest register names."""
+        """Returns the number of the pause request that the pooler must obey now, or 0 if the pooler
+        should run. `primary` is the primary's last heartbeat, and `serves` says whether a primary
+        accepts clients."""
         if primary is not None and (request := primary.record.pause) is not None:
             if request.number != self.number:
                 self.number, self.limit_at = request.number, now + request.limit

@@ -85,7 +85,8 @@ def _cannot_be_refused(operation: Shutdown) -> bool:
 
 
 def _known_poolers(state: State) -> list[str]:
-    """The poolers that any member knows: this agent may have just started."""
+    """The names of the poolers that report to any member. The peers' lists are included because
+    this agent may have just started."""
     records = state.recent_records()
     return sorted({*state.poolers.reports, *(name for r in records for name in r.poolers or ())})
 
@@ -96,7 +97,8 @@ def _recent_report(state: State, name: str) -> PoolerReport | None:
 
 
 def _begin_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
-    """Request the pause. No client is held up while a watcher is missing."""
+    """Ask the poolers to pause. If a pooler's watcher is not reporting, first wait without pausing
+    any pooler; then refuse the operation or, if it must go ahead, skip that pooler."""
     known = [name for name in _known_poolers(state) if name not in pause.skipped]
     if silent := [name for name in known if _recent_report(state, name) is None]:
         if state.now - pause.since < STEP_TIMEOUT:

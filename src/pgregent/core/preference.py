@@ -1,4 +1,4 @@
-"""An election waits for a while for a candidate that is better than one that could win."""
+"""Lets an election wait briefly for a preferred candidate, although another could win already."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -16,7 +16,8 @@ def can_wait_for_better(state: State, register: Register) -> bool:
 
 
 def awaited_voters(state: State, cast: Mapping[Incarnation, Vote]) -> list[Record]:
-    """The running, eligible standbys with the slots, perhaps this one, that have yet to vote."""
+    """The standbys whose votes are worth waiting for: they have not voted yet, could become the
+    primary, and have the logical replication slots. This member may be among them."""
     return [
         record
         for record in (state.heartbeats.published, *state.recent_records())
@@ -33,5 +34,6 @@ def awaited_voters(state: State, cast: Mapping[Incarnation, Vote]) -> list[Recor
 def passed_over(
     cast: Mapping[Incarnation, Vote], members: set[Incarnation], reason: str
 ) -> Mapping[Incarnation, Vote]:
-    """The votes, with those of `members` made ineligible."""
+    """A copy of the votes in which `members` still count as voters, but cannot win, for
+    `reason`."""
     return {**cast, **{m: replace(cast[m], eligible=False, reason=reason) for m in members}}

@@ -1,10 +1,11 @@
-"""Which members can prove that they have every acknowledged commit, and so can elect a primary.
+"""Decides whether a group of members has every acknowledged commit, and so can elect a primary.
 
-There are two proofs for the commits of a sync set. The first is to count: its writer has them all,
-and so has one of any n - k + 1 of its standbys. The second is a position. An election or a handover
-has shown where these commits end, and has recorded that with the new term. Any member whose WAL
-reaches that position has them all, so it can succeed a winner that never opened. The winner's own
-sync set still needs the count. tests/model/election.py checks both proofs.
+There are two proofs for the commits under a synchronous standby set, `ANY k` of n. The first counts
+members: the set's primary has all the commits, and so does at least one of any n - k + 1 of its
+standbys. The second uses the WAL position at which those commits end, which an election or a
+switchover records with the new term. Any member whose WAL reaches that position has them all, so it
+can replace an election's winner that failed before serving clients. The winner's own set still
+needs the first proof. tests/model/election.py checks both proofs.
 """
 
 from collections.abc import Iterable, Mapping
@@ -31,7 +32,8 @@ def wal_ends(records: Iterable[Record]) -> dict[Incarnation, Position | None]:
 
 
 def unsatisfied(register: Register, ends: WalEnds) -> tuple[SyncSet, ...]:
-    """The sync sets under which a commit may have been acknowledged that these members lack."""
+    """The register's synchronous standby sets for which the members in `ends` cannot prove that
+    they have every acknowledged commit."""
     holders, proved = frozenset(ends), register.acknowledged_end
     lacking = [r for r in register.rules if not r.satisfied_by(holders)]
     if proved is not None and _reaches(max(filter(None, ends.values()), default=None), proved):
@@ -45,8 +47,9 @@ def _reaches(end: Position | None, proved: Position) -> bool:
 
 
 def _is_retired(register: Register, sync_set: SyncSet) -> bool:
-    """A primary that was elected again and has changed its sync set since may be using a retired
-    set of its own as the `transitional_set`: older releases do not clear the mark then."""
+    """Whether `sync_set` is marked as no longer used for commits, and that mark can be trusted. It
+    cannot while a re-elected primary changes its standbys: the primary may be reusing its old set
+    as the `transitional_set`, and older releases do not clear the mark then."""
     own = [r for r in register.rules if r.writer == register.primary]
     in_transition = sum(not r.retired for r in own) > 1 and any(r.k > 1 for r in own)
     return sync_set.retired and not (in_transition and sync_set.writer == register.primary)
@@ -55,8 +58,9 @@ def _is_retired(register: Register, sync_set: SyncSet) -> bool:
 def retire_sync_sets(
     register: Register, ends: Mapping[Incarnation, Position]
 ) -> tuple[Register, Position]:
-    """Retire the sync sets that these sealed members satisfy. Also returns the lowest position at
-    which they show the commits to end; if commits may be missing, that is the highest."""
+    """Mark as retired each synchronous standby set whose commits the voters in `ends` provably
+    have. Returns the changed register, and the lowest of the voters' WAL positions that covers all
+    acknowledged commits; or their highest position, if commits may be missing."""
     lacking = unsatisfied(register, ends)
     rules = tuple(replace(r, retired=r not in lacking) for r in register.rules)
     enough = (
@@ -73,8 +77,8 @@ def satisfies_all(register: Register, ends: WalEnds) -> bool:
 
 
 def missing_voters(register: Register, ends: WalEnds) -> Shortfall | None:
-    """Whom these members need to elect a primary; None if they need nobody. In asynchronous mode,
-    their primary may lack commits."""
+    """The further voters that the members in `ends` need to elect a primary; None if they are
+    enough. In asynchronous mode they can be enough although they lack some commits."""
     short = [r for r in unsatisfied(register, ends) if not r.can_elect(frozenset(ends))]
     if not short:
         return None

@@ -45,7 +45,8 @@ def _note_wal_end(lag: ReplayLag, lsn: int, now: float, limit: float) -> None:
 
 
 def _compare(state: State, record: Record, limit: float) -> None:
-    """A standby gets sessions again once it has stayed below half the limit for a while."""
+    """Exclude a standby from new read-only sessions if its replay lag exceeds `limit` seconds.
+    Admit it again once its lag has stayed below half the limit for a while."""
     lag, name, now = state.replay_lag, record.incarnation.name, state.now
     seconds = now - next((at for at, lsn in lag.wal_ends if lsn > record.replay_lsn), now)
     was_lagging = name in lag.exceeded_at

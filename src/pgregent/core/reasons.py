@@ -36,5 +36,5 @@ ELECTED = Reason("is_primary", "the member was elected as the new primary")
 
 
 def not_possible(why: Reason) -> Reason:
-    """The refusal of a member that is in the state `why`."""
+    """The reason for refusing a request because of the member's state, which `why` describes."""
     return Reason("wrong_state", f"not possible in this state: {why}")

@@ -1,4 +1,5 @@
-"""Requests effects: one CAS, one PostgreSQL effect and one barrier at a time.
+"""Asks the adapters for actions (effects). At most one write of the register, one action on
+PostgreSQL and one barrier commit are in progress at a time.
 
 Changes: dcs, durable, peers, pg, postgres, process, server.
 """
@@ -32,7 +33,8 @@ from pgregent.core.types.register import NOBODY, Incarnation, Register, SyncSet
 
 
 def write_register(state: State, register: Register) -> None:
-    """Ask for a CAS from the newest register seen to `register`."""
+    """Ask the DCS to replace the newest known register by `register`, with a compare-and-swap. Does
+    nothing while another write is pending or has just failed, or the DCS has wrong data."""
     if state.dcs.cas is not None or state.dcs.lost or state.dcs.foreign:
         return
     expected = state.register.seq if state.register is not None else 0
@@ -43,8 +45,9 @@ def write_register(state: State, register: Register) -> None:
 
 
 def write_new_term(state: State, register: Register) -> None:
-    """As `write_register`, for a new term that no election has led to. The write may take effect
-    without an answer, so the member first saves that it has tried; see core/dcs_restore.py."""
+    """Write a register that begins a term without an election, as in a switchover. The write may
+    succeed without a reply, so the attempt is first saved on disk; core/dcs_restore.py then knows
+    that this member's copy may be outdated."""
     replaced = state.register.seq if state.register is not None else 0
     if state.durable.handing != replaced:
         state.durable = replace(state.durable, handing=replaced)
@@ -52,8 +55,8 @@ def write_new_term(state: State, register: Register) -> None:
 
 
 def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> bool:
-    """Ask for a PostgreSQL effect if none is in progress; with `preempt`, also in place of that
-    one. Returns whether the effect was asked for."""
+    """Ask for an action on PostgreSQL, unless another is in progress or this one has to wait. With
+    `preempt`, it replaces the action in progress. Returns whether the action was requested."""
     if state.pg is not None and (not preempt or state.pg == effect):
         return False
     if not may_attempt(state, effect) or (state.votes_early and _ends_seal(effect)):
@@ -92,14 +95,15 @@ def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> b
 
 
 def _ends_seal(effect: PostgresEffect) -> bool:
-    """Whether the server would get WAL from the primary, or write its own."""
+    """Whether `effect` would let a sealed server, whose WAL must not grow, stream or write WAL."""
     if isinstance(effect, Start):
         return effect.upstream is not None or effect.sync_set is not None
     return isinstance(effect, Follow | Promote)
 
 
 def _note_source(state: State, source: Incarnation, term: int) -> None:
-    """Keep on disk from which other standby WAL may come from now on; see core/cascading.py."""
+    """If `source` is another standby, save on disk that this member streams from it. The timeline
+    received from there has to be verified later; see core/cascading.py."""
     register = state.register
     if register is not None and term and source != register.primary:
         state.durable = replace(state.durable, relayed=source, relayed_in=term)
@@ -112,7 +116,8 @@ def address(state: State, member: Incarnation) -> tuple[str, int]:
 
 
 def commit_barrier(state: State, sync_set: SyncSet, term: int) -> None:
-    """Request a barrier under `sync_set`. One under another set is abandoned, not cancelled."""
+    """Request a barrier: a commit that the standbys of `sync_set` must confirm. A pending barrier
+    for another set is not cancelled, but its result is ignored."""
     barrier = state.server.barrier
     if barrier is None or barrier.sync_set != sync_set or barrier.term != term:
         barrier = Barrier(sync_set, term, state.process.barriers + 1)
@@ -122,8 +127,9 @@ def commit_barrier(state: State, sync_set: SyncSet, term: int) -> None:
 
 
 def probe(state: State, name: str) -> None:
-    """Ask for a new connection to a peer's PostgreSQL, one at a time. Just after the end of its
-    agent, a server that is being killed too may answer once more."""
+    """Request a test connection to a peer's PostgreSQL, unless one is pending or recent. Probes are
+    more frequent just after the peer's agent has ended, since a dying server may still answer the
+    first."""
     peer = state.peer(name)
     every = FAILOVER_TICK if state.now - peer.closed_at < LATE_AFTER else HEARTBEAT
     if not peer.probing and state.now - peer.probe_asked_at >= every:
@@ -132,11 +138,11 @@ def probe(state: State, name: str) -> None:
 
 
 def new_incarnation(durable: Durable, stage: Stage) -> Durable:
-    """The durable state for a data directory that is about to be replaced or rewound. It gets a new
-    incarnation, since commits that the old one acknowledged may be missing afterwards.
+    """The stored state with a new identity (incarnation) for this member, whose data directory is
+    about to be replaced or rewound, and may then lack commits that the member has confirmed.
 
-    The number in the incarnation's id is at least the register's seq. So no sync set has named that
-    id before, even if this state was restored from a snapshot with an old count.
+    The number in the new id is at least the register's version. So no synchronous standby set has
+    named that id before, even if the stored state was restored from an old snapshot.
     """
     base = durable.incarnation.base
     seq = durable.register.seq if durable.register is not None else 0
@@ -154,14 +160,16 @@ def new_incarnation(durable: Durable, stage: Stage) -> Durable:
 
 
 def renew_incarnation(state: State) -> None:
-    """Have this member go on as one that has lost WAL: no election relies on it for earlier
-    commits. Without `promoted`, it would seem to have been promoted manually."""
+    """Give this member a new identity (incarnation) because it has lost WAL, so that no election
+    relies on it for earlier commits. The term of its last promotion is kept, or the member would
+    seem to have been promoted manually."""
     renewed = new_incarnation(state.durable, state.durable.stage)
     state.durable, state.server.vote = replace(renewed, promoted=state.durable.promoted), None
 
 
 def restart_if_sessions_fail(state: State) -> bool:
-    """Stop the server if it needs a restart; returns whether it does. It is started as usual."""
+    """Stop PostgreSQL if new sessions keep failing and a restart is due; returns whether it is due.
+    A later decision starts the server again."""
     if not needs_restart(state):
         return False
     state.explain("restarting", f"{why_unfit(state)}; restarting PostgreSQL")

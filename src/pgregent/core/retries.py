@@ -1,7 +1,8 @@
 """Decides when failed work is tried again, and reports it meanwhile.
 
-Each kind of work has its own pause, so that a failure of one delays no other. A success or another
-target ends the pauses. An election, a reload and an operator's request shorten them to the first.
+Each kind of work has its own pause, so that a failure of one delays no other. The pause grows with
+each failure, and ends when the work succeeds or gets another target, such as a new upstream. An
+election, a reload and an operator's request reset all pauses to their shortest length.
 
 Changes: retries.
 """
@@ -83,7 +84,8 @@ def _backoff(state: State, effect: Work) -> Backoff:
 
 
 def may_attempt(state: State, effect: Work) -> bool:
-    """Whether this work has no pause to wait for. Ask only if nothing else holds it up."""
+    """Whether `effect` may run now, or must wait after an earlier failure. Call this only if
+    nothing else blocks the work, because the call also records that the work is waiting."""
     if not state.retries.failed or (retry := state.retries.failed.get(_kind(effect))) is None:
         return True
     if retry.target != _target(effect):
@@ -94,7 +96,7 @@ def may_attempt(state: State, effect: Work) -> bool:
 
 
 def note_failure(state: State, effect: Work, error: str) -> None:
-    """Begin the pause before the next attempt."""
+    """Record that `effect` has failed, and schedule its next attempt."""
     retry = state.retries.failed.setdefault(_kind(effect), Retry(_target(effect), state.now))
     backoff = _backoff(state, effect)
     retry.failures, retry.lasted = retry.failures + 1, state.now - retry.since
@@ -104,7 +106,7 @@ def note_failure(state: State, effect: Work, error: str) -> None:
 
 
 def note_success(state: State, effect: Work) -> None:
-    """End the pauses of this kind of work."""
+    """Forget the earlier failures of this kind of work, so that it is no longer delayed."""
     if state.retries.failed:
         state.retries.failed.pop(_kind(effect), None)
 
@@ -148,8 +150,8 @@ def _running(state: State) -> set[str]:
 
 
 def explain_retries(state: State) -> str:
-    """What `why` adds about the failed work that the last decision wanted. The text changes only
-    when an attempt begins or ends."""
+    """Text for `pgregent why`: the last error and the next attempt of each failed action that is
+    still needed. The text changes only when an attempt begins or ends."""
     start_failed = bool(state.process.start_error) and not state.running
     text = f"; the last start failed: {state.process.start_error}" if start_failed else ""
     for kind, retry in sorted(state.retries.failed.items(), key=lambda item: item[0] != START):
@@ -162,7 +164,7 @@ def explain_retries(state: State) -> str:
 
 
 def failing_work(state: State) -> tuple[Problem, ...]:
-    """The work that keeps failing, and was wanted recently."""
+    """A problem to report for each kind of work that keeps failing and is still needed."""
     return tuple(
         Problem(WORK_FAILING, f"{kind} keeps failing: {retry.error}" + _next_attempt(state, retry))
         for kind, retry in state.retries.failed.items()

@@ -1,4 +1,5 @@
-"""What an agent tells the gates that have no key, and which agents such a gate believes."""
+"""The routing reports that agents send to gates (client proxies) which lack the cluster's signing
+key, and how such a gate decides which reports are from its cluster."""
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
@@ -13,7 +14,7 @@ PATH = "/pgregent/routes"
 
 @dataclass(frozen=True, slots=True)
 class RouteReport:
-    """One line of an agent's stream. Other releases read the fields by these names."""
+    """One report in the stream from an agent to a gate. Other releases rely on the field names."""
 
     scope: str
     register: Register
@@ -29,7 +30,8 @@ class RouteReport:
 
 
 def routing_record(record: Record) -> Record:
-    """The fields that `route` reads, except the register. Writes change none of them."""
+    """A copy of a heartbeat record with only the fields that routing needs, and without the
+    register. The copy does not change when WAL advances."""
     is_primary = record.register is not None and record.register.primary == record.incarnation
     return Record(
         record.incarnation,
@@ -49,13 +51,15 @@ def routing_record(record: Record) -> Record:
 
 
 def routing_register(register: Register) -> Register:
-    """The register with one term for each former primary, which identifies the cluster."""
+    """A smaller copy of the register for gates. Its history keeps one term for each member that has
+    been the primary, which is enough to recognise the cluster."""
     terms = {t.writer.base: Term(t.term, t.writer, 0, 0, at=t.at) for t in register.terms}
     return replace(register, terms=tuple(terms.values()), upgrade=None, others={})
 
 
 def urgent_part(record: Record) -> tuple[int, bool, bool] | None:
-    """What writers wait for. Gates learn of any other change with the next keep-alive."""
+    """The parts of a record that decide where writes go. A change in them is sent to gates at once;
+    any other change waits for the next keep-alive."""
     if (register := record.register) is None:
         return None
     return register.term, register.electing, record.serving or record.admits
@@ -80,8 +84,8 @@ def choose_cluster(reports: Collection[RouteReport], asked: int) -> RouteReport 
 
 
 def newest_report(reports: Collection[RouteReport], known: RouteReport) -> RouteReport:
-    """The report with the newest register, listing all members that agents with that register
-    know. Agents that are behind `known` can add members, but remove none."""
+    """The report with the newest register, with the API addresses from all reports that have that
+    register. If all reports are older than `known`, they can add addresses, but remove none."""
     newest = max((*reports, known), key=lambda r: r.register.seq)
     current = [r for r in reports if r.register.seq == newest.register.seq] or [known, *reports]
     return replace(newest, api_urls={n: url for r in current for n, url in r.api_urls.items()})

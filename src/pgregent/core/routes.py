@@ -1,4 +1,5 @@
-"""Routes of the entry point: only by the newest register, and only if the primary takes clients."""
+"""Decides where the entry point sends clients. Writes go only to the primary that the newest
+register names, and only while that primary says that it accepts clients."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
@@ -26,23 +27,24 @@ class Routes:
     while it is in them, held clients are let in as soon as it accepts connections."""
 
     primary: Address | None
-    """Takes read-write sessions; None: new ones are held and existing ones stay."""
+    """The server for read-write sessions. If None, new sessions wait and existing ones stay."""
     term: int
-    """In which `primary` serves; another term cuts every read-write session."""
+    """The term in which `primary` serves. A change of term closes every read-write session."""
     standbys: tuple[Address, ...] = ()
     reason: str = ""
     """Why there is no primary, for clients whose wait times out."""
     lagging: tuple[Address, ...] = ()
     """Standbys that keep their read-only sessions, but get no new ones."""
     remote: tuple[Address, ...] = ()
-    """The same, because the entry point's own site has a standby."""
+    """Standbys in other sites. They keep their read-only sessions but get no new ones, because the
+    entry point's own site has a standby."""
     silent: tuple[Address, ...] = ()
     """Servers whose agents are unheard or starting. A gate keeps their read-only sessions for as
     long as they respond."""
 
     @property
     def draining(self) -> tuple[Address, ...]:
-        """All standbys that only keep their sessions."""
+        """The standbys that keep their read-only sessions, but get no new ones."""
         return self.lagging + self.remote
 
     @property
@@ -62,9 +64,9 @@ def route(
     newest_seen: Register | None = None,
     site: str = "",
 ) -> Routes:
-    """The route that these records allow. Of a record older than `stale_after` seconds, only the
-    register counts; `newest_seen` is the newest register that any record ever showed, and
-    records of another cluster than that do not count. Standbys in `site` are preferred."""
+    """Choose the servers for clients from the members' heartbeats. A member that has been silent
+    for `stale_after` seconds gets no new sessions. `newest_seen` is the newest register seen so
+    far; heartbeats from other clusters are ignored. Standbys in `site` are preferred."""
     known = [
         h
         for h in heard
@@ -104,20 +106,23 @@ def route(
 
 
 def replaces(shown: Register, known: Register) -> bool:
-    """Whether `shown` is newer than `known`. A newly created cluster begins at a low seq,
-    so two clusters are compared by their wall clocks."""
+    """Whether the register `shown` is newer than `known`. Within a cluster, the version (`seq`)
+    decides. A recreated cluster counts from the start again, so registers of different clusters are
+    compared by their timestamps."""
     if is_same_cluster(shown, known):
         return shown.seq > known.seq
     return _began_after(shown, known) or (shown.seq > known.seq and not _began_after(known, shown))
 
 
 def is_same_cluster(one: Register, other: Register) -> bool:
-    """False only if both have a primary, and name no state directory in common."""
+    """Whether two registers may belong to the same cluster: they have a member in common, or one of
+    them has no history of primaries to compare."""
     return not (one.terms and other.terms) or share_a_member(one, other)
 
 
 def share_a_member(one: Register, other: Register) -> bool:
-    """Whether both name the same state directory, now or as a former primary's."""
+    """Whether two registers name a common member, past or present. Members are compared by the ID
+    of their state directory, not by name."""
     return one.primary.base == other.primary.base != "" or bool(_members(one) & _members(other))
 
 
@@ -128,7 +133,8 @@ def _members(register: Register) -> set[str]:
 
 
 def _began_after(later: Register, earlier: Register) -> bool:
-    """A register that was written again after a loss of the DCS has that time as its seq."""
+    """Whether the first term of `later` began after the last known activity of `earlier`. That
+    activity includes a restore of the DCS, which sets `seq` to the Unix time in milliseconds."""
     return later.terms[0].at > max(earlier.seq / 1000, *(term.at for term in earlier.terms))
 
 

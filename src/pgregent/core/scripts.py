@@ -28,7 +28,8 @@ def ensure_pre_promote(state: State, register: Register) -> bool:
 
 
 def pre_promote_failure(state: State) -> str:
-    """Why this member may not be promoted before a pause has ended; empty if it may."""
+    """The error of the failed pre_promote script, for as long as that failure bars this member from
+    promotion; otherwise empty."""
     retry = state.scripts.pre_promote_retry
     if retry is None or state.now >= retry.due:
         return ""
@@ -49,7 +50,8 @@ def has_before_stop_begun(state: State) -> bool:
 
 
 def _is_failing_over(state: State) -> bool:
-    """Whether the stop may be that of a deposed primary, or one that the next primary waits for."""
+    """Whether a failover may be waiting for this server to stop, or has already replaced it as the
+    primary. The script before_stop is skipped then."""
     if state.in_election:
         return True
     return not state.server.opened if state.is_primary else state.postgres.state is PgState.PRIMARY
@@ -97,8 +99,9 @@ def _note_end(state: State, script: Script, failure: str) -> None:
 
 
 def review_script(state: State) -> None:
-    """After each decision: kill a script that is late or has lost its purpose, or else say that it
-    runs. A pre_promote that outlived its election could fence the next primary."""
+    """After each decision, kill the running script if it has timed out or is no longer needed;
+    otherwise show it in the member's status. A pre_promote script that kept running after its
+    election could fence the next primary."""
     if (script := state.scripts.current) is None:
         return
     limit = state.settings.script_timeout

@@ -19,12 +19,12 @@ from pgregent.core.types.register import Register
 
 @dataclass(frozen=True, slots=True)
 class SiteLoss:
-    """Part of /pgregent/status."""
+    """What would happen if one site were lost, as shown in /pgregent/status."""
 
     members: tuple[str, ...]
     loses_commits: bool
     stops_writes: bool
-    """Whether they stop until the site is back, or an operator acts."""
+    """Whether writes would stop until the site is back or an operator acts."""
     text: str
     stops_dcs: bool = False
 
@@ -32,7 +32,7 @@ class SiteLoss:
 def explain_site_losses(
     state: State, own: Record, dcs_hosts: tuple[str, ...] = ()
 ) -> dict[str, SiteLoss]:
-    """By site; empty while there is no primary."""
+    """For each site, what would happen if it were lost now. Empty before the first primary."""
     register = state.register
     if register is None or not register.rules:
         return {}

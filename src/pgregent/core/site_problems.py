@@ -19,8 +19,9 @@ from pgregent.core.types.settings import CrossSite, Settings, site_key
 
 
 def site_problems(state: State) -> tuple[Problem, ...]:
-    """The cluster's problems with sites. Its primary reports them; if that one's release knows no
-    sites, the standbys do."""
+    """The site problems that this member should report: members without a known site, and commits
+    that are in one site only. The primary reports them, or the standbys if the primary's release
+    does not support sites."""
     register = state.register
     if state.settings.cross_site is CrossSite.ANY or register is None or not register.rules:
         return ()
@@ -55,8 +56,8 @@ def _why_no_site(state: State, name: str) -> str:
 
 
 def _why_one_site(state: State, register: Register) -> str:
-    """Why an acknowledged commit may be only in the primary's site; empty if none is. Commits under
-    an older set reach another site with the barrier that drops it."""
+    """Why acknowledged commits may exist only in the primary's site; empty if all are in a second
+    site. Older synchronous standby sets count for as long as the register lists them."""
     primary = register.primary.name
     if not state.settings.synchronous:
         return "synchronous_cross_site has no effect while synchronous_mode is off"
@@ -82,7 +83,8 @@ def site_refusal(state: State, site: str) -> str:
 
 
 def settings_refusal(state: State, new: Settings) -> str:
-    """Why the members as they are would not do what a change of the settings asks for."""
+    """Why to refuse the `new` site or failback settings, for example because they name an unknown
+    site or member; empty if they fit the current members."""
     old, after = state.settings, replace(state, settings=new)
     is_changed = (old.cross_site, old.sites) != (new.cross_site, new.sites)
     if is_changed and new.cross_site is not CrossSite.ANY:

@@ -1,7 +1,8 @@
 """The members' sites, and which standbys `synchronous_cross_site` lets confirm commits.
 
-Elections know nothing of this. If fewer than k members of a set `ANY k` are in the writer's site,
-every commit is in another site too, and the members there can elect (tests/model/sites.py).
+Elections need no rule for this setting. If fewer than k members of a set `ANY k` are in the
+primary's site, every commit is in another site too, and the members there can elect a new primary
+(tests/model/sites.py).
 """
 
 from collections.abc import Iterable, Sequence
@@ -13,7 +14,8 @@ from pgregent.core.types.settings import CrossSite, site_key
 
 
 def configured_site(state: State, name: str) -> str | None:
-    """The site as the member's file has it; None if its release, or the member, is unknown."""
+    """The site in the member's configuration file; None if the member is unknown, or its release
+    does not support sites."""
     if name == state.me.name:
         return state.settings.site
     record = state.last_record(name)
@@ -21,7 +23,8 @@ def configured_site(state: State, name: str) -> str | None:
 
 
 def site_of(state: State, name: str) -> str:
-    """The key of the member's site; empty if it has none, or one that `sites` does not list."""
+    """The member's site name, normalised for comparison; empty if the member has no site, or the
+    setting `sites` leaves its site out."""
     key, listed = site_key(configured_site(state, name) or ""), state.settings.sites
     return key if not listed or key in map(site_key, listed) else ""
 
@@ -37,7 +40,7 @@ def is_remote(state: State, name: str, other: str) -> bool:
 
 
 def members_by_site(state: State) -> dict[str, list[str]]:
-    """The members that have a site, by the name that the first of them gives it."""
+    """The names of the members in each site. A site is spelled as its first member spells it."""
     found: dict[str, list[str]] = {}
     for name in sorted({state.me.name, *state.peers}):
         if key := site_of(state, name):
@@ -53,20 +56,21 @@ def awaits_sites(state: State, register: Register) -> bool:
 
 
 def spans_two_sites(state: State, sync_set: SyncSet) -> bool:
-    """Whether every commit under this set is in another site than the writer's, too."""
+    """Whether every commit under this set needs a standby outside the primary's site."""
     remote = sum(is_remote(state, m.name, sync_set.writer.name) for m in sync_set.members)
     return len(sync_set.members) - remote < sync_set.k
 
 
 def cross_site_mode(state: State, writer: str) -> CrossSite:
-    """The mode in force under this primary. As in Patroni, none is if it has no site."""
+    """The `synchronous_cross_site` mode that applies while `writer` is the primary. It is ANY in
+    asynchronous mode and, as in Patroni, if that primary has no site."""
     settings = state.settings
     applies = settings.cross_site is not CrossSite.ANY and settings.synchronous
     return settings.cross_site if applies and site_of(state, writer) else CrossSite.ANY
 
 
 def is_preferred(state: State, writer: str, name: str) -> bool:
-    """Whether the standby is where the mode wants synchronous standbys."""
+    """Whether `synchronous_cross_site` prefers standby `name` while `writer` is the primary."""
     match cross_site_mode(state, writer):
         case CrossSite.PREFER_REMOTE | CrossSite.REMOTE_ONLY:
             return is_remote(state, name, writer)
@@ -77,13 +81,13 @@ def is_preferred(state: State, writer: str, name: str) -> bool:
 
 
 def is_allowed(state: State, writer: str, name: str) -> bool:
-    """Whether the mode lets this standby confirm commits at all."""
+    """Whether `synchronous_cross_site` lets standby `name` confirm the commits of `writer`."""
     is_exclusive = state.settings.cross_site in (CrossSite.REMOTE_ONLY, CrossSite.LOCAL_ONLY)
     return not is_exclusive or is_preferred(state, writer, name)
 
 
 def are_rivals(state: State, writer: str, name: str, other: str) -> bool:
-    """Whether sync_priority decides between these standbys. Their sites come first."""
+    """Whether two standbys rank equally by site, so that sync_priority decides between them."""
     if cross_site_mode(state, writer) is CrossSite.BALANCED:
         return site_of(state, name) == site_of(state, other)
     return is_preferred(state, writer, name) == is_preferred(state, writer, other)
@@ -92,8 +96,9 @@ def are_rivals(state: State, writer: str, name: str, other: str) -> bool:
 def select_by_site(
     state: State, writer: str, standbys: Sequence[Incarnation]
 ) -> Sequence[Incarnation]:
-    """The members of a sync set among `standbys`, of which the first are the best. Others only fill
-    the preferred ones up to k: one more, and they could confirm a commit among themselves."""
+    """Choose the synchronous standbys by site from `standbys`, which is sorted best first. If some
+    are in preferred sites, others are added only to reach the required count k. With more, a commit
+    could be confirmed without the preferred standbys."""
     k = state.settings.synchronous_node_count
     if cross_site_mode(state, writer) is CrossSite.BALANCED:
         return _in_turns(state, writer, standbys)[:k]
@@ -103,7 +108,8 @@ def select_by_site(
 
 
 def _in_turns(state: State, writer: str, standbys: Iterable[Incarnation]) -> list[Incarnation]:
-    """One from each other site, one from the writer's, and so on; last those without a site."""
+    """The standbys in round-robin order of their sites, with the site of the primary (`writer`)
+    last in each round. Standbys without a site come at the end."""
     sites: dict[str, list[Incarnation]] = {}
     for member in standbys:
         sites.setdefault(site_of(state, member.name), []).append(member)

@@ -11,9 +11,9 @@ from pgregent.core.timing import OPENING_TIME, PUT_EVERY
 
 
 def maintain_slots(state: State, role: Primary | Standby) -> None:
-    """Have the server keep, or drop, the slots of all other members that were heard recently. A
-    standby keeps only those of members that stream from it: idle slots, left from its time as a
-    primary, would hold back its WAL until the disk is full."""
+    """Tell the server which members to keep replication slots for. A primary keeps slots for the
+    members that were heard recently. A standby keeps slots only for members that stream from it,
+    since idle slots would retain WAL until its disk is full."""
     promoted = isinstance(role, Primary) and role.promotion is not None
     is_early = state.now - state.dcs.register_seen_at < OPENING_TIME
     if promoted and (is_early or isinstance(state.pg, ApplySyncSet)):

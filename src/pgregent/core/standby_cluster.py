@@ -42,7 +42,8 @@ from pgregent.core.types.record import Vote
 from pgregent.core.types.register import NOBODY, Register, Term
 
 SKIPPED_TERMS = RESTORE_SKIPPED_TERMS + 8
-"""Terms that a promoted cluster leaves to the other one, whose operator may restore its DCS."""
+"""How many term (timeline) numbers a standby cluster skips when it is promoted. The upstream
+cluster may still use them, even after a restore of its DCS, which skips terms too."""
 STAYS_STOPPED = Reason(
     "paused",
     "the cluster is paused: PostgreSQL stays stopped until `pgregent restart` or `pgregent resume`",
@@ -50,7 +51,8 @@ STAYS_STOPPED = Reason(
 
 
 def plan_standby_cluster(state: State, role: Standby, register: Register) -> None:
-    """Follow the upstream cluster, or the member that does."""
+    """Decide the next step of a standby cluster's member. The leader follows the upstream cluster,
+    and the other members follow the leader."""
     role.suspicion = state.operations.demotion = None
     if (state.durable.relayed, state.durable.relayed_in) != (NOBODY, 0):
         # The comparison with the upstream cluster verifies WAL from a cascading upstream.
@@ -157,8 +159,8 @@ def _with_promotion(state: State, register: Register, vote: Vote, newest: int) -
 
 
 def plan_demotion(state: State, register: Register) -> bool:
-    """Shut this primary down cleanly, and make the cluster a standby cluster that it leads. False
-    while the member goes on as usual."""
+    """If the configuration asks for a standby cluster, shut this primary down cleanly and make it
+    that cluster's leader. Returns False if the member should continue its normal work instead."""
     postgres = state.postgres
     wanted = state.settings.follows and not state.settings.paused
     if wanted and not register.electing and _has_not_served(state):
@@ -196,8 +198,9 @@ def plan_demotion(state: State, register: Register) -> bool:
 
 
 def _has_not_served(state: State) -> bool:
-    """Whether this agent has found the last primary stopped, so that it need not take writes again:
-    a cluster that was lost comes back as a standby cluster."""
+    """Whether this primary is stopped, and has not served since its agent started. It can then be
+    demoted without accepting writes again, as when a failed cluster returns as a standby
+    cluster."""
     register, postgres = state.register, state.postgres
     if register is None or state.durable.promoted != register.term or state.process.has_served:
         return False

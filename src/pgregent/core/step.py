@@ -124,8 +124,8 @@ _OUTDATES_OBSERVATIONS = (
 def step(
     state: State, event: Event, now: float, epoch: float = 0.0, following: Event | None = None
 ) -> list[Effect]:
-    """Handle one event at `now` (monotonic seconds; `epoch` only labels history). `following` is
-    the next event, if that is waiting already."""
+    """Apply one event to `state`, and return the actions to carry out. `now` is monotonic time;
+    `epoch` is Unix time, used for timestamps. `following` is the next event, if one is queued."""
     agent = state.agent
     if now - state.now > HEARD_WITHIN:  # Ticks come much more often, so this process was frozen.
         agent.awake_since = now
@@ -201,7 +201,7 @@ def _decide(state: State) -> None:
 
 
 def _annotate_why(state: State) -> None:
-    """Add the errors that hold up the plan."""
+    """Add current errors, such as failed attempts, to the status text that `pgregent why` shows."""
     state.agent.plain_why = state.why
     if state.is_suspended:
         explain_suspension(state)
@@ -214,7 +214,8 @@ def _annotate_why(state: State) -> None:
 
 
 def _plan_operation(state: State, register: Register) -> bool:
-    """Continue the running operation; False if the member continues as usual instead."""
+    """Continue a switchover, restart, demotion or reinitialisation. Returns False if the member
+    should do its normal work instead."""
     if state.operations.switchover is not None:
         return plan_switchover(state, register, state.operations.switchover)
     if state.operations.restart is not None:
@@ -340,7 +341,8 @@ def _apply_observation(state: State, postgres: Postgres, effects_done: int) -> N
 
 
 def _note_standby(state: State) -> None:
-    """Note that a standby that answers is consistent, and one that streams has good data."""
+    """Record a standby's recovery: a rewind is complete once the standby accepts connections, and
+    failed starts and doubts about a clone are forgotten once it streams."""
     if state.postgres.state is not PgState.STANDBY:
         return
     if state.durable.stage is Stage.REWOUND:

@@ -1,8 +1,8 @@
-"""Restarts a standby that its agent can neither seal, promote nor redirect.
+"""Restarts a standby that its agent cannot detach from its upstream, promote or redirect.
 
-Its startup process is stopped, or a replayed lock keeps the agent out. The next run replays that
-lock again. But if it has no upstream, it is sealed from its start, so the agent needs no session to
-vote for it or to promote it.
+That happens if the startup process is stopped, or if a replayed lock blocks the agent's login. The
+lock returns after the restart. But a server that starts without an upstream receives no WAL, so the
+agent needs no session to vote for it or to promote it.
 
 Changes: process.
 """
@@ -16,8 +16,8 @@ from pgregent.core.wal_high_water import raise_high_water
 
 
 def restart_if_stuck(state: State, after: float) -> bool:
-    """Stop a stuck standby once the present election or term has lasted for `after` seconds;
-    returns whether that is due. The server is started as usual."""
+    """Stop this standby if its agent cannot control it, and the current election or term is at
+    least `after` seconds old. Returns whether that is so. A later decision starts it again."""
     stuck = state.postgres.stuck
     if stuck is None or state.settings.paused or state.now - state.dcs.register_seen_at < after:
         return False

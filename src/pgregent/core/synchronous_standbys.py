@@ -23,11 +23,12 @@ from pgregent.core.types.register import ANALYZING, PLACEHOLDER, Incarnation, Re
 from pgregent.core.types.settings import CrossSite
 
 NAMES_OBSERVATIONS = 2
-"""Observations in a row that have to show other names, since a session adopts a reload late."""
+"""How many observations in a row must show an unexpected synchronous_standby_names before the agent
+sets it back. One is not enough, because a session may see a reload late."""
 
 
 def synchronous_standby_names(sync_set: SyncSet) -> str:
-    """PostgreSQL's setting for a sync set. Empty only where the writer alone suffices."""
+    """The value of synchronous_standby_names for this set; empty if commits wait for no standby."""
     if sync_set.strict:
         return placeholder_names()
     if sync_set.k == 0:
@@ -37,19 +38,21 @@ def synchronous_standby_names(sync_set: SyncSet) -> str:
 
 
 def placeholder_names() -> str:
-    """A standby's synchronous_standby_names: never empty, so that a promotion starts with the sync
-    flag set (PostgreSQL sets it in the checkpointer, later than a backend could commit)."""
+    """A synchronous_standby_names that no standby matches, so that commits wait. Standbys run with
+    it: if the setting were empty at a promotion, a backend could commit without waiting before the
+    checkpointer had noticed the new value."""
     return f'ANY 1 ("{PLACEHOLDER}")'
 
 
 def with_sync_set(register: Register, sync_set: SyncSet) -> tuple[SyncSet, ...]:
-    """The listed sync sets with `sync_set` as the one to apply; a sync set is listed once."""
+    """The register's synchronous standby sets, with `sync_set` added or moved to the end. The last
+    set is the one that the primary applies."""
     return (*(r for r in register.rules if r != sync_set), sync_set)
 
 
 def make_sync_set(state: State, writer: Incarnation, members: tuple[Incarnation, ...]) -> SyncSet:
-    """The sync set that the settings ask for if these standbys are available. Every sync set is
-    made here: in an election, a switchover and an upgrade, too."""
+    """The synchronous standby set that the settings ask for, if `writer` is the primary and
+    `members` are the available standbys. Elections, switchovers and upgrades use this too."""
     if not state.settings.synchronous:
         return _asynchronous_set(state, writer, members)
     register = state.register
@@ -65,8 +68,9 @@ def make_sync_set(state: State, writer: Incarnation, members: tuple[Incarnation,
 def _asynchronous_set(
     state: State, writer: Incarnation, members: tuple[Incarnation, ...]
 ) -> SyncSet:
-    """A sync set under which commits wait for nobody. A writer whose agent knows no leases could go
-    on for too long, so nobody can take over from it without its WAL."""
+    """The set for asynchronous mode: commits wait for nobody, and `members` may take over when the
+    lease of the primary (`writer`) ends. If the primary's release has no such lease, it might keep
+    writing, so the set lists no standbys, and a failover needs that primary's WAL."""
     record = state.last_record(writer.name)
     knows = record is not None and record.knows_leases
     if not members or not (writer == state.me or knows):
@@ -129,14 +133,15 @@ def _unconfirmed_for(state: State, member: Incarnation) -> float:
 
 
 def _stalled(state: State, member: Incarnation) -> bool:
-    """PostgreSQL shows a standby that hangs as streaming for many seconds."""
+    """Whether a standby hangs: it does not confirm pending WAL, and its agent is silent or reports
+    a fault. PostgreSQL would still show such a standby as streaming for many seconds."""
     silent = state.now - state.peer(member.name).heard_at
     hangs = silent >= STALL or _reports_fault(state, member)
     return hangs and _unconfirmed_for(state, member) >= STALL
 
 
 def _reports_fault(state: State, member: Incarnation) -> bool:
-    """Whether the member's server has a fault, and this one has none."""
+    """Whether `member` reports a disk or session fault while the local server has none."""
     record = state.peer(member.name).record
     return record is not None and bool(record.stalled) and not is_stalled(state)
 
@@ -166,7 +171,8 @@ def streaming_members(state: State) -> frozenset[Incarnation]:
 
 
 def may_count(state: State, record: Record) -> bool:
-    """Whether a sync set may name the member: it stays, and no tag keeps it from confirming."""
+    """Whether the member may be in the synchronous standby set: it is not shutting down and, in
+    synchronous mode, no tag such as nosync excludes it."""
     return (record.sync or not state.settings.synchronous) and not record.leaving
 
 
@@ -184,13 +190,14 @@ def is_known_down(state: State, member: Incarnation) -> bool:
 
 
 def desired_sync_set(state: State, streaming: frozenset[Incarnation]) -> tuple[SyncSet, str]:
-    """The sync set that should be applied while these members stream, and why it differs from the
-    one that is.
+    """The synchronous standby set that this primary should use, given the `streaming` standbys, and
+    the reason for the change.
 
-    A member that is down leaves: at once where it said so; where the sync set cannot be met without
-    it, on positive evidence or after `suspect_after`; else after `standby_grace`. Nobody leaves
-    where fewer than the operator's minimum would be left: then commits wait. A new primary makes an
-    exception once those members are surely gone, since nobody can clone from it before it opens.
+    A standby that announces its shutdown is removed at once. A missing standby that blocks commits
+    is removed once it is known to be down, or after `suspect_after`; any other after
+    `standby_grace`. None is removed if fewer than the operator's minimum would remain: commits then
+    wait. Only a new primary removes them even then, once they are surely gone, since nobody can
+    clone it before it opens to clients.
     """
     register = state.register
     assert register is not None
@@ -264,8 +271,8 @@ def _is_dependable(state: State, member: Incarnation) -> bool:
 
 
 def _surely_gone(state: State, members: list[Incarnation]) -> bool:
-    """Whether all of `members` are gone, and none is just slow to turn to this primary. Under a
-    sync set without standbys, nobody could take over from it."""
+    """Whether each of `members` is known to be down, or has been missing for `standby_grace`. A new
+    primary must not drop standbys that are only slow to connect, or none could replace it."""
     grace = state.settings.standby_grace
     return all(
         is_known_down(state, m) or state.now - state.server.missing_since[m] >= grace
@@ -289,8 +296,8 @@ def _may_be_synchronous(state: State, member: Incarnation) -> bool:
 
 
 def _streams_elsewhere(state: State, record: Record) -> bool:
-    """Whether the member has turned to another standby in this term. Before it has heard of the
-    term, it streams from the last primary."""
+    """Whether the member streams from another standby instead of this primary. A member that has
+    not heard of the current term does not count: its upstream is just the previous primary."""
     register = state.register
     assert register is not None
     current = record.register is not None and record.register.term == register.term
@@ -307,8 +314,9 @@ def _starts_new_version(state: State, record: Record) -> bool:
 
 
 def _is_connecting(state: State, member: Incarnation) -> bool:
-    """Whether this primary has yet to open, and the member is a healthy standby that needs no
-    rewind. It needs about ten round trips to stream from a new primary."""
+    """Whether `member` is probably still connecting to this new primary, which does not serve
+    clients yet. That is assumed of a healthy standby that needs no rewind; connecting takes about
+    ten round trips."""
     record, register = state.recent_record(member.name), state.register
     if state.server.opened or record is None or record.position is None or register is None:
         return False
@@ -340,8 +348,9 @@ def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
 
 
 def _site_may_be_failing(state: State, member: Incarnation) -> bool:
-    """Whether the member is in this primary's site, and the other sites could take over now. They
-    cannot during the change without that member: it counts in the `transitional_set`."""
+    """Whether to delay removing a failed standby because it is in the primary's site, which may be
+    failing as a whole. The other sites could elect a primary now, but not while the synchronous
+    standby set is changing, since the `transitional_set` includes that standby."""
     register, me = state.register, state.me.name
     assert register is not None
     by_site = cross_site_mode(state, me).promises_two_sites
@@ -357,7 +366,8 @@ def with_set_appended(register: Register, sync_set: SyncSet, why: str) -> Regist
 
 
 def with_old_sets_dropped(register: Register, why: str) -> Register:
-    """The register with only the last sync set. A barrier must have been acknowledged under it."""
+    """The register with only its newest synchronous standby set. Call this only after that set has
+    confirmed a commit (the barrier), which proves that it has all earlier commits."""
     return replace(register, seq=register.seq + 1, rules=register.rules[-1:], why=why)
 
 

@@ -1,4 +1,5 @@
-"""Compares ends of WAL by the register's terms: which is a prefix of which, and where they fork."""
+"""Compares WAL positions across timelines, using the register's history of terms. A term's number
+is its timeline's number."""
 
 from enum import Enum
 
@@ -17,8 +18,8 @@ class Rejoin(Enum):
 
 
 def fork_from(register: Register, timeline: int) -> Term | None:
-    """The term with which the current term's lineage leaves `timeline`, at its `start`; None: the
-    lineage never was on it."""
+    """The term that forked from `timeline` on the way to the current timeline; its `start` is the
+    LSN of the fork. None if `timeline` is not a known ancestor of the current timeline."""
     by_term = {t.term: t for t in register.terms}
     current = by_term.get(register.term)
     while current is not None:
@@ -49,8 +50,8 @@ def extends(register: Register, longer: Position, shorter: Position) -> bool:
 
 
 def rejoin(register: Register, position: Position) -> Rejoin:
-    """What a member with this end of WAL needs. WAL on the current timeline is a prefix of the
-    primary's, since a timeline has one writer."""
+    """Whether a member whose WAL ends at `position` can follow the primary, or needs a rewind or a
+    clone. On the current timeline it can always follow, since only the primary writes there."""
     if position.timeline == register.term:
         return Rejoin.FOLLOW
     left = fork_from(register, position.timeline)
@@ -76,8 +77,8 @@ def loss_accepted_after(register: Register, timeline: int) -> bool:
 
 
 def accepted_loss(term: int, start: int, why: str, at: float) -> Term:
-    """The mark of an accepted loss in the register: a term without a writer, just before the new
-    primary's. `start` is where the new primary's WAL ended."""
+    """The history entry which records that the operator accepted a loss of commits. It is a term
+    without a primary, just before the new primary's term. `start` is that primary's end of WAL."""
     return Term(term, NOBODY, 0, start, why, at)
 
 
@@ -88,6 +89,7 @@ def is_accepted_loss(term: Term) -> bool:
 
 
 def fork_is_final(register: Register) -> bool:
-    """Whether the current term's promotion and barrier are recorded: only then may anything that an
-    older term's sync set counts on be rewound or cloned over."""
+    """Whether the change to the current primary is complete: no election is running, and the
+    register lists no synchronous standby set of an earlier primary. Until then, members of those
+    sets must not be rewound or recloned, since another election may need their WAL."""
     return not register.electing and all(r.writer == register.primary for r in register.rules)

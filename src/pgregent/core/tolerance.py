@@ -52,7 +52,8 @@ def describe_tolerance(settings: Settings, timeout: float | None = None) -> str:
 
 
 def explain_tolerance(state: State) -> str:
-    """`describe_tolerance` for the timing in force; empty if there is no primary to replace."""
+    """A sentence that says how long a network fault may last now without causing a failover; empty
+    if there is no primary to replace."""
     if state.register is None or state.register.term == 0:
         return ""
     text = describe_tolerance(state.settings, silence_timeout(state))

@@ -28,8 +28,8 @@ def has_upstream(state: State) -> bool:
 
 
 def clone_upstream(state: State, register: Register) -> Incarnation:
-    """The server that a new data directory is made from. A clone of the upstream cluster stays
-    usable if this member stops leading meanwhile."""
+    """The server to clone from. If this member began to clone the upstream cluster as a standby
+    cluster's leader, it keeps that source even if it is no longer the leader."""
     clone = state.rejoining.clone_ready or state.rejoining.clone_in_progress
     begun = clone is not None and clone.source == REMOTE
     if begun and register.follows and state.settings.follows:
@@ -38,8 +38,9 @@ def clone_upstream(state: State, register: Register) -> Incarnation:
 
 
 def why_upstream_unavailable(state: State, register: Register) -> Reason | None:
-    """Why a standby cluster's member does not replace its data now; None if it may. A leader that
-    comes back with a clone may lack WAL that a member needs which was rewound before."""
+    """Why a standby cluster's member must postpone a clone or rewind; None if it need not. The
+    leader must be running: if it returned with a new clone, it might lack the WAL that a member
+    rewound in the meantime needs."""
     if not has_upstream(state):
         return NO_UPSTREAM
     source = clone_upstream(state, register)

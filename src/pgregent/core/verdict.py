@@ -52,7 +52,8 @@ class Verdict:
     needed: tuple[str, ...] = ()
     """The members whose return would help; `reason` says how many of them it takes."""
     remedy: str = ""
-    """Empty if no operator is known to be needed, or if `reason` says what to do."""
+    """What the operator should do. Empty if no action is known to be needed, or `reason` names
+    it."""
 
 
 def current_records(state: State, own: Record) -> Records:
@@ -66,7 +67,8 @@ def current_records(state: State, own: Record) -> Records:
 
 
 def verdict(state: State, own: Record) -> Verdict:
-    """`own` is this member's record."""
+    """Judge whether the cluster accepts writes and, if not, why and what would help. `own` is this
+    member's heartbeat record."""
     register, heard = state.register, current_records(state, own)
     if register is None or not (register.term or register.follows):
         return Verdict(Condition.NO_PRIMARY if state.dcs.ok else Condition.UNKNOWN, "", state.why)
@@ -143,7 +145,7 @@ def _with_primary(state: State, register: Register, heard: Records) -> Verdict:
 
 
 def _general_obstacle(state: State, register: Register, heard: Records) -> Reason | None:
-    """What prevents a failover, whoever votes."""
+    """What prevents any failover, whichever members vote: an unusable DCS, or a paused cluster."""
     others = (r for r in heard.values() if r.incarnation != state.me)
     if (why := why_dcs_unavailable(state)) and not any(r.dcs_ok and not r.dcs_lost for r in others):
         return Reason(code_of(why), why)
@@ -152,7 +154,7 @@ def _general_obstacle(state: State, register: Register, heard: Records) -> Reaso
 
 
 def _with_obstacle(state: State, register: Register, heard: Records, outage: Verdict) -> Verdict:
-    """Add why nobody takes over, and what ends the wait."""
+    """The verdict `outage`, completed with the reason why no standby takes over, and the remedy."""
     name, running = outage.primary, (PgState.STANDBY, PgState.PRIMARY)
     if name not in heard and not register.electing and _answers_probes(state, name):
         reason = Reason("primary_unknown", f"PostgreSQL on {name} still responds")
@@ -185,7 +187,7 @@ def _has_lost_data(register: Register, record: Record) -> bool:
 
 
 def _refusal(state: State, register: Register, voters: list[Record]) -> Reason:
-    """What the pre-vote or the election says, where enough members could vote."""
+    """Why no standby has taken over yet, although enough members are available to vote."""
     if not any(r.eligible for r in voters):
         return NO_CANDIDATE
     if state.in_election or state.is_primary:

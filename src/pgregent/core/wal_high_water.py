@@ -1,9 +1,9 @@
 """Detects members that have lost WAL, by the highest position that each is known to have reached.
 
-WAL never shrinks within an incarnation. If it has, the member was restored from a snapshot, or its
-disk lost synced writes, and it may have acknowledged commits that it now lacks. So the member gets
-a new incarnation, as after a rewind: it can keep streaming, but no election relies on it for
-earlier commits.
+A member's WAL never shrinks while it keeps its identity (incarnation). If the WAL has shrunk, the
+member was restored from a snapshot, or its disk lost synced writes, and it may have acknowledged
+commits that it now lacks. So the member gets a new incarnation, as after a rewind: it can keep
+streaming, but no election relies on it for earlier commits.
 
 The evidence is the complete records that standbys have flushed, which their primary had flushed
 before. A position within a record proves nothing, since recovery discards that record.
@@ -20,7 +20,8 @@ from pgregent.core.types.register import Incarnation, Position
 
 
 def note_high_water(state: State, record: Record) -> None:
-    """Raise the high-water marks by what a member's record proves."""
+    """Use a heartbeat record to update the highest WAL position that each member is known to have
+    reached. WAL that a standby has flushed also counts for the primary that wrote it."""
     register = state.register
     if register is None or record.register is None:
         return
@@ -52,8 +53,9 @@ def note_high_water(state: State, record: Record) -> None:
 
 
 def note_own_vote(state: State) -> None:
-    """A voter that restarts has to come back with the WAL that it voted with. A start ends the WAL
-    at any damage, and no earlier heartbeat may have reported the last commits."""
+    """Record the WAL position of this member's vote as a high-water mark, so that a loss of WAL in
+    a restart is noticed. A restart cuts the WAL off at any damaged record, and no earlier heartbeat
+    may have reported the last commits."""
     register, own = state.register, state.heartbeats.published
     if own is not None and own.vote is not None:
         note_high_water(state, own)
@@ -74,7 +76,7 @@ def raise_high_water(state: State, identity: str, position: Position) -> None:
 
 
 def has_lost_wal(state: State, member: Incarnation, end: Position) -> bool:
-    """Whether `end` is below this member's high-water mark."""
+    """Whether `end` is below the highest WAL position that `member` is known to have reached."""
     known = state.wal.high_water.get(member.id)
     return known is not None and end < known
 

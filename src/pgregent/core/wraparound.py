@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 
 OLD_ID, CRITICAL_ID = 1_500_000_000, 2_000_000_000
-"""Ages of an unfrozen ID. PostgreSQL stops assigning IDs shortly before 2^31."""
+"""The ages at which an unfrozen transaction or multixact ID counts as old, and as critical.
+PostgreSQL stops assigning IDs shortly before an age of 2^31."""
 
 
 @dataclass(frozen=True, slots=True)
