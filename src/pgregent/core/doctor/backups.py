@@ -7,7 +7,8 @@ from pgregent.core.doctor.facts import Cluster
 from pgregent.core.doctor.findings import DAY, Finding, finding, format_duration
 
 MAX_BACKUP_AGE = 8 * DAY
-"""It allows for weekly backups. alerts.yml has the same value."""
+"""The age in seconds above which the last backup is reported as too old. The value allows for
+weekly backups, and is the same in alerts.yml."""
 _SHOWN = {
     "last_backup": "last backup",
     "last_archived": "last archived WAL",
@@ -22,7 +23,8 @@ def _newest(cluster: Cluster, field: str) -> tuple[float | None, float]:
 
 
 def summarize(cluster: Cluster | None) -> dict[str, Any]:
-    """Return the times as `BackupStatus` has them, and their ages as `text`."""
+    """Return the times of the last backup, the last archived WAL and the last successful backup
+    test. The key `text` has their ages as one line for the operator."""
     found = {field: _newest(cluster, field) if cluster else (None, 0) for field in _SHOWN}
     ages = (
         f"{_SHOWN[field]}: "

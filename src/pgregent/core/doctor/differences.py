@@ -1,4 +1,5 @@
-"""Checks that the members agree in what would change for clients and backups after a failover."""
+"""Finds settings that differ between members, so that a failover would affect clients or
+backups."""
 
 from collections.abc import Iterator, Mapping
 
@@ -11,13 +12,15 @@ COMPARED = (
     *("max_wal_senders", "max_replication_slots", "max_slot_wal_keep_size", "archive_timeout"),
     *("ssl", "TimeZone", "default_text_search_config"),
 )
-"""Parameters that do not depend on a host's size."""
+"""The PostgreSQL parameters that should be equal on all members, whatever the size of their
+hosts."""
 OF_STANDBYS = ("restore_command", "create_replica_methods")
-"""What also matters on a member that is never promoted."""
+"""Settings that standbys use, so they are compared even on a member that is never promoted."""
 
 
 def check_differences(cluster: Cluster) -> Iterator[Finding]:
-    """Compare each member with the leader. An older release reports fewer settings."""
+    """Report the settings in which a member differs from the primary or standby leader. Only
+    settings that both report are compared, since agents of older releases report fewer."""
     leader = cluster.leader or ""
     if leader not in cluster.facts:
         return

@@ -7,14 +7,16 @@ from pgregent.core.types import problem_kinds as kinds
 
 OK, NOTE, UNKNOWN, WARNING, CRITICAL = "ok", "note", "unknown", "warning", "critical"
 SEVERITIES = (CRITICAL, WARNING, UNKNOWN, NOTE)
-"""The worst first, as monitoring plugins rank them. A note needs no action."""
+"""The severities of findings, the worst first, as monitoring plugins rank them. A note needs no
+action."""
 DAY = 86400.0
 _LISTED = 5
 
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """`private`: it would help an attacker, so it is shown only to those with the agents' key."""
+    """The default severity and remedy of one kind of finding. A `private` finding would help an
+    attacker, so it is shown only to callers who have the agents' secret key."""
 
     severity: str
     remedy: str
@@ -182,7 +184,8 @@ _OF_NEWER_RELEASE = Kind(WARNING, "run `pgregent doctor` of this member's releas
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """`member` is None if it concerns the whole cluster."""
+    """One problem that `pgregent doctor` reports. `member` is None if it concerns the whole
+    cluster."""
 
     kind: str
     severity: str

@@ -119,7 +119,8 @@ def check_settings(cluster: Cluster) -> Iterator[Finding]:
 
 
 def check_wraparound(cluster: Cluster) -> Iterator[Finding]:
-    """The ages are the same on all members."""
+    """Report transaction and multixact IDs that approach wraparound. Only the leader is checked,
+    because its standbys have the same IDs."""
     server = cluster.servers().get(cluster.leader or "")
     for oldest in server.oldest_ids if server is not None else ():
         if oldest.age > OLD_ID:

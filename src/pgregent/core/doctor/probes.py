@@ -1,4 +1,5 @@
-"""What an agent finds by trying now what it would have to do after a restart or a failover.
+"""The results of an agent's trials for `pgregent doctor`, such as logging in and loading libraries.
+They reveal faults that would otherwise show only after a restart or a failover.
 
 `Probes` and its parts are JSON that other releases read (see `core.codec`).
 """
@@ -12,19 +13,22 @@ from pgregent.core.types.unapplied import Unapplied
 
 @dataclass(frozen=True, slots=True)
 class FailedLogin:
-    """`role` is a key of postgresql.authentication. `member` is empty for an upstream cluster."""
+    """A trial login that failed. `role` is a key of postgresql.authentication, such as replication.
+    `member` is the login's target, and is empty for an upstream cluster."""
 
     role: str
     user: str
     member: str
     error: str
     from_file: bool = False
-    """Whether only the agent's file has these credentials, and not the running agent."""
+    """Whether the login used changed credentials from the configuration file, which the running
+    agent has not loaded yet."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReadOnly:
-    """A default of read-only transactions. Empty names mean all databases or roles."""
+    """A place where default_transaction_read_only is turned on. An empty `database` or `role` means
+    all databases or all roles."""
 
     database: str
     role: str
@@ -44,32 +48,34 @@ class Catalog:
     slot_plugins: Mapping[str, str]
     """The output plugin of each logical slot that exists or is configured."""
     installed_libraries: tuple[str, ...]
-    """The names, without a directory or suffix, that the server finds."""
+    """The shared libraries that are installed for PostgreSQL, without directory or suffix."""
     allowed_plugins: tuple[str, ...] | None = None
-    """output_plugin_libraries; None if this version allows all."""
+    """The logical decoding plugins that output_plugin_libraries allows; None if this PostgreSQL
+    version allows all."""
     has_archiver: bool = True
     """Whether archive_command or archive_library is set."""
 
 
 @dataclass(frozen=True, slots=True)
 class Databases:
-    """What a session in each database has found."""
+    """The problems that the agent found by connecting to each database."""
 
     login_errors: Mapping[str, str] = field(default_factory=dict[str, str])
     missing_libraries: Mapping[str, str] = field(default_factory=dict[str, str])
-    """Each library that is not installed, and one of its users."""
+    """Maps each library that is needed but not installed to one object that needs it."""
     changed_collations: tuple[str, ...] = ()
     unusable_collations: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Probes:
-    """One agent's results. For each part that is missing, `unchecked` has the reason."""
+    """The results of one agent's trials for `pgregent doctor`. For each trial that could not run,
+    `unchecked` has the reason."""
 
     start_error: str = ""
     """Why PostgreSQL would not start again."""
     agent_error: str = ""
-    """Why the agent would not start again, although its file is valid."""
+    """Why the agent would not start again, although its configuration file is valid."""
     load_error: str = ""
     """Why an installed library of a role, a database, the archiver or a slot cannot be loaded."""
     missing_programs: Mapping[str, str] = field(default_factory=dict[str, str])
@@ -81,5 +87,6 @@ class Probes:
     catalog: Catalog | None = None
     databases: Databases | None = None
     blocked_poolers: Mapping[str, str] = field(default_factory=dict[str, str])
-    """Why each of these poolers does not serve its clients. Only the leader asks them."""
+    """Maps each connection pooler that does not serve its clients to the reason. Only the leader's
+    agent checks the poolers."""
     unchecked: tuple[Unchecked, ...] = ()

@@ -1,4 +1,4 @@
-"""Checks for what works only until the next restart, new connection or promotion."""
+"""Finds hidden faults that would show at the next restart, new connection or promotion."""
 
 from collections.abc import Iterator, Mapping
 
@@ -117,7 +117,8 @@ def check_read_only(cluster: Cluster) -> Iterator[Finding]:
 
 
 def _check_read_only_parts(name: str, defaults: tuple[ReadOnly, ...]) -> Iterator[Finding]:
-    """A role for reports is often read-only on purpose."""
+    """Report the databases and roles whose transactions are read-only by default. A role gets only
+    a note, because reporting roles are often read-only on purpose."""
     databases = [f'database "{one.database}"' for one in defaults if one.database and not one.role]
     roles = sorted({f'role "{one.role}"' for one in defaults if one.role})
     for parts, severity in ((databases, WARNING), (roles, NOTE)):
@@ -127,7 +128,8 @@ def _check_read_only_parts(name: str, defaults: tuple[ReadOnly, ...]) -> Iterato
 
 
 def check_plugins(cluster: Cluster) -> Iterator[Finding]:
-    """Any member may have to decode any slot."""
+    """Report the members that lack or forbid the output plugin of any logical slot in the cluster.
+    After a failover, any member may have to decode that slot."""
     catalogs = _catalogs(cluster)
     slots: dict[str, set[str]] = {}
     for catalog in catalogs.values():

@@ -9,7 +9,8 @@ from pgregent.core.types.status import MemberStatus, Status
 from pgregent.core.verdict import Condition
 
 MAX_LAG = 100_000_000
-"""Bytes of WAL by which a standby or a slot may be behind. alerts.yml has the same value."""
+"""Bytes of WAL by which a standby or an inactive slot may lag before `pgregent doctor` reports it.
+alerts.yml has the same value."""
 
 
 def check_leader(cluster: Cluster) -> Iterator[Finding]:
@@ -93,7 +94,9 @@ def _check_standby(cluster: Cluster, member: MemberStatus, own: Status) -> Itera
 
 
 def check_limits(cluster: Cluster) -> Iterator[Finding]:
-    """Any member may have to serve all others, and one clone, which needs a spare of each."""
+    """Report the members whose max_wal_senders or max_replication_slots would be too low for a
+    primary: it needs one of each for every standby and other consumer, and one for a base
+    backup."""
     servers, standbys = cluster.servers(), len(cluster.members) - 1
     leader = servers.get(cluster.leader or "")
     for name, server in servers.items():

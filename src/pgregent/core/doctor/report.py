@@ -25,7 +25,8 @@ from pgregent.core.types.problem_kinds import WRAPAROUND
 
 
 def _reported(cluster: Cluster) -> Iterator[Finding]:
-    """Yield the problems that the agents watch for all the time, and the gaps in their facts."""
+    """Yield a finding for each problem that an agent's own monitoring reports, and for each item
+    that an agent could not check."""
     # The leader's facts have the exact ages, which `check_wraparound` reports.
     checked = WRAPAROUND if cluster.leader in cluster.servers() else None
     for name, problems in cluster.problems.items():

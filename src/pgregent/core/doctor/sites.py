@@ -1,4 +1,4 @@
-"""Finds the sites whose loss would lose commits or stop writes, also through the DCS."""
+"""Finds the sites whose failure would lose commits, stop writes, or cost the DCS its majority."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -27,7 +27,8 @@ def check_sites(cluster: Cluster) -> Iterator[Finding]:
 def _check_dcs(
     cluster: Cluster, dcs: DcsFacts, sites: Mapping[str, Mapping[str, Any]]
 ) -> Iterator[Finding]:
-    """Add what the forecast cannot know: which servers are down, or are not configured."""
+    """Report the sites whose failure would cost the DCS its majority. Unlike the forecast in the
+    agents' status, this counts DCS servers that are down now, or missing from the configuration."""
     total = max(dcs.ensemble, len(dcs.servers))
     members = {site: loss["members"] for site, loss in sites.items()}
     host_of = {member["name"]: member["host"] for member in cluster.members}

@@ -7,9 +7,9 @@ from pgregent.core.doctor.findings import CRITICAL, Finding, finding, format_siz
 from pgregent.core.doctor.redundancy import MAX_LAG
 
 MAX_UNARCHIVED_FOR = 300.0
+"""Seconds that WAL may wait to be archived before a warning. alerts.yml has the same value."""
 MIN_FREE = 0.2
-"""Seconds for which WAL may wait for the archive, and the share of a disk or quota that should be
-free. alerts.yml has the same values."""
+"""The share of a disk or of the DCS's quota that should be free. alerts.yml has the same value."""
 CRITICAL_FREE = 0.05
 
 

@@ -1,4 +1,4 @@
-"""A gap in what `pgregent doctor` knows."""
+"""Describes a check that `pgregent doctor` could not carry out."""
 
 from dataclasses import dataclass
 

@@ -1,11 +1,10 @@
 """Adopts a Patroni cluster or a standalone server: the checks, and what is written.
 
-Patroni's primary becomes the primary of the first register. Its term is its timeline, and its sync
-set is empty: its WAL holds everything that its timeline acknowledged. Patroni's keys have to show
-that it is Patroni's last primary. The steps are safe wherever they are interrupted. First the
-member's own state is saved, so that the register never names an unknown incarnation; without a
-register, that state has no effect. Then a CAS that expects no register creates it, so that only one
-host is adopted as the primary. A second run continues where the first one stopped.
+Patroni's keys must show that this host is its last primary. The first register then names the host
+as the primary, with its timeline as the term, and no synchronous standbys. The member's identity is
+saved on disk first, so that the register never names an unknown member. Then a compare-and-swap
+creates the register, so that only one host is adopted as the primary. The steps can be interrupted
+anywhere: a second run continues where the first one stopped.
 """
 
 from dataclasses import dataclass, replace
@@ -20,13 +19,15 @@ _SHOW_PRIMARY = (
     "edit-config`); when `patronictl list` shows the Leader and its Sync Standby, if it has a "
     "standby, pause and stop Patroni, and run this command again"
 )
-"""How to make Patroni's keys name its primary permanently."""
+"""The advice in error messages when Patroni's DCS keys do not prove which host was its last
+primary."""
 
 
 @dataclass(frozen=True, slots=True)
 class EndedTimeline:
-    """A timeline that ended, as Patroni's key `history` or PostgreSQL's own file tells: where (LSN
-    in bytes), and, from Patroni, why, when (epoch seconds) and who came next."""
+    """A past timeline and the LSN at which it ended, from Patroni's key `history` or PostgreSQL's
+    history file. Only Patroni also gives the reason, the time (epoch seconds) and the next
+    primary."""
 
     timeline: int
     at_lsn: int
@@ -42,12 +43,14 @@ class PatroniState:
     running: tuple[str, ...] = ()
     system_id: str = ""
     primary: str = ""
-    """The leader that the key `sync` names: Patroni keeps one for synchronous replication alone."""
+    """The primary that Patroni's DCS key `sync` names. That key exists only in synchronous mode."""
     wal_end: int = 0
-    """The LSN that the primary has reached at least."""
+    """The primary's last LSN as Patroni recorded it in the DCS. Its real end of WAL may be
+    later."""
     history: tuple[EndedTimeline, ...] = ()
     leader: str = ""
-    """Who holds the key `leader`. If Patroni ends while it is paused, the key lasts for `ttl`."""
+    """The member that holds Patroni's DCS key `leader`. If Patroni is stopped while it is paused,
+    the key remains for `ttl` seconds."""
 
     @property
     def timeline(self) -> int:
@@ -69,15 +72,16 @@ class DataDir:
     is_standby: bool
     wal_end: int = 0
     lineage: tuple[EndedTimeline, ...] = ()
-    """The timelines that its own descends from, oldest first."""
+    """The ancestors of this data directory's timeline, oldest first."""
     followed: bool = False
-    """Whether a standby streams from its server."""
+    """Whether a standby streams from the server that runs on this data directory."""
 
 
 @dataclass(frozen=True, slots=True)
 class TakeOver:
-    """Adopt this host as the primary: save `durable`, replace the register with the seq `expected`
-    (0: none) by `register`, and save `durable` with it."""
+    """The decision to adopt this host as the primary. The caller saves the member's state `durable`
+    on disk, writes `register` to the DCS if the version there is still `expected` (0: no register),
+    and then saves `durable` again with that register."""
 
     durable: Durable
     expected: int
@@ -86,14 +90,15 @@ class TakeOver:
 
 @dataclass(frozen=True, slots=True)
 class Join:
-    """A standby that can be started under its agent: save `durable`."""
+    """The decision to adopt this host as a standby. The caller saves its state `durable` on
+    disk."""
 
     durable: Durable
 
 
 @dataclass(frozen=True, slots=True)
 class NothingToDo:
-    """Nothing needs to be done, and why."""
+    """The decision that this host needs no adoption, with the reason to show to the operator."""
 
     why: str
 
@@ -107,8 +112,8 @@ def adopt(
     now: float,
     strict: bool = False,
 ) -> TakeOver | Join | NothingToDo:
-    """Decide how this member is adopted at `now` (epoch seconds). `strict`: the primary may never
-    acknowledge commits alone. Raises Refused, and then nothing may be changed."""
+    """Decide whether this Patroni member is adopted as the primary or as a standby. `now` is in
+    epoch seconds; `strict` is synchronous_mode_strict. Raises Refused if the adoption is unsafe."""
     in_force = check_scope(own, data, patroni, register)
     if in_force is not None:
         return _join_existing(own, data, in_force)
@@ -120,8 +125,8 @@ def adopt(
 def check_scope(
     own: Durable, data: DataDir, patroni: PatroniState, register: Register | None
 ) -> Register | None:
-    """The register, if agents act on it. Raises Refused if Patroni still runs, or this member's
-    data or state belongs to another cluster."""
+    """Check that this host may be adopted, and return the register if pgregent already manages the
+    cluster. Raises Refused if Patroni still runs, or the host belongs to another cluster."""
     if patroni.running:
         raise Refused(
             f"Patroni still runs in this scope: found the keys of {', '.join(patroni.running)}; "
@@ -189,12 +194,13 @@ def _join_existing(
 
 
 def already_member(me: Incarnation) -> NothingToDo:
-    """Nothing is left to be done for a member that agents know."""
+    """The result of `pgregent adopt` on a host that is already a member of the cluster."""
     return NothingToDo(f"{me.name} is already a member of this pgregent cluster")
 
 
 def _resume_adoption(own: Durable, register: Register) -> TakeOver | NothingToDo:
-    """How the adoption of the register's primary goes on, if it was interrupted."""
+    """Decide what `pgregent adopt` does on the host that the register already names as the primary:
+    complete an interrupted adoption, or nothing."""
     me = own.incarnation
     if register.primary != me:
         raise Refused(
@@ -215,7 +221,8 @@ def first_member(
     now: float,
     strict: bool = False,
 ) -> TakeOver | NothingToDo:
-    """How a server that runs alone becomes the first member of a new cluster; see `adopt`."""
+    """Decide how a standalone PostgreSQL server becomes the primary of a new cluster. Raises
+    Refused if it cannot. The arguments are those of `adopt`."""
     name = own.incarnation.name
     if register is not None and not register.released:
         if (register.primary.name, register.system_id) == (name, data.system_id):
@@ -246,8 +253,9 @@ def first_member(
 
 
 def _has_foreign_timeline(data: DataDir, register: Register) -> bool:
-    """Whether somebody else than the term's primary began this timeline. Such a standby would take
-    the primary's WAL, and acknowledge it, after records that the primary does not have."""
+    """Whether this standby's timeline has the same number as one of the cluster's, but began at
+    another point, because two hosts were promoted. Such a standby would append and confirm the
+    primary's WAL after records that the primary does not have."""
     term = next((t for t in register.terms if t.term == data.timeline), None)
     if term is None or not data.lineage:
         return False
@@ -342,8 +350,8 @@ def _take_over(
 
 
 def fresh_number(released: Register | None, now: float) -> int:
-    """A number above every seq and round that an agent may have on disk from before the cluster was
-    released to Patroni."""
+    """The first version number (`seq`) and election round for an adopted cluster's register. It
+    exceeds any that agents may still have on disk, if pgregent has managed this cluster before."""
     known = max(released.seq, released.round) if released is not None else 0
     return max(known + 1, int(now * 1000))
 
@@ -358,11 +366,11 @@ def is_untouched(register: Register) -> bool:
 
 
 def why_superseded(register: Register, patroni: PatroniState, promoted: int = 0) -> str:
-    """Why another host must have newer commits, since Patroni made it the primary after the
-    register was written; empty if it did not. `promoted`: the last term that this member began.
+    """An error message if Patroni was started again and has promoted another host since the
+    register was written; else empty. `promoted` is the last term in which this member was promoted.
 
-    Agents write Patroni's keys, too: there, `sync` may name an earlier primary of pgregent's, but
-    no timeline in them is newer than the register's term.
+    Agents write Patroni's DCS keys too, so another name in the key `sync` is not always proof. A
+    timeline newer than the register's term is proof, because agents never write one.
     """
     name, term = register.primary.name, register.term
     if register.follows and patroni.history and patroni.timeline > promoted:
@@ -389,8 +397,9 @@ def _superseded_message(before: str, patroni: PatroniState) -> str:
 def _past_terms(
     lineage: tuple[EndedTimeline, ...], history: tuple[EndedTimeline, ...]
 ) -> tuple[Term, ...]:
-    """The terms before the last one, which distinguish WAL that ends in one of them from diverged
-    WAL. Their writers are names only: none of those incarnations is a member."""
+    """The register's history entries for the timelines before the adopted primary's. They show
+    whether a standby on an old timeline has diverged. Their primaries are recorded only by name,
+    and match no current member's identity."""
     by_timeline = {ended.timeline: ended for ended in history}
     found: list[Term] = []
     before = EndedTimeline(0, 0)

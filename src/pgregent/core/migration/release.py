@@ -1,11 +1,10 @@
 """Giving a cluster back to Patroni: what is refused, and what is written.
 
-The register is not removed but replaced by one that is released, because an agent that still has an
-older one on its disk would write that again into an empty DCS. Only the primary's own host does it,
-once its PostgreSQL is stopped: nobody else can acknowledge a commit, nobody can be elected without
-the register, and an agent that was cut off can only have a standby. If no agent has acted on an
-adoption's register, or Patroni has promoted a primary since, the register has no effect, and any
-server that runs is Patroni's.
+The register is marked as released instead of being deleted, because an agent would restore a
+missing register from its own copy. Normally only the primary's host may release it, after a clean
+shutdown. Then no member can acknowledge a commit, and none can be elected. No shutdown is needed if
+no agent has changed the register since the adoption, or if Patroni has promoted a primary since:
+any running server is then Patroni's.
 """
 
 from dataclasses import dataclass
@@ -27,8 +26,9 @@ class Stopped:
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """Replace the register with the seq `expected` (0: none) by `register`. `is_last_primary`: no
-    other member can have newer commits."""
+    """The decision to give the cluster back to Patroni: write `register` to the DCS if the version
+    there is still `expected` (0: no register). `is_last_primary`: no other member has newer
+    commits."""
 
     expected: int
     register: Register
@@ -43,9 +43,9 @@ def release(
     live: tuple[str, ...],
     patroni: PatroniState,
 ) -> Release | None:
-    """What is written before this member's files are released to Patroni; None: the register is
-    released already. `live`: members whose agents run. Raises Refused: then nothing may be
-    touched."""
+    """Decide what to write to the DCS before this member is given back to Patroni; None if the
+    cluster is already released. `live` lists the members whose agents run. Raises Refused if the
+    release is unsafe."""
     if live:
         raise Refused(
             f"agents of this cluster still run: {', '.join(live)}; stop all of them first, and if "

@@ -21,8 +21,8 @@ from pgregent.core.types.register import Register
 def adopt_standby(
     own: Durable, data: DataDir, patroni: PatroniState, register: Register | None, *, now: float
 ) -> TakeOver | Join | NothingToDo:
-    """How this member's data directory comes under pgregent at `now` (epoch seconds). Raises
-    Refused: then nothing may be touched."""
+    """Decide whether this member of a Patroni standby cluster is adopted as the leader or as an
+    ordinary standby. `now` is in epoch seconds. Raises Refused if the adoption is unsafe."""
     me = own.incarnation
     in_force = check_scope(own, data, patroni, register)
     if own.register is not None:

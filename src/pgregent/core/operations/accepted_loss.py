@@ -54,8 +54,8 @@ from pgregent.core.types.register import Incarnation, Position, Register, SyncSe
 
 @dataclass(frozen=True, slots=True)
 class Missing:
-    """A member that does not answer, where its WAL ended when it last said so, and how many seconds
-    ago that was (None: not known)."""
+    """A member that does not answer: its last known end of WAL, and the seconds since it was last
+    heard from. Either is None if it is unknown."""
 
     name: str
     position: Position | None
@@ -63,8 +63,8 @@ class Missing:
 
 
 def missing_members(state: State, register: Register) -> tuple[Missing, ...]:
-    """The members, known or named by the register, that do not answer. They may have more commits
-    than is known, or still acknowledge some."""
+    """The other members whose agents do not answer, including those known only from the register.
+    Such a member may have commits that the others lack, or may still be running as a primary."""
     names = {m.name for m in register.named}
     names |= {n for n, p in state.peers.items() if p.record is not None}
     silent = sorted(n for n in names - {state.me.name, ""} if _answering(state, n) is None)
@@ -87,7 +87,8 @@ def _missing(state: State, name: str) -> Missing:
 
 
 def loss_refusal(state: State, asked: AcceptLoss) -> str:
-    """Why this member is not made primary as the operator asks; empty if it is."""
+    """Why this member refuses `failover --accept-loss`, which would promote it although it lacks
+    commits; empty if it agrees. The cluster must still be as the operator saw it."""
     register = state.register
     if register is None or register.term == 0:
         return NO_CLUSTER
@@ -108,7 +109,8 @@ def loss_refusal(state: State, asked: AcceptLoss) -> str:
 
 
 def why_no_loss(state: State) -> str:
-    """Why nobody can accept a loss on this member now; empty if the operator can."""
+    """Why this member must not be promoted now, even if the operator accepts the loss of commits;
+    empty if it may be."""
     register = state.register
     if register is None or register.term == 0:
         return NO_CLUSTER
@@ -124,7 +126,8 @@ def why_no_loss(state: State) -> str:
 
 
 def _objection(state: State, register: Register) -> str:
-    """Why the other members' WAL or heartbeats rule out accepting a loss; empty if they do not."""
+    """Why the other members rule out promoting this one with a loss of commits; empty if they do
+    not. Another member may have more WAL, a missing one may be alive, or no loss may be needed."""
     mine = state.server.vote.position if state.server.vote is not None else state.postgres.position
     if state.postgres.damaged_wal:
         mine = replayable_end(state.postgres)
@@ -149,7 +152,8 @@ def _objection(state: State, register: Register) -> str:
 
 
 def unsatisfied_sync_sets(state: State, register: Register) -> tuple[SyncSet, ...]:
-    """The sync sets under which commits may have been acknowledged that no answering member has."""
+    """The synchronous standby sets in the register of which too few members answer with intact WAL.
+    Commits acknowledged under such a set may be missing on every reachable member."""
     records = (_answering(state, name) for name in state.peers)
     standbys = (r for r in records if r is not None and r.state is PgState.STANDBY)
     ends = wal_ends(r for r in standbys if not r.damaged_wal)
@@ -194,7 +198,7 @@ def _why_still_alive(state: State, missing: Iterable[str]) -> str:
 
 
 def begin_accepted_loss(state: State, asked: AcceptLoss) -> None:
-    """Begin to make this member the primary, or announce why not."""
+    """Begin to promote this member for `failover --accept-loss`, or log why that is refused."""
     state.operations.last.accepted_loss_failure = refusal = loss_refusal(state, asked)
     if refusal:
         state.announce("refused", f"failover: {refusal}")
@@ -208,8 +212,9 @@ def _begin(state: State, operation: AcceptingLoss) -> None:
 
 
 def _may_give_up_damaged_wal(state: State, register: Register) -> bool:
-    """Whether only this member's damaged WAL blocks an asynchronous failover, and the loss of all
-    that follows the damage is within the limit."""
+    """Whether this standby may discard its WAL from a damaged record onward, and take over without
+    an operator. That needs an asynchronous failover that no other voter can win, and a loss within
+    maximum_lag_on_failover."""
     repair, end = state.server.repair, state.postgres.position
     if not (register.electing and state.postgres.damaged_wal) or repair is None or end is None:
         return False
@@ -230,7 +235,8 @@ def _may_give_up_damaged_wal(state: State, register: Register) -> bool:
 
 
 def plan_accepted_loss(state: State) -> None:
-    """Do the next step towards an accepted loss. Sealing and voting are those of any election."""
+    """Take the next step to promote this member although commits are lost: start an election, then
+    record this member as its winner. The ordinary election code casts the vote in between."""
     operation, register = state.operations.accepted_loss, state.register
     if register is None:
         return
@@ -294,7 +300,8 @@ def _elect_self(state: State, register: Register, operation: AcceptingLoss) -> N
 
 
 def _why_not_best(state: State, register: Register) -> str:
-    """Why another voter that still answers should be the primary; empty if none should."""
+    """Why this member is not the best of the reachable voters to promote with a loss of commits,
+    for example because another has more WAL; empty if it is the best."""
     assert state.server.vote is not None
     only_mine = replace(register, rules=(make_sync_set(state, state.me, ()),))
     missing = {member.name for member in missing_members(state, register)}
@@ -316,9 +323,9 @@ def _cancel(state: State, why: str) -> None:
 def with_loss_accepted(
     state: State, register: Register, cast: Mapping[Incarnation, Vote], why: str
 ) -> Register:
-    """The register with this member as the primary and a term skipped, under two sync sets that
-    only it satisfies. The write that drops the first one also records where the new timeline really
-    begins."""
+    """The register that makes this member the primary, and skips a term number to mark that commits
+    were lost. It lists two synchronous standby sets without standbys: the new primary then has to
+    drop the first set, and that write records the LSN at which its timeline begins."""
     skipped = 1 + max([register.newest_term, *(v.newest_history for v in cast.values())])
     unused = f"this timeline was left unused to mark a loss: {why}"
     mark = accepted_loss(skipped, cast[state.me].position.lsn, unused, state.epoch)

@@ -19,11 +19,13 @@ from pgregent.core.types.register import ANALYZING, NOBODY, Register
 from pgregent.core.types.settings import site_key
 
 _OF_THE_CLUSTER = (ARCHIVE_GAP, SLOT_LOST, SLOT_UNPROTECTED)
-"""The problems that say nothing about the member that reports them."""
+"""Kinds of problems that concern the whole cluster. A member that reports one still counts as
+healthy enough for a failback."""
 
 
 def plan_failback(state: State, role: Primary, register: Register) -> None:
-    """Begin the switchover if it is due, or note what it waits for."""
+    """Begin a switchover to the preferred member or site (a failback) if all conditions are met.
+    Otherwise record the reason, for the operator to see."""
     settings, failback = state.settings, role.failback
     to = settings.failback_member or (settings.failback_site and f"site {settings.failback_site}")
     if not to or _is_wanted(state, state.me.name):
@@ -51,7 +53,8 @@ def _is_wanted(state: State, name: str) -> bool:
 
 
 def _is_fit(state: State, role: Primary, name: str) -> bool:
-    """A pause interrupts the time too: the operator may have worked on that member."""
+    """Whether the standby `name` is healthy and streams from this primary, as a failback to it
+    requires. False while the cluster is paused, since the operator may be working on it."""
     record = state.recent_record(name)
     if record is None or state.settings.paused:
         return False
@@ -63,8 +66,9 @@ def _is_fit(state: State, role: Primary, name: str) -> bool:
 
 
 def _why_never(state: State, register: Register) -> str:
-    """What the health of the preferred member does not change. The history has other members' wall
-    clocks; an error there changes only the time between failbacks."""
+    """Why no failback may happen now, however healthy the preferred member is; empty if one may.
+    The age of the last failback relies on another host's clock, whose error only shifts the
+    next."""
     if state.settings.paused:
         return "the cluster is paused"
     for term in reversed(register.terms):
@@ -99,7 +103,9 @@ def _why_not_yet(state: State, role: Primary, asked: Switchover) -> str:
 
 
 def _why_losses(state: State, failback: Failback, name: str) -> str:
-    """A search that ends at a backup is cheap, and is repeated sooner."""
+    """Why a failback to `name` has to wait: it would abort a backup or empty unlogged tables, or
+    the check for those is still running; empty otherwise. Repeats the check when it is outdated,
+    and sooner if it found a backup, which is cheap to detect."""
     found = failback.found
     is_cheap = found is not None and found.effect == failback.search and bool(found.backup)
     since = state.now - (STEP_TIMEOUT if is_cheap else GONE_AFTER)
@@ -110,8 +116,8 @@ def _why_losses(state: State, failback: Failback, name: str) -> str:
 
 
 def _keeps_up(state: State, failback: Failback, name: str) -> bool:
-    """Whether it has replayed the WAL of a moment ago. Clients would wait for the rest, and a query
-    there can hold replay up for longer than a switchover waits."""
+    """Whether the standby `name` has replayed the WAL that this primary had a moment ago. In a
+    failback to a lagging standby, clients would have to wait until its replay has caught up."""
     if state.now - failback.sampled_at > SETTLE_TIME:
         end = state.postgres.position
         failback.sampled_at, failback.wal_end = state.now, end.lsn if end is not None else 0

@@ -1,5 +1,6 @@
-"""What a failback would destroy: a running backup, or the rows of unlogged tables. The servers are
-asked only once the failback is due, and again just before the primary stops.
+"""Checks whether an automatic switchover to the preferred member (a failback) would abort a backup
+or empty unlogged tables. The check runs when the failback is due, and again just before the primary
+stops.
 
 Changes: role.
 """
@@ -14,7 +15,8 @@ _ALLOW = "or set failback.empty_unlogged_tables"
 
 
 def ensure_searched(state: State, failback: Failback, candidate: str, since: float) -> bool:
-    """Start a search unless one has begun at or after `since`. True once that has ended."""
+    """Start the check for running backups and unlogged tables that precedes a failback, unless that
+    check has begun at or after `since`. Returns whether its result has arrived."""
     last, unlogged = failback.search, not state.settings.failback_empties_unlogged
     if last is None or last.at < since or (last.candidate, last.unlogged) != (candidate, unlogged):
         failback.search = FindLosses(candidate, unlogged, state.now)
@@ -23,13 +25,15 @@ def ensure_searched(state: State, failback: Failback, candidate: str, since: flo
 
 
 def handle_losses(state: State, found: LossesFound) -> None:
-    """Store the result of the newest search."""
+    """Store the result of a failback's check for running backups and unlogged tables, unless a
+    newer check has been started."""
     if isinstance(state.role, Primary) and state.role.failback.search == found.effect:
         state.role.failback.found = found
 
 
 def losses_refusal(found: LossesFound | None) -> str:
-    """Why this result forbids a failback. The text is public, so it names no table or database."""
+    """Why the check for running backups and unlogged tables forbids a failback; empty if it does
+    not. Anybody may read the text, so it names no table or database."""
     if found is None:
         return ""
     if found.backup:

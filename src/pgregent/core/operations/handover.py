@@ -1,4 +1,5 @@
-"""A primary shuts down cleanly, and names the standby that has replayed all its WAL as the next.
+"""The last steps of a switchover: the primary shuts down cleanly, and records a standby that has
+replayed all its WAL as the new primary.
 
 Changes: operations.
 """
@@ -32,9 +33,9 @@ SHUTDOWN_RECORD_SIZE = 1024
 
 
 def candidate(state: State, asked: Switchover | None = None) -> Record | None:
-    """The standby to switch over to: of those that reach the DCS, could commit and keep up, one in
-    this site with the highest priority, then the most WAL. In a switchover it has to be a requested
-    one, and have the logical slots; at a shutdown the slots are only preferred."""
+    """The best standby to take over from this primary (see `_candidate_rank`), or None. In a
+    requested switchover it must match the request, reach the DCS and have all logical slots. If the
+    primary is just shutting down, the last two are only preferences."""
     asked = asked or (state.operations.switchover.request if state.operations.switchover else None)
     able = possible_candidates(state)
     if asked is not None:
@@ -44,14 +45,15 @@ def candidate(state: State, asked: Switchover | None = None) -> Record | None:
 
 
 def is_requested(state: State, asked: Switchover, name: str) -> bool:
-    """Whether the switchover may go to this member."""
+    """Whether the member `name` matches the candidate and site, if any, that the request names."""
     is_there = not asked.site or site_key(asked.site) == site_of(state, name) != ""
     return is_there and asked.candidate in ("", name)
 
 
 def possible_candidates(state: State) -> list[Record]:
-    """The standbys that could take over: eligible, staying, and in the sync set or its reserves. In
-    asynchronous mode they may stream from another standby instead."""
+    """The standbys that a switchover could promote. They are eligible, not shutting down, and
+    either synchronous or streaming from this primary as spares for the synchronous standbys. In
+    asynchronous mode, cascading standbys qualify too."""
     register = state.register
     if register is None or not register.rules:
         return []
@@ -67,8 +69,9 @@ def possible_candidates(state: State) -> list[Record]:
 
 
 def _streaming_reserves(state: State, register: Register) -> list[Incarnation]:
-    """The reserves that have their WAL of this term from this primary, as both sides say. One that
-    has replayed the shutdown checkpoint has every commit, although none has waited for it."""
+    """The spare standbys, outside the synchronous standby set, that stream directly from this
+    primary. Commits do not wait for them, but a switchover can still promote one: it has every
+    commit once it has replayed the shutdown checkpoint."""
     role = state.role
     return [
         record.incarnation
@@ -86,8 +89,9 @@ def _is_async_cascading(state: State, register: Register, record: Record) -> boo
 
 
 def could_commit(state: State, primary: Incarnation) -> bool:
-    """Whether that member would have the standby that strict mode needs, if it were the primary.
-    This member would be one of its standbys, unless it is shutting down."""
+    """Whether commits could complete if the member `primary` were the primary: with
+    synchronous_mode_strict it needs a synchronous standby. The local member counts as a possible
+    standby, unless it is shutting down."""
     if not state.settings.minimum_k:
         return True
     others = [r for r in (record_of(state), *state.recent_records()) if r.incarnation != primary]
@@ -101,7 +105,8 @@ def could_commit(state: State, primary: Incarnation) -> bool:
 
 
 def _would_stream(state: State, record: Record) -> bool:
-    """The streams end when this primary stops, so those that it had until then count too."""
+    """Whether the member of `record` can be expected to stream from the new primary after a
+    switchover. A standby whose stream ended only because this primary stopped still counts."""
     streamed = isinstance(state.role, Primary) and state.role.is_upstream_of(record.incarnation)
     works = record.state is PgState.STANDBY and (record.streaming or streamed)
     is_sound = record.incarnation == state.me or (works and not record.stalled)
@@ -109,7 +114,8 @@ def _would_stream(state: State, record: Record) -> bool:
 
 
 def _candidate_rank(state: State, record: Record, able: list[Record]) -> tuple[int, ...]:
-    """Rank a candidate. Under load the reported LSNs differ by chance, so priority comes first."""
+    """The sort key of a switchover candidate; the highest wins. The failover priority outranks the
+    amount of WAL, because under load the reported LSNs differ by chance."""
     waits = state.running or state.now - state.process.exited_at < SETTLE_TIME
     keeps_up = waits or record.replay_lsn > state.postgres.checkpoint_lsn
     missing = len(missing_slots(state, record))
@@ -125,8 +131,8 @@ def _wal_end(record: Record) -> int:
 
 
 def may_stop(state: State, operation: Shutdown) -> bool:
-    """Whether the poolers are paused, or their clients cannot use this server anyway; and whether
-    before_stop has ended."""
+    """Prepare a planned stop of PostgreSQL: pause the connection poolers if this is a serving
+    primary, then run the before_stop script. Returns whether both steps are done."""
     paused = isinstance(state.pg, Stop) or not serving(state) or ensure_paused(state, operation)
     return paused and ensure_before_stop(state)
 
@@ -143,7 +149,8 @@ def stop_to_hand_over(state: State, operation: Shutdown, doing: Reason) -> None:
 
 
 def hand_over(state: State, register: Register, operation: Shutdown) -> bool:
-    """Hand over once the candidate has the shutdown checkpoint; False if that is not possible."""
+    """After the primary has stopped, record a standby as the new primary once it has replayed the
+    shutdown checkpoint. True while that is in progress; False if it is impossible or too late."""
     postgres = state.postgres
     if state.operations.cluster_stops or register.electing:
         return False
@@ -168,7 +175,8 @@ def hand_over(state: State, register: Register, operation: Shutdown) -> bool:
 
 
 def with_switchover(state: State, register: Register, target: Incarnation, end: int) -> Register:
-    """The register with `target` as the primary. The old sync sets stay until its first barrier."""
+    """The register after a switchover to `target`; `end` is the LSN of the shutdown checkpoint. The
+    old synchronous standby sets stay listed until a test commit has confirmed the new one."""
     term = 1 + max(register.newest_term, state.postgres.newest_history)
     why = f"switchover from {state.me.name} to {target.name}"
     asked = state.operations.switchover.request if state.operations.switchover else None

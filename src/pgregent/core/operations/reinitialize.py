@@ -79,9 +79,9 @@ def begin_reinitialize(state: State, from_leader: bool) -> None:
 
 
 def plan_reinitialize(state: State, register: Register) -> bool:
-    """Leave the sync set and stop PostgreSQL once the clone is complete; False while the member
-    continues as usual. Its old data counts until it is replaced: an election, or the next agent,
-    finds a standby that was stopped."""
+    """Take the next step of `pgregent reinit`: take a base backup while this standby runs, wait
+    until commits no longer wait for it, then stop PostgreSQL. Returns False if the ordinary standby
+    logic should run now. The old data stays valid for elections until it is replaced."""
     if (reinit := state.operations.reinit) is None:
         return False
     why = ELECTED if state.is_primary else _why_not_now(state, register)

@@ -22,7 +22,7 @@ from pgregent.core.types.register import Register
 
 
 def removal_refusal(state: State, asked: Remove) -> str:
-    """Why this member refuses to take another one out; empty if it does not refuse."""
+    """Why this member refuses to remove another from the cluster; empty if it agrees."""
     register, name = state.register, asked.name
     if register is not None and register.follows:
         return Reason(
@@ -86,12 +86,12 @@ def _why_needed(state: State, register: Register, name: str) -> str:
 
 
 def is_named(register: Register, name: str) -> bool:
-    """Whether commits or an election need a member of that name."""
+    """Whether the register names this member, so that commits or an election may depend on it."""
     return name in {m.name for m in register.named}
 
 
 def begin_removal(state: State, asked: Remove) -> None:
-    """Begin to take the member out, or announce why not."""
+    """Begin to remove the requested member from the cluster, or log why that is refused."""
     if refusal := removal_refusal(state, asked):
         state.announce("refused", f"remove: {refusal}")
         return
@@ -103,7 +103,8 @@ def begin_removal(state: State, asked: Remove) -> None:
 
 
 def plan_removal(state: State) -> None:
-    """Remove the keys of the members to be taken out that are in no sync set any more."""
+    """Delete the DCS key of each member that the operator is removing, once no synchronous standby
+    set includes that member."""
     register = state.register
     for name, asked_at in [*state.operations.removals.items()]:
         peer = state.peers.get(name)
@@ -118,7 +119,8 @@ def plan_removal(state: State) -> None:
 
 
 def forget_removed(state: State, shown: Collection[str]) -> None:
-    """Forget the silent members without a key in the DCS. `shown` are the members with one."""
+    """Forget each member that has no key in the DCS, sends no heartbeats, and is not named in the
+    register. `shown` lists the members that do have a key."""
     register = state.register
     if register is None or register.term == 0 or state.dcs.lost or state.dcs.foreign:
         return

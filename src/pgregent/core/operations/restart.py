@@ -71,8 +71,9 @@ def begin_restart(state: State, asked: Restart) -> None:
 
 
 def plan_restart(state: State, restart: Restarting) -> bool:
-    """Stop PostgreSQL for the restart. False before and after the stop, when the member goes on as
-    usual: it then also starts the stopped server."""
+    """Take the next step of a restart: run a checkpoint, then stop PostgreSQL. Returns True only
+    during the stop. Otherwise the member's ordinary logic runs, which also starts the server
+    again."""
     if state.in_election:
         end_restart(state, ELECTION_STARTED)
         return False
@@ -97,7 +98,8 @@ def plan_restart(state: State, restart: Restarting) -> bool:
 
 
 def _why_not_to_stop(state: State) -> str:
-    """Why a primary is not stopped after all, though the checkpoint may be done; empty if it is."""
+    """Why a restart is cancelled just before it stops a primary: the DCS is unavailable, or this
+    member has only just been elected. Empty if the restart can continue."""
     if not state.is_primary or isinstance(state.pg, Stop):
         return ""
     if state.server.opened:

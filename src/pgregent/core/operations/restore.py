@@ -43,11 +43,13 @@ from pgregent.core.types.register import ANALYZING, Incarnation, Register, Resto
 from pgregent.core.upstream import primary_serves
 
 FORMER_CLUSTERS = 8
-"""How many earlier system identifiers the register keeps, for members that return late."""
+"""How many system identifiers from before restores the register keeps. A member that was down
+during a restore uses them to tell this cluster's old data from another cluster's data."""
 
 
 def is_cut_over_due(durable: Durable) -> bool:
-    """Whether the data directory may still be the one from before the register's restore."""
+    """Whether the register records a `pgregent restore` that this member has yet to apply, so that
+    its data directory may still hold the data from before the restore."""
     restore = durable.register.restore if durable.register is not None else None
     return restore is not None and restore.id != durable.restored
 
@@ -56,8 +58,8 @@ def is_cut_over_due(durable: Durable) -> bool:
 
 
 def restore_refusal(state: State, stopped: Collection[str]) -> str:
-    """Why this member does not replace the cluster now; empty if it does. The operator vouches
-    that the `stopped` members run no PostgreSQL."""
+    """Why this member refuses to replace the cluster's data by a restored backup; empty if it
+    agrees. The operator vouches that the `stopped` members run no PostgreSQL."""
     register = state.register
     if register is not None and (register.follows or state.settings.follows):
         return Reason(
@@ -103,18 +105,21 @@ def _why_members_object(state: State, register: Register, stopped: Collection[st
 
 
 def _unfenced(register: Register) -> tuple[SyncSet, ...]:
-    """The sync sets under which commits may be acknowledged. After a restore whose primary has not
-    been allowed to start, these are still the ones from before it."""
+    """The synchronous standby sets with which a primary may still be acknowledging commits. These
+    are the register's sets or, while a restore waits for the old primary to stop, the earlier
+    sets."""
     return (register.restore.unfenced if register.restore else ()) or register.rules
 
 
 def _named(sync_set: SyncSet, names: Collection[str]) -> frozenset[Incarnation]:
-    """The members with these names. One that has new data has no old server either."""
+    """Those of the set's primary and standbys whose names are in `names`. The name suffices: if a
+    member's data has been replaced since, its old server cannot be running either."""
     return frozenset(m for m in (sync_set.writer, *sync_set.members) if m.name in names)
 
 
 def cut_over_refusal(state: State, asked: CutOver) -> str:
-    """Why this member does not cut over to its prepared directory; empty if it does."""
+    """Why this member refuses to switch the cluster to the data directory that it has restored from
+    a backup; empty if it agrees."""
     register = state.register
     if why := restore_refusal(state, asked.stopped):
         return why
@@ -130,8 +135,8 @@ def cut_over_refusal(state: State, asked: CutOver) -> str:
 
 
 def begin_cut_over(state: State, asked: CutOver) -> None:
-    """Begin the cut-over. Its incarnation is reserved on disk, since the write may take effect
-    without an answer."""
+    """Begin to switch the cluster to this member's restored data. The member's new identity is
+    first reserved on disk, because the DCS write that names it may succeed without a reply."""
     if state.operations.restore_work.request is None:
         renewed = new_incarnation(state.durable, Stage.NONE)
         state.durable = replace(state.durable, remade=renewed.remade)
@@ -191,7 +196,8 @@ def _with_restore(state: State, register: Register, operation: CuttingOver) -> R
 
 
 def plan_cut_over(state: State, register: Register) -> bool:
-    """Continue a restore, if there is one; False if the member continues as usual."""
+    """Take this member's next step in switching the cluster to a restored backup. Returns False if
+    no restore occupies the member, so that its ordinary logic runs."""
     work, restore = state.operations.restore_work, register.restore
     if work.request is not None:
         _store(state, register, work.request)
@@ -217,7 +223,8 @@ def plan_cut_over(state: State, register: Register) -> bool:
 
 
 def _replace_data(state: State, register: Register, restore: Restore) -> bool:
-    """Stop the old server, and set its data aside. False once this member has no old data."""
+    """For a restore, stop PostgreSQL and rename the data directory from before the restore. Returns
+    False once this member has no such data in place."""
     postgres, installs = state.postgres, _installs(state, register, restore)
     if isinstance(state.pg, SetAside):
         return True
@@ -252,13 +259,15 @@ def _replace_data(state: State, register: Register, restore: Restore) -> bool:
 
 
 def _installs(state: State, register: Register, restore: Restore) -> bool:
-    """Whether this member has prepared the restore, and is still to be its primary."""
+    """Whether this member has recovered the backup, and the register still names it as the restored
+    cluster's primary. It then has to move the recovered directory into place."""
     is_mine = (restore.member.name, restore.member.base) == (state.me.name, state.me.base)
     return is_mine and (register.primary, register.term) == (restore.member, restore.term)
 
 
 def _has_new_data(state: State, register: Register, restore: Restore) -> bool:
-    """Whether the data directory is the restored cluster's, which alone has such timelines."""
+    """Whether this member's data directory is from after the restore: it has the cluster's system
+    identifier, and a timeline that the old data never reached."""
     postgres = state.postgres
     timeline = postgres.position.timeline if postgres.position else postgres.disk_timeline
     return postgres.system_id == register.system_id and timeline >= restore.term
@@ -273,7 +282,8 @@ def _end_operations(state: State) -> None:
 
 
 def _await_fence(state: State, register: Register, restore: Restore) -> None:
-    """Record in the register that no old primary can acknowledge commits, once that is so."""
+    """Wait until the primary from before the restore can acknowledge no more commits. Then record
+    that in the register, which allows the restored primary to start."""
     records = (peer.record for peer in state.peers.values() if peer.record is not None)
     done = {r.incarnation.name for r in records if r.restored == restore.id}
     done |= {state.me.name, *restore.stopped}
@@ -312,7 +322,8 @@ def _why_unfenced(
 
 
 def note_set_aside(state: State, effect: SetAside) -> None:
-    """Begin with the restored directory, or with none."""
+    """Note that a restore has renamed this member's old data directory. Unless the restored
+    directory has taken its place, the member continues without data, and will be cloned."""
     register, restore = state.register, effect.restore
     assert register is not None
     if effect.install and state.postgres.state is not PgState.ABSENT:
@@ -323,7 +334,8 @@ def note_set_aside(state: State, effect: SetAside) -> None:
 
 
 def _begin_with_new_data(state: State, restore: Restore, *, installed: bool) -> None:
-    """Forget what described the old data."""
+    """After a restore, give this member a new identity, and reset all state about its old data.
+    `installed`: the restored directory is in place here, so this member is the new primary."""
     durable = replace(new_incarnation(state.durable, Stage.NONE), told=0, may_start=True)
     if installed:
         durable = replace(durable, incarnation=restore.member, promoted=restore.term)

@@ -1,4 +1,5 @@
-"""Stops a member: a primary hands over first, and a standby leaves the sync set.
+"""Shuts a member down. A primary first switches over to a standby, and a standby first waits to be
+removed from the synchronous standby set.
 
 Changes: agent, operations.
 """
@@ -18,8 +19,9 @@ from pgregent.core.types.register import Register
 
 
 def begin_leaving(state: State, *, cluster: bool) -> None:
-    """Begin to stop this member. A switchover that runs may have made the checkpoint already, and
-    any operation may have paused the poolers."""
+    """Begin to shut this member down; `cluster` means that all members are stopping. The shutdown
+    reuses a running switchover's checkpoint, and any operation's pause of the connection
+    poolers."""
     if state.operations.leaving is None:
         checkpointed = (
             state.operations.switchover is not None and state.operations.switchover.checkpointed
@@ -88,8 +90,8 @@ def _is_voter(state: State, leaving: Leaving) -> bool:
 
 
 def is_still_in_sync_set(state: State, register: Register, since: float) -> bool:
-    """Whether the primary is about to take this member, which withdraws since `since`, out of the
-    sync set."""
+    """Whether this standby should delay its stop, because the primary is about to remove it from
+    the synchronous standby set. The wait began at `since`, and lasts at most STEP_TIMEOUT."""
     record = state.recent_record(register.primary.name)
     if state.operations.cluster_stops or record is None or record.leaving or not register.rules:
         return False

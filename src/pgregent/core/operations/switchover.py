@@ -104,7 +104,8 @@ def _commits_refusal(state: State, target: Incarnation) -> str:
 
 
 def _lead_refusal(state: State, register: Register, asked: Switchover) -> str:
-    """Why this member of a standby cluster does not hand over; empty if it does."""
+    """Why this member refuses a switchover in a standby cluster, which changes the member that
+    replicates from the upstream cluster (the leader); empty if it agrees."""
     if not state.is_standby_leader:
         leader = register.primary.name
         return Reason(
@@ -145,7 +146,7 @@ def begin_switchover(state: State, asked: Switchover) -> None:
 
 
 def plan_switchover(state: State, register: Register, switchover: SwitchingOver) -> bool:
-    """Do the next step of the switchover; False while the primary goes on as usual."""
+    """Take the next step of the switchover. Returns False once it has ended or been cancelled."""
     role, asked = state.role, switchover.request
     if not isinstance(role, Primary) or register.term != asked.term:
         return end_switchover(state, "")
@@ -176,8 +177,8 @@ def plan_switchover(state: State, register: Register, switchover: SwitchingOver)
 def _stop_when_ready(
     state: State, role: Primary, register: Register, switchover: SwitchingOver, name: str
 ) -> bool:
-    """Stop the primary once its candidate and its checkpoint are recent, and the poolers are
-    paused; False if cancelled."""
+    """Stop the primary for a switchover once the standby `name` has nearly caught up, a checkpoint
+    is recent, and the poolers are paused. Returns False if the switchover was cancelled."""
     begun = switchover.holding or is_pausing(state, switchover) or has_before_stop_begun(state)
     if state.pg != Checkpoint() and not begun and state.now < switchover.ready_at:
         if lag := lag_to_wait_for(state, switchover, name):
@@ -209,7 +210,7 @@ def _stop_when_ready(
 
 
 def end_switchover(state: State, why: str) -> bool:
-    """End the switchover, without another primary if there is a reason `why`. Returns False."""
+    """End the switchover: as cancelled if `why` gives a reason, else as done. Returns False."""
     if why:
         state.announce("refused", f"switchover: cancelled: {why}")
     state.operations.switchover = None
@@ -218,6 +219,7 @@ def end_switchover(state: State, why: str) -> bool:
 
 
 def _note_end(state: State, why: str) -> None:
-    """Note that a switchover ended, and why it failed: whoever asked for it waits for that."""
+    """Count a finished switchover, and store why it failed (empty on success). The client that
+    requested the switchover waits for this result."""
     state.operations.last.switchovers += 1
     state.operations.last.switchover_failure = why

@@ -12,17 +12,17 @@ from pgregent.core.synchronous_standbys import application_names
 from pgregent.core.timing import CATCH_UP_LIMIT, CLIENT_WAIT, RECENT_CHECKPOINT
 
 MAX_LAG = 16 << 20
-"""Bytes of WAL that a candidate may have yet to receive and replay. A bulk load flushes that much
-at a time."""
+"""Bytes of WAL by which the candidate's replay may lag when a switchover stops the primary. The
+limit is no lower because a bulk load flushes that much at a time."""
 MAX_CHECKPOINTS = 3
 RECENT_WAL = 1 << 20
-"""A checkpoint is recent until both these seconds have passed, and these bytes of WAL have been
-written, since it began."""
+"""A switchover repeats its checkpoint only if more than this many bytes of WAL have been written,
+and RECENT_CHECKPOINT seconds have passed, since the last checkpoint began."""
 
 
 def replay_lsns(state: State) -> dict[str, int]:
-    """Each member's replay LSN. A walsender's is as recent as this primary's end of WAL, but only
-    the record of a cascading standby tells its own."""
+    """The replay LSN of each other member: the higher of the values in its heartbeat and in this
+    primary's pg_stat_replication. The view is fresher, but omits cascading standbys."""
     found: dict[str, int] = {}
     for name, peer in state.peers.items():
         if (record := peer.record) is not None:
@@ -33,13 +33,14 @@ def replay_lsns(state: State) -> dict[str, int]:
 
 
 def is_overdue(state: State, switchover: SwitchingOver) -> bool:
-    """Whether the switchover has waited long enough."""
+    """Whether the switchover has used up the time that it allows the candidate to catch up."""
     return state.now - switchover.since > CATCH_UP_LIMIT
 
 
 def lag_to_wait_for(state: State, switchover: SwitchingOver, name: str) -> int:
-    """Bytes of WAL that the candidate has yet to replay; 0 if they are few enough. Under a bulk
-    load it may never catch up, so in the end its speed of replay so far decides."""
+    """Bytes of WAL that the candidate `name` has yet to replay; 0 if the switchover need not wait.
+    Under a bulk load it may never catch up, so after CATCH_UP_LIMIT any lag is accepted that it can
+    replay within CLIENT_WAIT at its speed so far."""
     replayed = replay_lsns(state)[name]
     allowed = float(MAX_LAG)
     if is_overdue(state, switchover):
@@ -50,8 +51,9 @@ def lag_to_wait_for(state: State, switchover: SwitchingOver, name: str) -> int:
 
 
 def plan_checkpoint(state: State, switchover: SwitchingOver) -> None:
-    """Request a checkpoint unless there is a recent one. Under load, each leaves the buffers that
-    were changed meanwhile, so the next one is shorter."""
+    """Request a checkpoint before a switchover unless one is recent, so that the shutdown has
+    little to write. Under load this repeats a few times: each checkpoint only has to write the
+    buffers that were changed during the previous one."""
     old = state.now - switchover.checkpoint_at > RECENT_CHECKPOINT
     old = old and _wal_end(state) - switchover.checkpoint_lsn > RECENT_WAL
     if old and switchover.checkpoints < MAX_CHECKPOINTS and not is_overdue(state, switchover):

@@ -1,8 +1,10 @@
-"""When the entry point may send clients to a new primary that has yet to open.
+"""Decides when the entry point may send clients to a new primary that is still completing its
+takeover.
 
-Their commits wait for the same standbys as the barrier, so they need not wait for the barrier
-itself, nor for the write that drops the older sync sets. But what they read must never be lost, and
-the winner may have commits that were not acknowledged (tests/model/election.py).
+A takeover ends with a test commit (the barrier), and a DCS write that drops the older synchronous
+standby sets. Writers need not wait for those steps, because their own commits wait for the
+standbys. But the new primary may have commits that no standby has, and clients must not read those
+while another failover could lose them (tests/model/election.py).
 """
 
 from pgregent.core.lease import has_lease, is_deadline_confirmed
@@ -13,7 +15,8 @@ from pgregent.core.types.register import Register
 
 
 def admits_clients(state: State) -> bool:
-    """Whether this primary takes clients of the entry point although it does not serve yet."""
+    """Whether the entry point may already send clients to this newly promoted primary, although the
+    last steps of its takeover are not complete."""
     register, role, server = state.register, state.role, state.server
     if server.opened or register is None or register.electing or not isinstance(role, Primary):
         return False
@@ -29,9 +32,9 @@ def admits_clients(state: State) -> bool:
 
 
 def _standbys_have_all_wal(state: State, role: Primary, register: Register) -> bool:
-    """Whether k healthy members of the sync set have the WAL up to the fork, so that every later
-    primary has it. That does not hold after a term whose timeline may begin before the fork: a
-    member with that timeline could win against them."""
+    """Whether as many healthy synchronous standbys as a commit needs have all WAL up to this
+    primary's promotion, so that no failover can lose that WAL. False if the promotion skipped a
+    timeline: a member on the skipped timeline could win an election without that WAL."""
     promotion, sync_set = role.promotion, register.sync_set
     if promotion is None or promotion.parent != register.term - 1:
         return False

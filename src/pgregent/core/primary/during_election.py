@@ -1,4 +1,5 @@
-"""A primary cancels the election against it if it is healthy, and otherwise votes.
+"""What a primary does during an election to replace it: it cancels the election if it is healthy,
+and otherwise votes.
 
 Changes: role, server.
 """
@@ -27,12 +28,13 @@ from pgregent.core.wal_high_water import reset_if_wal_lost
 
 
 def _may_reclaim(state: State, role: Primary, register: Register) -> bool:
-    """Whether this primary may cancel the election: once per acknowledged barrier, so that a
-    primary that gets no acknowledgements gives way.
+    """Whether this primary may cancel an election to replace it. After cancelling one, it needs a
+    successful test commit before it may cancel another, so a primary that cannot commit is
+    replaced.
 
-    A primary that cannot reach the DCS gives way after STEP_TIMEOUT, although that ends its
-    sessions. The sealed standbys receive none of its asynchronous commits, and they wait only
-    RECOVERY_LIMIT for the vote that saves those commits.
+    A primary that cannot store the cancellation within STEP_TIMEOUT stops and votes, although that
+    ends its sessions. The standbys have stopped receiving its asynchronous commits. Only its vote
+    saves those commits, and the standbys wait only RECOVERY_LIMIT for that vote.
     """
     if state.operations.leaving is not None or role.down:
         return False
@@ -77,8 +79,9 @@ def plan_during_election(state: State, role: Primary, register: Register) -> Non
 
 
 def plan_early_vote(state: State, role: Primary, register: Register) -> bool:
-    """Let a crashed asynchronous primary vote early; returns whether it has. The standbys have
-    heard of the crash by then: saving the seal may hang with the disk."""
+    """Let an asynchronous primary whose PostgreSQL has crashed vote before the register shows an
+    election; returns whether it is voting in that way. It reports the crash to the standbys first,
+    because voting needs a disk write, which may hang."""
     is_expected = role.down and expects_early_votes(state, register)
     if is_expected:
         begin_early_vote(state, register)

@@ -99,8 +99,9 @@ def _stop_if_unresponsive(state: State) -> None:
 
 
 def _handle_fault(state: State, role: Primary, register: Register) -> bool:
-    """Ask for a failover, or restart, if the server has a lasting fault; returns whether it did.
-    Nothing is announced or saved for a hanging disk, which would block the agent too."""
+    """React to a lasting fault of the running primary: request a failover if a healthy standby
+    exists, else restart PostgreSQL if new sessions fail. Returns whether it acted. The request
+    writes no event or file, because a hanging disk would then block the agent too."""
     fault = lasting_fault(state)
     if fault is None or state.settings.paused:
         return False

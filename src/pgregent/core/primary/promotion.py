@@ -86,8 +86,8 @@ def promote(state: State, role: Primary, register: Register) -> None:
 
 
 def _may_be_promoted(state: State, register: Register) -> bool:
-    """Whether this server may be the primary of the term already, though its promotion has not been
-    answered: a standby that streams from here has replayed WAL of the new timeline."""
+    """Whether this server's promotion may have succeeded although the agent has no confirmation.
+    The evidence is that a standby has received WAL of the new timeline from this server."""
     asked = isinstance(state.pg, Promote)
     lately = state.now - state.process.promotion_failed_at < SETTLE_TIME
     known = state.wal.high_water.get(state.me.id)

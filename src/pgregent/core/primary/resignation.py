@@ -1,7 +1,9 @@
-"""A winner that has never served, and can no longer vote, lets the others elect without it.
+"""Lets the other members hold an election without the last winner, if that member broke down before
+it accepted writes, and cannot vote.
 
-Only the winner knows that it has acknowledged no commit. It first becomes a new incarnation, which
-can never serve in this term. Then it retires its own sync sets, and begins an election.
+An election may need the winner's vote, because only the winner knows that it has acknowledged no
+commit. So the winner takes a new identity, under which it can never serve in this term. Then it
+marks its synchronous standby sets as retired in the register, and begins an election.
 
 Changes: durable, role.
 """
@@ -43,8 +45,9 @@ def plan_resignation(state: State, register: Register) -> None:
 
 
 def _has_never_served(state: State, register: Register) -> bool:
-    """Whether this member won the register's term, and has not let a commit through in it. Until
-    its agent applies a sync set, synchronous_standby_names matches no standby."""
+    """Whether this member was elected for the current term, but has certainly acknowledged no
+    commit in it. The agent can know that, because all commits block until it sets the real
+    synchronous_standby_names."""
     served, winner = state.process.may_have_served, register.primary
     if served is None or served >= register.term or register.acknowledged_end is None:
         return False
@@ -55,8 +58,9 @@ def _has_never_served(state: State, register: Register) -> bool:
 
 
 def _cannot_vote(state: State) -> bool:
-    """Whether the data directory is gone or unusable, or PostgreSQL fails to start. A crash is
-    not enough: the next start may work, and the remaining processes may complete the promotion."""
+    """Whether this elected member cannot vote, because its data directory is gone or unusable, or
+    PostgreSQL fails to start. A mere crash does not count: the next start may work, and the
+    surviving processes may complete the promotion."""
     postgres = state.postgres
     if postgres.state is PgState.ABSENT or postgres.control_error:
         return True

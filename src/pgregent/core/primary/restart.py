@@ -25,8 +25,9 @@ _READING = (
 
 
 def resume_as_primary(state: State, role: Primary, register: Register) -> None:
-    """Continue as the primary of this term, whose WAL is complete. That takes another start and
-    recovery; if the first recovery was slow, start an election instead."""
+    """Make this member the primary again, after a start as a standby has shown that it lost no WAL.
+    Normally PostgreSQL is restarted. If recovery was slow, start an election instead, because a
+    promotion needs no second recovery."""
     long = not role.wal_verified and state.now - role.wal_check_started_at > CLIENT_WAIT
     own = {state.me: state.postgres.position}
     able = vote_is_eligible(state)[0] and satisfies_all(register, own)
@@ -43,14 +44,16 @@ def resume_as_primary(state: State, role: Primary, register: Register) -> None:
 
 
 def wal_end_while_starting(state: State, register: Register) -> Position | None:
-    """This primary's end of WAL, if it was started as a standby and accepts no connections."""
+    """The end of WAL of a primary that was started as a standby to check its WAL, and does not
+    accept connections yet; None in any other situation."""
     postgres, promoted = state.postgres, state.durable.promoted == register.term
     return postgres.position if postgres.state is PgState.STARTING and promoted else None
 
 
 def restart_if_wal_complete(state: State, role: Primary, end: Position) -> None:
-    """Restart as the primary a server that was started as a standby to check its WAL. As a standby
-    it accepts no connections: it waits for the end of transactions that died with the primary."""
+    """Stop a primary that was started as a standby to check its WAL, so that it restarts as the
+    primary, unless `end` shows that it has lost WAL. Waiting for it to accept connections would be
+    futile: as a standby, it waits for the end of transactions that died in the crash."""
     if not reset_if_wal_lost(state, end):
         role.wal_verified = True
         state.explain("restarting", "local WAL is complete: restarting as the primary")
@@ -106,15 +109,17 @@ def restart_server(state: State, role: Primary, register: Register) -> None:
 
 
 def _awaits_standbys(state: State, register: Register) -> bool:
-    """Whether a new agent still waits to learn how much WAL the standbys have. What they last put
-    into the DCS may be older than a snapshot from which this machine was restored."""
+    """Whether a newly started agent delays the primary's start until the synchronous standbys
+    report their WAL positions. Those reveal whether this host has lost WAL by a snapshot restore;
+    the positions in the DCS may be too old for that."""
     unheard = any(state.peer(m.name).heard_at < state.started_at for m in register.sync_set.members)
     return unheard and not state.process.has_served and state.now - state.started_at < NEWS_WITHIN
 
 
 def _check_wal_complete(state: State, role: Primary, register: Register) -> None:
-    """Compare this stopped primary's WAL with the standbys': the machine may have been restored
-    from a snapshot. After a failed start, the end of WAL is read from disk."""
+    """Check that this stopped primary has all WAL that its standbys received, since its host may
+    have been restored from a snapshot. To find its end of WAL, start it as a standby or, if a start
+    was already tried, read the WAL files."""
     started = state.process.started_at > float("-inf") or state.process.start_failures
     if state.postgres.position is not None:
         role.wal_verified = not reset_if_wal_lost(state, state.postgres.position)

@@ -1,4 +1,5 @@
-"""A running primary applies its sync set, confirms it by a barrier, and accepts writes.
+"""A running primary sets synchronous_standby_names, confirms the setting with a test commit (the
+barrier), and then accepts writes.
 
 Changes: durable, process, role, server.
 """
@@ -89,14 +90,15 @@ def serve(state: State, role: Primary, register: Register) -> None:
 
 
 def _resumes_without_dcs(state: State, register: Register) -> bool:
-    """Whether a new agent serves on, as the last one did, before it can drop its own older sets."""
+    """Whether a restarted agent lets its running primary keep serving while the DCS is unreachable,
+    although the register shows an unfinished change of this primary's synchronous standbys."""
     takes_over = not state.process.is_own and not state.server.opened
     return takes_over and not state.dcs.ok and fork_is_final(register)
 
 
 def _cannot_open(state: State, register: Register) -> bool:
-    """Whether this primary was promoted but cannot begin to serve, and another member could:
-    without the DCS it cannot drop the sync sets of its predecessors."""
+    """Whether this new primary should give way to another member because it cannot reach the DCS.
+    It cannot complete its takeover without a DCS write, and another eligible member could."""
     since = max(state.dcs.register_seen_at, state.process.started_at, state.started_at)
     late = state.now - since >= state.settings.startup_grace
     if state.server.opened or not late or state.settings.paused or state.dcs.ok:
@@ -115,7 +117,8 @@ def apply_sync_set(state: State, register: Register) -> None:
 
 
 def _with_fork_point(role: Primary, register: Register) -> Register:
-    """The register with the point recorded where this term's timeline really forked."""
+    """The register with the parent timeline and the LSN at which this primary's timeline really
+    began, as its promotion reported them."""
     promotion = role.promotion
     if promotion is None:
         return register

@@ -1,4 +1,5 @@
-"""For how long each standby has streamed from this primary, and whether it may displace another.
+"""Tracks how steadily each standby streams from this primary, to decide when it may become a
+synchronous standby.
 
 Changes: role.
 """
@@ -12,13 +13,15 @@ from pgregent.core.types.register import Incarnation, SyncSet
 from pgregent.core.types.settings import CrossSite
 
 CAUGHT_UP = 16 << 20
-"""Bytes of WAL that a standby may lack when commits begin to wait for it."""
+"""Bytes of WAL by which a standby may lag and still count as caught up enough to become
+synchronous."""
 
 
 def note_streams(
     state: State, role: Primary, sync_set: SyncSet, streaming: frozenset[Incarnation]
 ) -> None:
-    """Record which members stream now, and which of the others have left the sync set."""
+    """Record since when each standby has been streaming, and count how often each was removed from
+    the synchronous standby set while it was not streaming."""
     for member in streaming:
         stream = role.streams.setdefault(member.name, Stream(member))
         since = stream.since if stream.member == member else float("inf")
@@ -36,9 +39,9 @@ def note_streams(
 def too_early_to_join(
     state: State, role: Primary, sync_set: SyncSet, streaming: frozenset[Incarnation]
 ) -> frozenset[Incarnation]:
-    """The streaming members that stay out of a set which works without them. For its site, such a
-    member may displace the others, and commits would then wait for it alone: while it catches up,
-    and each time that its link fails."""
+    """The streaming standbys that must not become synchronous yet, because they lag or keep
+    disconnecting. This applies only if standbys are chosen by site, and the current set works. A
+    newcomer could then displace all others, and commits would wait for it alone."""
     works = 0 < sync_set.k <= sum(member in streaming for member in sync_set.members)
     if not works or cross_site_mode(state, state.me.name) is CrossSite.ANY:
         return frozenset()
@@ -47,7 +50,9 @@ def too_early_to_join(
 
 
 def _is_ready(state: State, stream: Stream) -> bool:
-    """One that does not catch up joins in the end: its lag would only grow."""
+    """Whether this standby has streamed long enough to become synchronous. The wait grows with
+    repeated removals. A lagging standby waits at most CATCH_UP_LIMIT longer, since its lag would
+    only grow while commits do not wait for it."""
     pause = REJOINING.pause(stream.removals - 1) if stream.removals > 1 else 0.0
     waited, end = state.now - stream.since - pause, state.postgres.position
     names = application_names(state, stream.member)

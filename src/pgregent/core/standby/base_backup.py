@@ -30,8 +30,8 @@ def ensure_clone(state: State, register: Register) -> bool:
 
 
 def clone_donor(state: State, register: Register) -> Incarnation:
-    """The member to clone. One in this site comes first; then one tagged clonefrom, and then the
-    primary. A base backup that has begun is not given up for a better one."""
+    """The member to take a base backup from. Members in this site are preferred; then those tagged
+    clonefrom, and then the primary. A base backup that has begun keeps its source."""
     if state.rejoining.clone_from_primary or state.reinit_from_leader or register.follows:
         return clone_upstream(state, register)
     heard = (state.recent_record_or_dcs(name) for name in sorted(state.peers))
@@ -51,8 +51,8 @@ def _is_donor(state: State, record: Record) -> bool:
 
 
 def awaits_donor(state: State) -> bool:
-    """Whether a standby that could be cloned has yet to send this new agent a heartbeat. Its key in
-    the DCS may be from before it began to stream."""
+    """Whether a newly started agent delays its base backup until it hears from the standbys that
+    could be the source. Their keys in the DCS may be too old to show that they are streaming."""
     unheard = (peer.record for peer in state.peers.values() if peer.heard_at < state.started_at)
     is_new = state.now - state.started_at < NEWS_WITHIN
     unread = state.dcs.read_at == float("-inf")  # Then it does not even know of such a standby.

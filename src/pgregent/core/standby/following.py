@@ -1,4 +1,5 @@
-"""Has a running standby stream from its upstream, once its WAL is known to be a prefix of that."""
+"""Makes a running standby stream from the primary or another upstream, once its WAL is known not to
+have diverged."""
 
 from pgregent.core.cascading import application_name, choose_upstream, ensure_timeline_verified
 from pgregent.core.effects import Checkpoint, Follow, Stop
@@ -68,8 +69,8 @@ def follow(state: State, role: Standby, register: Register) -> None:
 
 
 def _may_follow_primary(state: State, register: Register) -> bool:
-    """Whether local WAL is known to be a prefix of the primary's. Stops the server if it has to be
-    rewound."""
+    """Whether this standby may stream from the primary now, which requires that its WAL has not
+    diverged from the primary's. Stops the server if it has to be rewound."""
     position = state.postgres.position
     if position is None:
         state.explain("connecting", "finding the end of WAL")
@@ -95,8 +96,9 @@ def _may_follow_primary(state: State, register: Register) -> bool:
 
 
 def _history_may_be_wrong(state: State, register: Register) -> bool:
-    """Whether the new primary may have yet to correct its history file, since it skips a timeline.
-    A walreceiver fetches that file at once, even without a slot, and never again."""
+    """Whether this standby must wait before it connects to the new primary, whose promotion skips a
+    timeline number and may have yet to correct the timeline history file. A walreceiver fetches
+    that file only once, so it would keep the wrong version."""
     record = state.peer(register.primary.name).record
     end = record.position if record is not None else None
     promoted = fork_is_final(register) or (end is not None and end.timeline == register.term)
@@ -104,8 +106,9 @@ def _history_may_be_wrong(state: State, register: Register) -> bool:
 
 
 def _wal_may_be_damaged(state: State, register: Register) -> bool:
-    """Whether this standby could stream WAL that the elected member has yet to replay. It would
-    overwrite its own intact copy of that segment. Usually it has no slot there until then."""
+    """Whether this standby must wait before it streams from the elected member, which has not
+    replayed all its WAL yet. That WAL could be damaged, and would overwrite the intact copy here.
+    Usually no wait is needed, because the standby has no slot there before the promotion."""
     name, settings = register.primary.name, state.settings
     record = state.peer(name).record
     if record is None or record.state is not PgState.STANDBY or record.position is None:
@@ -117,8 +120,8 @@ def _wal_may_be_damaged(state: State, register: Register) -> bool:
 
 
 def _would_crowd_promotion(state: State, register: Register) -> bool:
-    """Whether this is one of many standbys, and the elected member is still in recovery. Until it
-    is promoted, each walreceiver would log in there again and again."""
+    """Whether this standby of a large cluster should wait for the elected member's promotion before
+    it connects. Many walreceivers that retry their logins would slow the promotion down."""
     record = state.peer(register.primary.name).record
     is_standby = record is not None and record.state is PgState.STANDBY
     return state.crowding > 2 and is_standby and not fork_is_final(register)

@@ -30,7 +30,8 @@ from pgregent.core.upstream import has_upstream, primary_serves
 
 
 def plan_standby(state: State, role: Standby, register: Register) -> None:
-    """Follow the primary of the newest register, or take part in its election."""
+    """Choose a standby's next step: vote if an election is in progress, else monitor the primary
+    and replicate."""
     state.rejoining.diverged_at = 0
     if reclone_if_source_replaced(state, register):
         return
@@ -97,9 +98,9 @@ def run_standby(state: State, role: Standby, register: Register) -> None:
 
 
 def _waits_for_former_upstream(state: State, role: Standby, register: Register) -> bool:
-    """Whether the server, which does not accept connections yet, was configured for an earlier term
-    or leader. It may accept connections only once more WAL comes, and until then its agent cannot
-    redirect it."""
+    """Whether this starting standby needs a restart, because it was configured to stream from a
+    former primary or leader. It may need more WAL before it accepts connections, and without a
+    connection the agent cannot point it to the new upstream."""
     starts = isinstance(state.pg, Start) or state.postgres.state is PgState.STARTING
     earlier = starts and 0 < state.server.requested_term < register.term
     lately = state.now - state.dcs.register_seen_at < STEP_TIMEOUT
@@ -112,7 +113,8 @@ def _waits_for_former_upstream(state: State, role: Standby, register: Register) 
 
 
 def _restart_brings_wal(state: State, register: Register) -> bool:
-    """Whether this standby is stuck and gets no WAL, although the primary could send it some."""
+    """Whether a restart could help this stuck standby: it receives no WAL although the primary is
+    serving, and no restart was tried recently in this term."""
     stuck, record = state.postgres.stuck, state.recent_record(register.primary.name)
     if stuck is None or stuck.streams or state.postgres.state is PgState.STARTING:
         return False

@@ -18,8 +18,9 @@ from pgregent.core.upstream import REMOTE, clone_upstream, primary_serves, why_u
 
 
 def can_be_spared(state: State, register: Register) -> bool:
-    """Whether an election can do without this member's data. Sync sets that name the member need
-    it, unless the primary can change them, for which both must reach the DCS."""
+    """Whether this standby's data may be discarded without blocking a later election. The primary
+    must have completed its takeover. If a synchronous standby set names this member, both must also
+    reach the DCS, so that the primary can change that set."""
     named = any(state.me == r.writer or state.me in r.members for r in register.rules)
     record = state.recent_record(register.primary.name)
     changes = state.dcs.ok and record is not None and record.dcs_ok
@@ -27,8 +28,9 @@ def can_be_spared(state: State, register: Register) -> bool:
 
 
 def try_restore_backup(state: State, register: Register) -> bool:
-    """Restore a backup if the primary has been away for a while; returns whether that has begun.
-    With a primary, a backup is also compared with its history, and gets all WAL."""
+    """Fill an empty data directory from a backup, if the primary has been unreachable for a while;
+    returns whether that has begun. Waiting for the primary is preferred, because the backup can
+    then be checked against the primary's timeline history, and gets all WAL."""
     if not state.settings.can_restore_without_primary or register.follows or not register.system_id:
         return False
     name = register.primary.name
@@ -53,7 +55,8 @@ def try_restore_backup(state: State, register: Register) -> bool:
 
 
 def replace_data(state: State, register: Register, how: Rejoin, because: str) -> None:
-    """Rewind or clone, once that cannot destroy WAL that an older sync set relies on."""
+    """Rewind or clone this member's data directory, as `how` says. First wait until the upstream is
+    available, and no election could need the WAL that is discarded."""
     if isinstance(state.pg, Clone):
         return
     source, term = clone_upstream(state, register), register.term
@@ -96,8 +99,9 @@ def replace_data(state: State, register: Register, how: Rejoin, because: str) ->
 
 
 def _rewind(state: State, register: Register) -> Rewind:
-    """The rewind, which needs a primary as its source. It keeps the WAL that may be the only copy
-    of acknowledged commits, and WAL that this member has reported in its vote."""
+    """The request to run pg_rewind against the primary, or a standby cluster's upstream. It asks to
+    save the diverged WAL if that may hold the only copy of acknowledged commits, or if this member
+    reported that WAL in an election."""
     if register.follows:
         return Rewind(REMOTE, 0, state.rejoining.diverged_at)
     left = fork_from(register, state.postgres.disk_timeline)

@@ -52,8 +52,9 @@ def start_standby(state: State, role: Standby, register: Register) -> None:
 
 
 def _wait_for_primary(state: State, register: Register) -> bool:
-    """Whether the stopped server cannot be made a standby of the primary yet. If that may last, it
-    is started without an upstream: the operator can accept a loss only where PostgreSQL runs."""
+    """Whether this stopped standby has to wait before it can be started to stream from the primary.
+    If the wait may be long, start it without an upstream, because `failover --accept-loss` can only
+    promote a running server."""
     name = register.primary.name
     # If they share a machine or its disk, recovery here would slow the new primary down.
     opens = state.now - state.dcs.register_seen_at < CLIENT_WAIT

@@ -46,8 +46,9 @@ def stop_for_clone(state: State) -> bool:
 
 
 def stop_if_diverged(state: State, register: Register) -> bool:
-    """Stop a standby cluster's server that cannot follow the upstream cluster, once it can be
-    rewound or a clone is complete. Until then it serves, and can be promoted."""
+    """In a standby cluster, stop a server that can no longer replicate from the upstream cluster;
+    returns whether it is being stopped. The server keeps running, and can be promoted, until a
+    rewind is possible or a new base backup is complete."""
     postgres, stage = state.postgres, state.durable.stage
     starts = postgres.state is PgState.STARTING
     if not (starts or postgres.state is PgState.STANDBY):
@@ -84,8 +85,9 @@ def stop_if_wal_is_gone(state: State, register: Register) -> bool:
 
 
 def _leader_has_diverged_too(state: State, register: Register, lsn: int) -> bool:
-    """The leader is rewound first. Else this member would get the history files of the abandoned
-    timelines from it again, and might need WAL that the leader lacks after its own rewind."""
+    """Whether the standby cluster's leader may also have diverged from the upstream cluster at
+    `lsn`. This member's rewind then waits for the leader's. Otherwise it would fetch the abandoned
+    timelines' history files from the leader again, and might need WAL that the leader lacks."""
     record, own = state.recent_record(register.primary.name), state.postgres.position
     if state.is_standby_leader or lsn == NEEDS_CLONE:
         return False
@@ -97,7 +99,8 @@ def _leader_has_diverged_too(state: State, register: Register, lsn: int) -> bool
 
 
 def _rejoin_method(state: State, lsn: int) -> tuple[Rejoin, str]:
-    """What a standby cluster's member needs that cannot follow (see `diverged_at`), and why."""
+    """Whether to rewind or to clone a standby cluster's member that can no longer replicate, and
+    the reason. `lsn` is where its WAL diverged, or NEEDS_CLONE if the WAL that it needs is gone."""
     if lsn == NEEDS_CLONE:
         return Rejoin.CLONE, LACKS_WAL
     how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
@@ -105,8 +108,8 @@ def _rejoin_method(state: State, lsn: int) -> tuple[Rejoin, str]:
 
 
 def reclone_if_promoted_manually(state: State, register: Register) -> None:
-    """Have this member cloned if somebody promoted it manually. It must not vote with that WAL: its
-    timeline may have the number of another primary's term."""
+    """Mark this member to be cloned if somebody promoted it manually. It must not vote until then:
+    its new timeline may have the same number as a real primary's, but different WAL."""
     postgres, durable = state.postgres, state.durable
     timeline = 0
     if postgres.state is PgState.PRIMARY and postgres.position is not None:
@@ -122,8 +125,9 @@ def reclone_if_promoted_manually(state: State, register: Register) -> None:
 
 
 def reclone_if_source_replaced(state: State, register: Register) -> bool:
-    """Have this member cloned if it was rewound from a primary that another one has replaced since,
-    and has not started yet: it would need WAL that only the old primary has."""
+    """Mark this member to be cloned if the primary changed between its pg_rewind and its first
+    successful start; returns whether it did. Recovery would need WAL that only the old primary
+    has."""
     if state.durable.stage is not Stage.REWOUND or register.term == state.durable.rewound:
         return False
     if state.postgres.state in (PgState.UNKNOWN, PgState.STANDBY):
@@ -151,7 +155,8 @@ def repair_or_clone(state: State, register: Register) -> None:
 
 
 def stop_if_past_fork(state: State, register: Register, needed: Rejoin) -> None:
-    """Stop a server whose WAL goes on behind the primary's fork, once it can be rewound."""
+    """Stop a standby that has WAL beyond the point where the primary's timeline branched off, so
+    that it is rewound or cloned. It keeps running until the primary accepts writes."""
     state.explain(
         "diverged", f"local WAL has diverged from term {register.term}: waiting to run pg_rewind"
     )
@@ -166,7 +171,8 @@ def stop_if_past_fork(state: State, register: Register, needed: Rejoin) -> None:
 
 
 def clone_if_stuck(state: State, role: Standby, register: Register) -> None:
-    """Restart, and later clone, a stuck standby: the primary may not have its WAL any more."""
+    """Restart, and later clone, a standby that neither receives nor replays WAL although the
+    primary is serving. The primary may have removed the WAL that the standby needs."""
     postgres = state.postgres
     end = postgres.position.lsn if postgres.position else 0
     lsn = max(postgres.replay_lsn, end)
@@ -206,8 +212,9 @@ def clone_if_stuck(state: State, role: Standby, register: Register) -> None:
 
 
 def keep_data_without_upstream(state: State, register: Register) -> None:
-    """Let a stopped member start with the data that it has while nobody can replace that. It can
-    then lead a standby cluster, or the operator can accept a loss here."""
+    """Drop a planned rewind or clone while its source is unreachable, so that this member starts
+    with the data that it has. It can then lead a standby cluster, or be promoted by `failover
+    --accept-loss`."""
     rejoining = state.rejoining
     if state.durable.stage is not Stage.NONE:
         return

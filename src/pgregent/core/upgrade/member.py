@@ -1,7 +1,9 @@
-"""Every member's part in a major upgrade: it brings its own directories in line with the register.
+"""Every member's part in a major upgrade: it builds, installs or removes the new version's data
+directory, according to the upgrade's phase in the register.
 
-`Durable.upgrade` is saved before any file is touched. The primary starts no server before the
-register has decided the upgrade. After that, a member first installs or removes its new cluster.
+`Durable.upgrade` is saved before any file is touched. The stopped primary starts no server until
+the register shows the upgrade as committed or cancelled. Each member then installs or removes its
+new data directory before it starts PostgreSQL.
 
 Changes: durable, operations, postgres, process, rejoining, role.
 """
@@ -32,7 +34,8 @@ from pgregent.core.types.register import NOBODY, Register, Upgrade
 
 
 def work(state: State, effect: UpgradeEffect) -> None:
-    """Request a step in place of the running one, unless it runs already or has just failed."""
+    """Start this step of a major upgrade, replacing any other running step. Does nothing if the
+    same step is running already, or failed too recently to be retried."""
     own = state.operations.upgrade_work
     if own.effect != effect and may_attempt(state, effect):
         own.effect = effect
@@ -46,13 +49,15 @@ def mark(state: State, upgrade: Upgrade) -> None:
 
 
 def has_unsettled_files(durable: Durable) -> bool:
-    """Whether the data directory may be missing, disabled or of the other version."""
+    """Whether this member has yet to complete or undo a major upgrade on disk, so that its data
+    directory may be missing, disabled or of the wrong PostgreSQL version."""
     committed = durable.register.committed_upgrade if durable.register is not None else None
     return bool(durable.upgrade) or (committed is not None and committed.id != durable.upgraded)
 
 
 def plan_install(state: State, register: Register, upgrade: Upgrade) -> bool:
-    """Change to the new version; False once this member has."""
+    """Stop PostgreSQL and switch this member to the version of a committed major upgrade. Returns
+    False if that version is already running here."""
     postgres = state.postgres
     mark(state, upgrade)
     if state.running and postgres.system_id == register.system_id:
@@ -72,8 +77,9 @@ def plan_install(state: State, register: Register, upgrade: Upgrade) -> bool:
 
 
 def _may_keep(state: State, upgrade: Upgrade) -> bool:
-    """Whether this member's new cluster is a copy of the primary's. A standby that was promoted
-    manually has written to the files that both versions share."""
+    """Whether this member can use the data directory that it built in the upgrade, instead of being
+    cloned. A standby that was promoted manually cannot: it has changed the hard-linked files that
+    both versions share."""
     postgres = state.postgres
     wrote = postgres.was_primary and postgres.system_id == upgrade.old_system_id
     intact = state.durable.stage is Stage.NONE and (not wrote or upgrade.members[:1] == (state.me,))
@@ -81,7 +87,8 @@ def _may_keep(state: State, upgrade: Upgrade) -> bool:
 
 
 def plan_revert(state: State) -> bool:
-    """Remove the files of a cancelled upgrade; False if the server runs, which they cannot harm."""
+    """Remove the files of a cancelled upgrade. Returns True if PostgreSQL is not running, and must
+    not start until they are gone; a running server can continue meanwhile."""
     work(state, RevertUpgrade())
     if not state.running:
         state.explain("upgrading", "upgrade: restoring the old cluster")
@@ -89,7 +96,8 @@ def plan_revert(state: State) -> bool:
 
 
 def plan_copy(state: State, register: Register, upgrade: Upgrade) -> None:
-    """Build this standby's new cluster. Its old server keeps running, and can take over."""
+    """Build this standby's data directory for the new major version. Its server of the old version
+    keeps running, and can take over if the primary fails."""
     own = state.operations.upgrade_work
     if own.report is not None and own.report.id == upgrade.id:
         return
@@ -99,13 +107,15 @@ def plan_copy(state: State, register: Register, upgrade: Upgrade) -> None:
 
 
 def plan_removal_of_old_version(state: State, upgrade: Upgrade) -> None:
-    """Remove the old cluster, once for each agent."""
+    """Remove the old version's data after a finished upgrade, unless this agent process already
+    has."""
     if state.operations.upgrade_work.removed != upgrade.id:
         work(state, RemoveOldVersion(upgrade))
 
 
 def handle_upgrade_result(state: State, answer: UpgradeEnded) -> None:
-    """Handle the end of a step, unless another one has replaced it."""
+    """Record the success or failure of an upgrade step. The result is ignored if another step has
+    been started since."""
     own, effect = state.operations.upgrade_work, answer.effect
     if own.effect != effect:
         return
@@ -169,8 +179,8 @@ def _note_installed(state: State, upgrade: Upgrade, usable: bool) -> None:
 
 
 def end_upgrading(state: State) -> None:
-    """End the primary's operation. If that has stopped PostgreSQL, a restart takes its place: the
-    standbys keep waiting, and the poolers stay paused."""
+    """End the primary's upgrade operation. If the upgrade has stopped PostgreSQL, continue as a
+    planned restart, so that the standbys start no failover and the poolers stay paused."""
     operation, state.operations.upgrade = state.operations.upgrade, None
     register = state.register
     stays = state.is_primary and register is not None and not register.electing

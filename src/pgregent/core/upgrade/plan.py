@@ -20,7 +20,8 @@ from pgregent.core.upgrade.rollback import awaits_new_version, plan_kept, report
 
 
 def plan_upgrade(state: State, register: Register) -> bool:
-    """Continue an upgrade, if there is one; False if the member also continues as usual."""
+    """Take this member's next step in a major upgrade, if there is one. Returns True if the upgrade
+    occupies the member, and False if its ordinary primary or standby logic should run too."""
     holds = _plan(state, register)
     if holds and not state.is_primary:
         # Its files may take long to repair, and the poolers belong to the new primary.

@@ -49,8 +49,8 @@ CONCLUDE_ATTEMPTS = 3
 
 
 def upgrade_refusal(state: State, kept: str = "") -> str:
-    """Why this member does not begin an upgrade now, which leaves the standby `kept` on the old
-    version; empty if it does."""
+    """Why this member refuses to begin a major upgrade; empty if it agrees. `kept` names a standby
+    that is to stay on the old version for a rollback."""
     register = state.register
     if register is not None and register.follows:
         return Reason(
@@ -114,7 +114,8 @@ def _write(state: State, register: Register, upgrade: Upgrade, what: str) -> Non
 
 
 def store_beginning(state: State, register: Register, operation: Upgrading) -> bool:
-    """Store the upgrade in the register; False if it is too late for that."""
+    """Record in the register that the upgrade has begun. Returns False if the register has changed
+    since the request, or the DCS is unavailable."""
     if register.seq + 1 != operation.upgrade.id or why_dcs_unavailable(state):
         return False
     _write(state, register, operation.upgrade, "has begun")
@@ -122,7 +123,8 @@ def store_beginning(state: State, register: Register, operation: Upgrading) -> b
 
 
 def plan_pending(state: State, register: Register, upgrade: Upgrade) -> bool:
-    """Do the next step up to the commit; False while the primary goes on as usual."""
+    """Take the primary's next step in an uncommitted upgrade: prepare, stop PostgreSQL, run
+    pg_upgrade, then commit or cancel in the DCS. Returns False while the primary keeps serving."""
     operation = state.operations.upgrade
     if operation is not None:
         _note_cut_off(state, operation)
@@ -153,15 +155,17 @@ def plan_pending(state: State, register: Register, upgrade: Upgrade) -> bool:
 
 
 def _note_cut_off(state: State, operation: Upgrading) -> None:
-    """Without the DCS, the stopped primary can neither commit nor go back. If that lasts, the
-    standbys stop waiting for it, and their election cancels the upgrade."""
+    """Record since when this upgrading primary has been unable to reach the DCS while other members
+    can. It can then neither commit nor cancel the upgrade. If that lasts, the standbys elect a new
+    primary, which cancels the upgrade."""
     alone = not state.dcs.ok and any(record.dcs_ok for record in state.recent_records())
     waits = alone and not isinstance(state.operations.upgrade_work.effect, RunUpgrade)
     operation.cut_off_since = min(operation.cut_off_since, state.now) if waits else float("inf")
 
 
 def _why_cancelled(state: State, operation: Upgrading) -> str:
-    """The reason is kept, so that a cancellation is never taken back."""
+    """Why the upgrade has to be cancelled; empty if it can continue. The first reason is stored, so
+    that the upgrade stays cancelled even if the cause goes away."""
     stops = operation.stopped or isinstance(state.pg, Stop)
     if state.operations.leaving is not None:
         why = "the primary is shutting down"
@@ -199,7 +203,8 @@ def _plan_shutdown(state: State, operation: Upgrading, upgrade: Upgrade) -> bool
 def _store_shutdown(
     state: State, register: Register, operation: Upgrading, upgrade: Upgrade
 ) -> None:
-    """Tell the standbys which checkpoint they have to replay."""
+    """Record the LSN of the primary's shutdown checkpoint in the register, for the standbys to
+    replay before they are upgraded. The upgrade fails if the shutdown was not clean."""
     postgres = state.postgres
     state.explain("upgrading", "upgrade: stopping PostgreSQL")
     if postgres.checkpoint_lsn and postgres.disk_timeline == register.term:
@@ -212,8 +217,9 @@ def _store_shutdown(
 def _commit_when_ready(
     state: State, register: Register, operation: Upgrading, upgrade: Upgrade, result: Upgraded
 ) -> None:
-    """Commit once all standbys are done, or enough of them and the others take too long. The kept
-    member is always needed, and never counts for commits."""
+    """Commit the upgrade in the DCS once all standbys have built their new data directories, or
+    enough have and the rest take too long. A standby that stays on the old version for a rollback
+    must have all old WAL first, and does not count as upgraded."""
     ready, working, failures = list[Incarnation](), dict[str, tuple[int, int]](), list[str]()
     for name in sorted(state.peers):
         record = state.recent_record(name)
@@ -263,7 +269,8 @@ def _committed(
     system_id: str,
     counted: tuple[Incarnation, ...],
 ) -> Register:
-    """The old sync sets are dropped: every member of the new one has all commits."""
+    """The register that commits the upgrade, with the new term and system identifier. `counted`
+    become the synchronous standbys. They have every commit, so the older sets are dropped."""
     why = f"upgraded to PostgreSQL {upgrade.major}"
     term = upgrade.term
     return replace(
@@ -279,7 +286,8 @@ def _committed(
 
 
 def plan_conclusion(state: State, register: Register, upgrade: Upgrade) -> None:
-    """Have any primary of the new version gather statistics, and prepare the archive."""
+    """After a committed upgrade, have the current primary gather planner statistics and prepare the
+    WAL archive for the new version. Then record in the register that the upgrade is complete."""
     own, effect = state.operations.upgrade_work, ConcludeUpgrade(upgrade)
     gives_up = own.failed == effect and own.failures >= CONCLUDE_ATTEMPTS
     if not serving(state):

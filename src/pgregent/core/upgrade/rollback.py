@@ -1,11 +1,12 @@
-"""The way back: one standby keeps the old cluster, and can become its primary again.
+"""Rolls a major upgrade back. One standby, the kept member, stays on the old version, and can
+become its primary.
 
 The kept member has all WAL of the old cluster before the upgrade is committed. From then on its
 server stays stopped, until the operator finishes the upgrade or rolls it back.
 
-A rollback is stored as a committed upgrade to the old version, which no member has built. So the
-others change their programs and are cloned, like members that have missed an upgrade. It gives up
-all commits of the new version, and is marked as an accepted loss.
+The register stores a rollback as a committed upgrade to the old version, for which no member has
+built a data directory. So the other members switch to the old binaries and are cloned. All commits
+made on the new version are lost, and the register marks that as for `failover --accept-loss`.
 
 Changes: operations.
 """
@@ -27,7 +28,8 @@ from pgregent.core.types.register import ANALYZING, Position, Register, Upgrade
 
 
 def keep_refusal(state: State, register: Register, name: str) -> str:
-    """Why this primary does not leave that member on the old version; empty if it does."""
+    """Why the standby `name` cannot stay on the old version during a major upgrade, to allow a
+    rollback; empty if it can."""
     if name == state.me.name:
         return Reason("is_primary", f"{name} is the primary, and only a standby can be kept")
     record = state.recent_record(name)
@@ -45,7 +47,8 @@ def keep_refusal(state: State, register: Register, name: str) -> str:
 
 
 def report_when_complete(state: State, upgrade: Upgrade) -> None:
-    """Tell the primary once this member, which is to be kept, has its last checkpoint."""
+    """On the standby that stays on the old version, report to the upgrading primary once the
+    primary's shutdown checkpoint, and so every commit, has arrived here."""
     if _has_all_commits(state, upgrade):
         state.operations.upgrade_work.report = UpgradeReport(upgrade.id)
 
@@ -76,7 +79,8 @@ def rollback_refusal(state: State) -> str:
 
 
 def begin_rollback(state: State, asked: RollBackUpgrade) -> None:
-    """Begin the rollback, or announce why not."""
+    """Accept the request to roll back a major upgrade. It is ignored if a rollback is in progress,
+    or if it names another upgrade than the committed one."""
     upgrade = state.register.committed_upgrade if state.register is not None else None
     if (
         state.operations.upgrade_work.rollback is None
@@ -88,7 +92,8 @@ def begin_rollback(state: State, asked: RollBackUpgrade) -> None:
 
 
 def plan_kept(state: State, register: Register, upgrade: Upgrade) -> None:
-    """Keep the server stopped, unless the operator rolls the upgrade back."""
+    """On the standby that stayed on the old version in a major upgrade, keep PostgreSQL stopped, or
+    carry out the rollback if the operator has requested one."""
     own = state.operations.upgrade_work
     if own.rollback is not None:
         if not (why := _plan_rollback(state, register, upgrade, own.rollback)):
@@ -103,8 +108,9 @@ def plan_kept(state: State, register: Register, upgrade: Upgrade) -> None:
 def _plan_rollback(
     state: State, register: Register, upgrade: Upgrade, operation: RollingBack
 ) -> str:
-    """Do the next step, or return why there is none. The new version serves until the old server
-    has proved that it starts, and has all its commits."""
+    """Take the next step of an upgrade's rollback; returns why it has failed, or else an empty
+    string. The new version keeps serving until the old server here has started, and has been found
+    to have all commits from before the upgrade."""
     postgres = state.postgres
     if state.now - operation.since > state.settings.primary_start_timeout:
         return Reason("timed_out", f"not finished within primary_start_timeout: {state.why}")
@@ -144,8 +150,9 @@ def _rolled_back(
 
 
 def awaits_new_version(state: State, upgrade: Upgrade) -> bool:
-    """Whether the rollback's primary still waits for the new version's servers to stop.
-    A silent member gets the time of a lease; beyond that, the operator has vouched for it."""
+    """Whether the primary of a rolled-back upgrade must still wait for the new version's primary to
+    stop. It waits for an unreachable member only as long as a primary's lease lasts; after that, it
+    relies on the operator's word that the member is stopped."""
     waited = state.now - max(state.dcs.register_seen_at, state.started_at)
     settings = state.settings
     lease = settings.lease if settings.synchronous else asynchronous_lease(settings)
