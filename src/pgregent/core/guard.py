@@ -1,4 +1,7 @@
-"""What the guard is ordered to do with the server, and what it reports about a suspension.
+"""Tells the guard, PostgreSQL's parent process, when to suspend the server, and handles the guard's
+reports of suspensions.
+
+A suspension keeps a primary that may have been replaced from serving clients.
 
 Changes: server.
 """
@@ -12,8 +15,9 @@ from pgregent.core.types.observation import PgState
 
 
 def instruct_guard(state: State) -> None:
-    """A standby runs without a limit. The primary runs until one of its leases ends, whether or not
-    it responds. Any other server, such as a replaced primary, keeps the limits that it has."""
+    """Tell the guard for how long PostgreSQL may run. A standby has no deadline. The primary may
+    run until its lease or its short lease ends, whether or not the server responds. Any other
+    server, such as a replaced primary, keeps the deadlines that the guard already has."""
     register, server, running = state.register, state.server, state.postgres.state
     server.short_lease.holders = ()
     if register is None or register.term == 0:
@@ -21,8 +25,8 @@ def instruct_guard(state: State) -> None:
     if running is not PgState.UNKNOWN:
         server.is_standby = running is PgState.STANDBY or state.postgres.starts_as_standby
     if state.durable.promoting or state.postgres.damaged_wal:
-        # Damaged WAL prevents a promotion. After a restart, that standby would no longer know how
-        # much WAL it has confirmed.
+        # A standby with damaged WAL cannot complete a promotion, so its deadline can be lifted. If
+        # the guard stopped it, it would no longer know how much WAL it has confirmed.
         server.may_be_promoted = bool(state.durable.promoting)
     is_promoted = register.term in (state.durable.promoting, state.durable.promoted)
     if isinstance(state.pg, Start):
@@ -49,7 +53,7 @@ def handle_suspension(state: State, event: SuspensionChanged) -> None:
 
 
 def explain_suspension(state: State) -> None:
-    """Put the suspension before whatever else this member is waiting for."""
+    """Begin this member's status text with the reason why PostgreSQL is suspended."""
     if not state.is_primary or state.in_election:
         text = "PostgreSQL is suspended to prevent split brain"
     elif has_lease(state):

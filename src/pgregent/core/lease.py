@@ -1,7 +1,9 @@
-"""The primary's lease. It runs from the time of the request that the DCS or standbys answered.
+"""The lease: the time for which a primary may serve without new confirmation from the DCS or its
+standbys. A renewal counts from when the primary sent its request, not from the reply.
 
-When it ends, the guard suspends PostgreSQL. A renewal resumes it with its sessions: that is as safe
-as a renewal in time, since it too shows that nobody had been elected (tests/model/lease.py).
+When the lease ends, the guard suspends PostgreSQL. A late renewal resumes the server with its
+sessions. That is safe, because a late renewal also shows that no other primary had been elected
+(tests/model/lease.py).
 
 Changes: server.
 """
@@ -15,19 +17,21 @@ from pgregent.core.types.register import Incarnation, Register, SyncSet
 
 
 def grant_for(state: State) -> int:
-    """The term whose primary this member has not sealed against (0: it has)."""
+    """The term whose primary this member still accepts. Sent in heartbeats, this grant renews that
+    primary's lease. It is 0 during an election, or without a register."""
     register = state.register
     return 0 if register is None or state.in_election else register.term
 
 
 def lease_end(state: State) -> float | None:
     """When this primary's lease ends. None: never, since no other member can be elected without
-    this primary.
+    this primary's vote.
 
-    The lease is renewed by a linearizable read that shows this member as the primary, or by grants
-    from k members of the last sync set: k unsealed members leave fewer than the |members| - k + 1
-    that an election needs. In asynchronous mode one member can elect, so all must grant. Older sync
-    sets do not count: the write that drops them may have succeeded without a reply (tests/model).
+    A DCS read that shows this member as the primary renews the lease. Standbys also renew it, by
+    confirming a heartbeat while they are in no election (a grant). With ANY k of n standbys, k
+    grants suffice, since the rest are fewer than the n - k + 1 voters that an election needs. In
+    asynchronous mode one standby can elect itself, so all must grant. Only the newest sync set
+    counts: a write that drops the older sets may have succeeded without a reply (tests/model).
     """
     register = state.register
     assert register is not None
@@ -51,8 +55,9 @@ def lease_end(state: State) -> float | None:
 
 
 def lease_duration(state: State, register: Register) -> float:
-    """How long a renewal lasts. In asynchronous mode the sync sets state that, since others rely on
-    it. The shortest counts, because any of the sets may have been dropped."""
+    """For how many seconds a renewal of the lease lasts. Asynchronous sync sets state the duration
+    in the register, since standbys rely on it. The shortest duration counts, because any of the
+    sets may already have been dropped from the register."""
     leases = [sync_set.lease for sync_set in register.rules if sync_set.lease]
     if not register.sync_set.lease:
         leases.append(state.settings.lease)
@@ -60,10 +65,16 @@ def lease_duration(state: State, register: Register) -> float:
 
 
 def guard_deadline(state: State) -> float | None:
-    """When the guard has to stop this primary: when its lease ends, or later while its agent is
-    being restarted. The longer time counts from the announcement that k members of the last sync
-    set have answered; members of the early 0.1.0 builds never answer one. In asynchronous mode, the
-    sync set gets a longer lease instead."""
+    """When the guard has to suspend this primary; None: never. Normally that is the end of the
+    lease. If k synchronous standbys have confirmed an announced restart of the agent, the primary
+    may run for AGENT_RESTART_LIMIT from the announcement. In asynchronous mode, a restart puts a
+    longer lease into the register instead.
+
+    Example: n1 is the primary with ANY 1 (n2, n3) and a lease of 5 s. It sent its last successful
+    DCS read at 100.0 s. n2 has confirmed the heartbeat that n1 sent at 100.6 s, and n3 the one sent
+    at 100.4 s. One standby suffices, so the deadline is 100.6 + 5 = 105.6 s. If n2 had also
+    confirmed a restart announced in that heartbeat, the deadline would be 100.6 + 30 = 130.6 s.
+    """
     until, register = lease_end(state), state.register
     if until is None or register is None or state.now < state.agent.restart_since:
         return until
@@ -76,7 +87,8 @@ def guard_deadline(state: State) -> float | None:
 def _granted_at_least(
     state: State, register: Register, needed: int, *, awaited: bool = False
 ) -> float:
-    """The newest time that `needed` members of the last sync set have granted."""
+    """The latest time at which `needed` standbys of the newest sync set are known to have still
+    accepted this primary; -inf if too few have confirmed a heartbeat."""
     sync_set = register.sync_set
     if needed == 0 or sync_set.writer != state.me:
         return float("-inf")
@@ -88,8 +100,8 @@ def _granted_at_least(
 def granted_at(
     state: State, register: Register, member: Incarnation, *, awaited: bool = False
 ) -> float:
-    """When this primary sent the newest heartbeat that `member` has granted; with `awaited`, the
-    newest that announced a restart of the agent."""
+    """When this primary sent the newest heartbeat that `member` has confirmed while accepting it as
+    the primary; -inf: none. With `awaited`, only a confirmation of an agent restart counts."""
     peer = state.peers.get(member.name)
     if peer is None or peer.record is None or peer.record.incarnation != member:
         return float("-inf")
@@ -105,8 +117,10 @@ def has_lease(state: State) -> bool:
 
 
 def is_deadline_confirmed(state: State, sync_set: SyncSet) -> bool:
-    """Whether the guard stops this primary in time, once only `sync_set` is listed. The members of
-    an asynchronous sync set rely on its lease, which may be shorter than the one before."""
+    """Whether the guard has confirmed a deadline that is safe once `sync_set` is the register's
+    only set. An asynchronous set needs a deadline within its own lease, which may be shorter than
+    the previous lease. A synchronous set needs any deadline, and a primary without standbys
+    none."""
     kept = state.server.confirmed_deadline
     if sync_set.asynchronous:
         return kept is not None and kept <= state.now + sync_set.lease
@@ -114,7 +128,8 @@ def is_deadline_confirmed(state: State, sync_set: SyncSet) -> bool:
 
 
 def renew_deadline(state: State, register: Register) -> None:
-    """Send the end of the lease to the guard, unless that has passed and the guard may have one."""
+    """Send the end of the lease to the guard as its deadline. If the lease has already expired, a
+    guard that may have a deadline keeps it, and a guard without one gets the present time."""
     at = guard_deadline(state)
     if at is not None and at <= state.now:
         if state.server.deadline is not None:
@@ -125,7 +140,8 @@ def renew_deadline(state: State, register: Register) -> None:
 
 
 def send_deadline(state: State, at: float | None, grace: float = 0.0) -> None:
-    """Send a deadline that has moved, and repeat one that the guard may have missed."""
+    """Send the deadline `at` (None: no limit) to the guard if it has changed enough, or if it is
+    time to repeat it in case the guard missed it."""
     server, sent = state.server, state.server.deadline
     moved = at != sent and (at is None or sent is None or abs(at - sent) >= DEADLINE_STEP)
     if moved or state.now >= server.repeat_deadline_at:
@@ -134,7 +150,8 @@ def send_deadline(state: State, at: float | None, grace: float = 0.0) -> None:
 
 
 def handle_deadline_confirmed(state: State, event: DeadlineConfirmed) -> None:
-    """Note the guard's reply, unless it was about an earlier server."""
+    """Record the deadline that the guard has confirmed, unless it was for an earlier run of
+    PostgreSQL."""
     if event.asked_at >= max(state.process.exited_at, state.process.started_at):
         state.server.confirmed_deadline = event.at
         if event.at is None and state.server.deadline is None and state.server.is_standby:
@@ -142,8 +159,8 @@ def handle_deadline_confirmed(state: State, event: DeadlineConfirmed) -> None:
 
 
 def _grace(state: State, register: Register) -> float:
-    """For how long the server stays suspended. Not forever: clients that can reach a new primary
-    learn of it only when their sessions here end."""
+    """For how many seconds the guard leaves the server suspended before killing it. There has to be
+    a limit, because clients move to a new primary only when their old sessions end."""
     lease = lease_duration(state, register)
     if register.sync_set.asynchronous:
         lease = min(lease, state.settings.isolation_timeout)

@@ -1,16 +1,19 @@
-"""The short lease, which lets an asynchronous failover count from the last heartbeat. The lease
-counts from the start of the election, since the DCS may have renewed it until then.
+"""The short lease, which shortens the wait for the old primary in an asynchronous failover.
 
-In its heartbeats, an asynchronous primary promises each responsive standby that the guard suspends
-PostgreSQL one short lease after the last heartbeat that this standby has granted. A standby that
-has heard nothing for that long therefore knows that the old primary acknowledges no commits.
-A suspended server keeps its sessions, and resumes once the lease is renewed.
+Before a promotion, the standbys must know that the old primary has stopped. The DCS may have
+renewed its ordinary lease until the election began, so they would have to wait a whole lease from
+then. The short lease lets them count from the primary's last heartbeat instead.
 
-A promise holds only for an election that replaces the register it was made under. So when a standby
-falls silent, the primary writes the register, and goes on without that standby. In case the DCS
-rejects writes, promises also expire. A standby without a valid promise waits for the full lease.
+In its heartbeats, the primary promises each responsive standby that the guard suspends PostgreSQL
+one short lease after the last heartbeat that this standby has confirmed. A standby that has heard
+nothing for that long therefore knows that the old primary acknowledges no commits. A suspended
+server keeps its sessions, and resumes once the short lease is renewed.
 
-tests/model/short_lease.py checks this argument.
+A promise holds only for an election that directly follows the register version under which it was
+made. So when a standby falls silent, the primary revokes its promises by writing a new version, and
+goes on without that standby. In case the DCS rejects writes, promises also expire. A standby
+without a valid promise waits for the ordinary lease. tests/model/short_lease.py checks this
+argument.
 
 Changes: peers, process, server.
 """
@@ -40,7 +43,8 @@ from pgregent.core.types.register import Incarnation, Register
 
 
 def renew_short_lease(state: State, register: Register) -> None:
-    """Make and revoke promises, and tell the guard when to suspend PostgreSQL."""
+    """Promise the short lease to responsive standbys, revoke the promises to all other standbys,
+    and tell the guard when to suspend PostgreSQL so that every remaining promise is kept."""
     lease = state.server.short_lease
     if lease.suspend_at is None:
         lease.seconds = short_lease_seconds(state.settings)
@@ -58,8 +62,9 @@ def renew_short_lease(state: State, register: Register) -> None:
 
 
 def _responsive_standbys(state: State, register: Register, lease: ShortLease) -> list[Incarnation]:
-    """The standbys that get a promise now. One whose promise was revoked must first respond for
-    PUT_EVERY without a break, which limits DCS writes."""
+    """The standbys to which this primary promises the short lease now. Revoking a promise costs a
+    DCS write, so a standby that lost its promise must first respond steadily for PUT_EVERY
+    seconds."""
     settings = state.settings
     if len(register.rules) != 1 or not register.sync_set.asynchronous or register.electing:
         return []
@@ -71,7 +76,7 @@ def _responsive_standbys(state: State, register: Register, lease: ShortLease) ->
     if settings.paused or restarts or not state.dcs.ok or state.dcs.lost:
         return []
     members = register.sync_set.members
-    # Any other member would take a suspension for a failure.
+    # A member that does not support the short lease would take a suspension for a failure.
     if not all((r := state.peer(m.name).record) and r.knows_short_lease for m in members):
         return []
     found: list[Incarnation] = []
@@ -86,7 +91,8 @@ def _responsive_standbys(state: State, register: Register, lease: ShortLease) ->
 
 
 def _forget_void_promises(state: State, register: Register, lease: ShortLease) -> None:
-    """Forget the promises of an earlier register, and those that expired before any election."""
+    """Forget the short lease promises on which no standby can rely any more: those made under an
+    earlier version of the register, and those that expired before any election began."""
     if lease.seq != register.seq and not register.electing:
         lease.seq, lease.promised_at = register.seq, {}
     for member, promised_at in list(lease.promised_at.items()):
@@ -96,13 +102,14 @@ def _forget_void_promises(state: State, register: Register, lease: ShortLease) -
 
 
 def promise_validity(register: Register) -> float:
-    """Seconds for which a promise is valid."""
+    """For how many seconds a standby may rely on the primary's promise of a short lease."""
     return register.sync_set.lease + VALID_BEYOND_LEASE
 
 
 def send_suspend_at(state: State, at: float | None) -> None:
-    """Send the time of the suspension. It need not move back for a standby that gets its first
-    promise: that standby counts from a heartbeat that is yet to be sent."""
+    """Order the guard to suspend PostgreSQL at `at` (None: never), if that time has advanced enough
+    or the last order is unconfirmed. A standby's first promise never requires an earlier time,
+    because that standby counts from a heartbeat that is yet to be sent."""
     lease = state.server.short_lease
     sent = lease.suspend_at
     if at is not None and sent == float("-inf") and not state.settings.short_lease:
@@ -122,7 +129,8 @@ def send_suspend_at(state: State, at: float | None) -> None:
 
 
 def handle_suspend_confirmed(state: State, event: SuspendConfirmed) -> None:
-    """Note the guard's reply. Only the reply to the last command shows which time it has now."""
+    """Record that the guard has confirmed the latest order about when to suspend PostgreSQL.
+    Replies to earlier orders are ignored, since they do not show the guard's current setting."""
     lease = state.server.short_lease
     if event.effect == lease.pending:
         lease.pending, lease.confirmed = None, event.effect.at is not None
@@ -132,8 +140,9 @@ def handle_suspend_confirmed(state: State, event: SuspendConfirmed) -> None:
 
 
 def note_promise(state: State, peer: Peer, record: Record, echo_sent_at: float) -> None:
-    """Keep the promise in a heartbeat. Its validity counts from the heartbeat of this member that
-    it echoes, which was certainly sent before the promise."""
+    """Store the short lease that the primary's heartbeat promises to this standby, if any. The
+    promise's validity counts from `echo_sent_at`: when this standby sent the last heartbeat that
+    the primary had received. That was certainly before the promise was made."""
     register = record.register
     if register is not None and state.me.id in record.short_lease_for:
         until = echo_sent_at + promise_validity(register)
@@ -141,8 +150,9 @@ def note_promise(state: State, peer: Peer, record: Record, echo_sent_at: float) 
 
 
 def promised_suspension(state: State, register: Register) -> float:
-    """By when the guard of the primary that this election replaces has begun to suspend it; inf if
-    this member has no valid promise. It has granted nothing since it saw the election."""
+    """The time by which the old primary's guard has begun to suspend it, according to the short
+    lease promised to this standby; inf without a valid promise. The short lease counts from the
+    primary's last heartbeat, or from when this standby saw the election if that was earlier."""
     peer = state.peer(register.primary.name)
     promise = peer.promise
     if (
@@ -156,7 +166,8 @@ def promised_suspension(state: State, register: Register) -> float:
 
 
 def promised_seconds(state: State, register: Register) -> float:
-    """The length of the short lease that would count in an election begun now; 0 if none would."""
+    """The seconds of the primary's short lease on which this standby could rely if an election
+    began now; 0 if the standby has no valid promise."""
     promise = state.peer(register.primary.name).promise
     valid = promise is not None and promise.seq == register.seq and state.now <= promise.until
     return promise.seconds if promise is not None and valid else 0.0

@@ -1,11 +1,10 @@
 """Elections under asynchronous replication.
 
-Seals do not stop an asynchronous primary: it may keep acknowledging commits that no voter has. So a
-member that lacks commits is promoted only after the old primary's lease has expired. That lease is
-renewed by the DCS, or by all members of its sync set together, and a member that has voted no
-longer renews it (tests/model/lease.py). If the old primary's agent responds, the members wait
-for its vote instead, and nothing is lost. The short lease (core/short_lease.py) usually ends the
-wait much earlier.
+An asynchronous primary can keep acknowledging commits after its standbys have disconnected to vote.
+So a member that lacks commits is promoted only after the old primary's lease has expired. That
+lease is renewed by the DCS, or by all standbys together, and a standby that has voted no longer
+renews it (tests/model/lease.py). The short lease (core/short_lease.py) can end the wait earlier. If
+the old primary's agent responds, the members wait for its vote instead, and nothing is lost.
 
 Changes: wal.
 """
@@ -34,8 +33,8 @@ from pgregent.core.types.register import Incarnation, Register, SyncSet
 
 
 def note_reported_wal_ends(state: State, record: Record) -> None:
-    """Record the end of WAL that asynchronous primaries report: the members need it once such a
-    primary is silent."""
+    """Remember the end of WAL that asynchronous primaries report. If such a primary falls silent,
+    its last report shows how much WAL a failover would lose."""
     register = state.register
     if register is None or not any(sync_set.asynchronous for sync_set in register.rules):
         return
@@ -49,9 +48,10 @@ def note_reported_wal_ends(state: State, record: Record) -> None:
 
 
 def votes_from_disk(state: State, register: Register) -> bool:
-    """Whether this stopped former primary votes without starting. A standby then fetches the
-    missing WAL from this member's disk, and is promoted. If the election lasts, this member starts
-    its server, to be a candidate itself."""
+    """Whether this former asynchronous primary should vote by reading its WAL files, while
+    PostgreSQL stays stopped. A standby then fetches the missing WAL from this member's disk, and is
+    promoted. If the election takes too long, this member starts its server to be a candidate
+    itself."""
     if not _is_writer(state, register.rules) or state.postgres.state is not PgState.STOPPED:
         return False
     early = state.now - state.dcs.register_seen_at < STEP_TIMEOUT
@@ -69,8 +69,8 @@ def _is_writer(state: State, rules: tuple[SyncSet, ...]) -> bool:
 def without_silent_primaries(
     state: State, register: Register, cast: Mapping[Incarnation, Vote]
 ) -> Mapping[Incarnation, Vote]:
-    """The votes without those of asynchronous primaries that have voted and fallen silent since:
-    the others do not need their WAL."""
+    """Return `cast` without the vote of any old asynchronous primary that has fallen silent since
+    it voted, so that the election does not wait for WAL that nobody can fetch."""
     writers = {r.writer for r in register.rules if r.asynchronous and r.writer != state.me}
     silent = {w for w in writers & cast.keys() if state.recent_record_or_dcs(w.name) is None}
     return {m: vote for m, vote in cast.items() if m not in silent} if silent else cast
@@ -79,8 +79,12 @@ def without_silent_primaries(
 def required_sync_sets(
     state: State, register: Register, cast: Mapping[Incarnation, Vote]
 ) -> tuple[Register, Reason | None]:
-    """The register with the sync sets that an election must satisfy now: all, except those of
-    asynchronous primaries that have certainly stopped. Also why these still count, if they do."""
+    """Decide whether an election may give up the last commits of an old asynchronous primary.
+
+    If that primary has certainly stopped, and the loss is within maximum_lag_on_failover, return
+    the register without that primary's sync sets. Otherwise return the register unchanged, together
+    with the reason for waiting, if there is one.
+    """
     if state.votes_early:
         return register, None  # No lease ends while the DCS shows no election.
     lacking = unsatisfied(register, {m: vote.position for m, vote in cast.items() if vote.eligible})
@@ -108,7 +112,8 @@ def required_sync_sets(
 
 
 def missing_wal_bytes(state: State, register: Register, cast: Mapping[Incarnation, Vote]) -> int:
-    """How many bytes of WAL the best voter lacks, judging by the missing primaries' reports."""
+    """How many bytes of WAL an asynchronous failover would lose: the distance from the best voter's
+    end of WAL to the last position reported by an old primary that has not voted."""
     ends = [v.position for m, v in cast.items() if v.eligible or can_fetch_from(state, m)]
     missing = {r.writer.id for r in register.rules if r.asynchronous and r.writer not in cast}
     reported = max(
@@ -124,15 +129,16 @@ def missing_wal_bytes(state: State, register: Register, cast: Mapping[Incarnatio
 
 
 def can_fetch_from(state: State, source: Incarnation) -> bool:
-    """Whether a candidate may still get what it lacks from this voter, which cannot be the primary
-    itself. Only asynchronous elections have to choose between that and a loss."""
+    """Whether it is still worth waiting for a candidate to fetch missing WAL from the voter
+    `source`: that voter is still heard, and the election has not taken too long."""
     heard = source == state.me or state.recent_record_or_dcs(source.name) is not None
     lease = state.register.longest_lease if state.register else 0.0
     return heard and state.now - state.dcs.register_seen_at < lease + CATCH_UP_LIMIT
 
 
 def _voted_at(state: State, sync_set: SyncSet, cast: Mapping[Incarnation, Vote]) -> float:
-    """Since when a member of the sync set is known to have stopped renewing the writer's lease."""
+    """When the first standby of `sync_set` is known to have voted; inf if none has. From then on,
+    the standbys no longer renew the old asynchronous primary's lease."""
     voters = [m for m in sync_set.members if m in cast]
     times = [
         state.server.voted_at if m == state.me else state.peer(m.name).voted_at for m in voters
@@ -143,8 +149,8 @@ def _voted_at(state: State, sync_set: SyncSet, cast: Mapping[Incarnation, Vote])
 def _why_wait_for_primary(
     state: State, register: Register, lost: tuple[SyncSet, ...], began: float
 ) -> Reason | None:
-    """Why a primary of these sync sets may still acknowledge commits, or is to be waited for; None
-    if neither is so."""
+    """Why the election must still wait for the old primary of the asynchronous sync sets `lost`:
+    that primary may yet vote, or may still acknowledge commits. None if the wait is over."""
     for writer in (sync_set.writer for sync_set in lost):
         record = state.recent_record(writer.name)
         if record is None or record.incarnation != writer or record.state is PgState.ABSENT:
@@ -181,8 +187,9 @@ def leases_expired_at(
 
 
 def probe_old_primary(state: State, writer: Incarnation, over: float) -> Reason | None:
-    """Why this writer's server may still run, though its guard had to stop it before `over`: the
-    guard may have died. None if the server gives no answer, or if its agent has another one."""
+    """Check that PostgreSQL on the old primary `writer` has stopped. Its guard had to stop it by
+    the time `over`, but the guard may have died. Returns a reason to keep waiting, or None if the
+    server does not answer, or if that member has a new identity, as after a clone."""
     record, peer = state.recent_record_or_dcs(writer.name), state.peer(writer.name)
     if record is not None and record.incarnation != writer:
         return None

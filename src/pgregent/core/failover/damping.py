@@ -1,8 +1,9 @@
-"""Damps repeated failovers on a flapping link.
+"""Delays repeated failovers on a flapping network link (damping).
 
-After FAILOVERS failovers for mere silence within `damping_period`, the next one needs
-`damped_timeout` of silence. That lasts until the primary's link has had no interruption for a whole
-period. Evidence of a crash is never damped.
+If FAILOVERS primaries were replaced within `damping_period` only because they did not respond, the
+next primary must be silent for `damped_timeout` before it is replaced. Damping ends when the
+primary's link has been stable for a whole period. A failover after an evident crash is never
+delayed.
 
 Changes: network, peers.
 """
@@ -15,13 +16,15 @@ FAILOVERS = 2
 
 
 def is_damped(state: State) -> bool:
-    """Whether a failover for silence is delayed now."""
+    """Whether a silent primary currently gets extra time, because of repeated recent failovers."""
     return state.settings.damping_period > 0.0 and state.now < state.network.damped_until
 
 
 def earliest_replacement(state: State, register: Register) -> float:
-    """When the damping allows a silent asynchronous primary to be replaced. Its election begins as
-    usual: a later one would miss the short lease's promise, and add a whole lease."""
+    """The earliest time at which a silent asynchronous primary may be replaced after repeated
+    failovers; -inf if there is no such delay. Only the election's result is delayed. If the
+    election began later, the promise of the short lease would have expired, adding a whole lease of
+    waiting."""
     peer = state.peer(register.primary.name)
     if not is_damped(state) or peer.closed:
         return float("-inf")
@@ -29,8 +32,9 @@ def earliest_replacement(state: State, register: Register) -> float:
 
 
 def note_failovers(state: State) -> None:
-    """Begin damping if the register shows repeated failovers. Their times are from other members'
-    wall clocks; an error there changes only how long the damping lasts."""
+    """Begin to delay failovers (damping) if the register shows that silent primaries were replaced
+    repeatedly. The recorded times are from other members' wall clocks, but a wrong clock changes
+    only how long the damping lasts."""
     register, period = state.register, state.settings.damping_period
     if register is None or is_damped(state):
         return
@@ -43,13 +47,15 @@ def note_failovers(state: State) -> None:
 
 
 def reset_damping(state: State, term: int) -> None:
-    """Stop counting the failovers up to this term."""
+    """End the delay that follows repeated failovers, and stop counting the failovers up to
+    `term`."""
     if term > state.network.undamped_term:
         state.network.undamped_term, state.network.damped_until = term, float("-inf")
 
 
 def note_heartbeat(state: State, name: str, peer: Peer) -> None:
-    """Prolong the damping if this heartbeat ends an interruption of the primary's link."""
+    """Note whether this heartbeat of member `name` ends a long silence. If the interrupted link was
+    the primary's, and failovers are being delayed (damped), the damping period starts again."""
     register, heard_at = state.register, max(peer.heard_at, state.agent.awake_since)
     if register is None or peer.closed or peer.heard_at < state.started_at:
         return
@@ -60,7 +66,7 @@ def note_heartbeat(state: State, name: str, peer: Peer) -> None:
 
 
 def was_only_silent(state: State, register: Register) -> bool:
-    """Whether nothing but silence speaks against the primary that this election replaces."""
+    """Whether the primary that this election replaces only fell silent, with no sign of a crash."""
     if not register.electing or state.is_primary:
         return False
     peer = state.peer(register.primary.name)

@@ -1,13 +1,15 @@
-"""After a crash, members seal and vote at once, without first writing an election to the register.
+"""Early votes: after a crash of the primary, members stop receiving its WAL (seal) and vote at
+once, without first writing an election to the register. That saves one write to the DCS.
 
-An early vote is bound to one register: it counts only for the write that replaces that seq, and its
-member stays sealed until it has seen a later one. So a single write elects the winner, and any
+An early vote counts only for the write that replaces the current version of the register, and the
+voter stays sealed until it has seen a later version. So a single write elects the winner, and any
 other write voids all early votes (tests/model/election.py). If there is no winner in time, an
-election begins as usual. If the primary has not failed after all, a voter writes the register
-unchanged.
+ordinary election begins. If the primary has not failed after all, a voter writes a new version with
+the same content.
 
-A healthy primary could not cancel such an election, so silence never leads to one. The DCS still
-renews an asynchronous primary's lease meanwhile, so only that primary's own vote replaces it.
+A healthy primary would have no chance to cancel such an election, so mere silence never leads to
+early votes. An asynchronous primary is replaced this way only if it votes too, because the DCS
+keeps renewing its lease.
 
 Changes: dcs, durable.
 """
@@ -25,10 +27,12 @@ from pgregent.core.types.register import Register
 
 
 def expects_early_votes(state: State, register: Register) -> bool:
-    """Whether the primary has just crashed, and those who can vote early suffice to replace it."""
+    """Whether the primary has just crashed, and enough members can vote at once (early) to replace
+    it without first writing an election to the register."""
     own = state.heartbeats.published
     primary = own if state.is_primary else state.last_record(register.primary.name)
-    # An older primary would take early voters' word when it restores a lost register.
+    # A primary of an older release does not know of early votes, and would count these voters as
+    # its supporters when it restores a lost register.
     if primary is None or primary.incarnation != register.primary or not primary.knows_early_votes:
         return False
     if state.now - _crashed_at(state, primary) >= EARLY_VOTES_LAST or register.pending_upgrade:
@@ -63,7 +67,9 @@ def _can_vote_early(register: Register, record: Record) -> bool:
 
 
 def begin_early_vote(state: State, register: Register) -> None:
-    """Seal this member under `register`. It needs the DCS to get out of that again."""
+    """Commit this member to taking no more WAL from the primary (seal), so that it can vote before
+    the register shows an election. Only a new register lifts the seal, so the DCS must be
+    available."""
     own = state.heartbeats.published
     if state.votes_early or own is None or not _can_vote_early(register, own):
         return
@@ -74,7 +80,8 @@ def begin_early_vote(state: State, register: Register) -> None:
 
 
 def vote_early(state: State, register: Register, why: str) -> None:
-    """Vote, and name the winner once the votes suffice. `why` is the evidence of the crash."""
+    """Vote although the register shows no election, and write the winner to the register once there
+    are enough votes. `why` describes the evidence of the primary's crash."""
     ballot = replace(register, electing=True, round=early_round(register.seq), why=why)
     seal_and_vote(state, ballot)
     if (elected := elect_winner(state, ballot)) is not None:
@@ -82,19 +89,22 @@ def vote_early(state: State, register: Register, why: str) -> None:
 
 
 def withdraw_early_votes(state: State, register: Register) -> None:
-    """Void the early votes, so that this member may leave its seal."""
+    """Cancel all early votes by writing a new version of the register, so that this member may
+    receive WAL from the primary again."""
     state.explain("election", "withdrawing this member's vote, which takes a write to the DCS")
     _void_early_votes(state, register)
 
 
 def has_voted_early(record: Record, register: Register) -> bool:
-    """Whether the member is sealed under `register`, which shows no election."""
+    """Whether the sender of `record` has stopped accepting the primary in order to vote, although
+    `register` shows no election."""
     is_current = record.register is not None and record.register.seq == register.seq
     return record.knows_early_votes and is_current and not record.grant
 
 
 def release_stranded_voters(state: State, register: Register) -> None:
-    """As a healthy primary, void the early votes of members that have lost the DCS since."""
+    """As a healthy primary, write a new version of the register if a standby has voted early and
+    then lost the DCS. That standby cannot cancel its vote itself, and could not stream again."""
     if any(not r.dcs_ok and has_voted_early(r, register) for r in state.recent_records()):
         _void_early_votes(state, register)
 

@@ -14,13 +14,22 @@ NO_CANDIDATE = Reason("no_candidate", "no running standby may be promoted")
 
 
 def pre_vote(state: State, register: Register, mine: Suspicion) -> frozenset[Incarnation] | Reason:
-    """The members who agree that the primary is down, if they could elect; else why not.
+    """Check whether an election may begin, since a needless election interrupts replication.
+    Returns the members that agree that the primary has failed, or else the reason to wait.
 
-    If the primary is only silent, a majority of the nodes in the sync set in force has to agree.
-    Fewer are enough if the primary's heartbeat in the DCS has stopped as well. In asynchronous mode
-    the heartbeat has to have stopped unless the primary's agent is heard, since a primary that
-    reaches only the DCS could go on. So it has if only one other site misses the primary: the link
-    between the two may be cut, and with it the primary's connection to the DCS.
+    These members must be enough to elect a primary, and include a candidate. Evidence of a crash
+    then suffices. If the primary is only silent, they must be a majority of the primary and its
+    sync set, or the primary's heartbeat in the DCS must have stopped too.
+
+    In two cases even a majority waits for the heartbeat in the DCS to stop. An asynchronous primary
+    can keep serving with only the DCS, so the members wait unless they hear its agent and have
+    evidence of a failure. And if they are all in one other site, only the link between the sites
+    may be cut, so the primary gets DCS_RECONNECT more seconds to reach another DCS server.
+
+    Example: n1 is the primary with ANY 1 (n2, n3), and falls silent at 10.0 s. At 11.0 s only n2
+    suspects n1, and waits, because an election needs n3 too. At 11.1 s n3 agrees. Two of three are
+    a majority, so the result is {n2, n3}. In a cluster of only n1 and n2, n2 is no majority, and
+    goes ahead only if n1's key in the DCS has also been unchanged for 1 s (`suspect_after`).
     """
     agree = {state.me: state.postgres.position}
     positive = mine.positive
@@ -29,7 +38,7 @@ def pre_vote(state: State, register: Register, mine: Suspicion) -> frozenset[Inc
         record = state.recent_record_or_dcs(name)
         is_primary = record is not None and record.incarnation == register.primary
         if record is not None and is_primary and asks_for_failover(register, record):
-            # It will seal and vote from its disk like the others.
+            # A primary that asks to be replaced will vote too, with the WAL on its disk.
             agree[record.incarnation] = record.position
             continue
         if record is None or record.suspicion is None or record.leaving:

@@ -1,4 +1,4 @@
-"""Prefers a new primary that can open soon: a standby is promoted only once it has replayed."""
+"""Prefers a candidate with little WAL to replay, since a promotion has to wait for the replay."""
 
 from collections.abc import Iterable, Mapping
 
@@ -8,11 +8,13 @@ from pgregent.core.types.record import Record, Vote
 from pgregent.core.types.register import Incarnation, Register
 
 BACKLOG = 16 << 20
-"""Bytes of WAL whose replay takes longer than fetching the last commits from another standby."""
+"""A candidate whose replay is more than this many bytes behind another's is passed over. Replaying
+that much takes longer than letting the other candidate fetch the last commits."""
 
 
 def is_behind(record: Record, others: Iterable[Record]) -> bool:
-    """Whether one of the `others` has replayed much more of the same timeline."""
+    """Whether one of the `others` has replayed much more WAL of the same timeline than `record`
+    shows."""
     return any(
         other.replay_lsn - record.replay_lsn > BACKLOG
         for other in others
@@ -21,7 +23,8 @@ def is_behind(record: Record, others: Iterable[Record]) -> bool:
 
 
 def _timeline(record: Record) -> int:
-    """The timeline of its end of WAL; 0: unknown. A voter reports no end while it catches up."""
+    """The timeline on which the member's WAL ends; 0: unknown. A voter reports no position while it
+    fetches WAL from another voter, so the position in its vote is used then."""
     end = record.position or (record.vote.position if record.vote else None)
     return end.timeline if end else 0
 
@@ -34,8 +37,9 @@ def backlog(record: Record) -> int:
 def prefer_replayed(
     state: State, register: Register, cast: Mapping[Incarnation, Vote]
 ) -> Mapping[Incarnation, Vote]:
-    """The votes, with those far behind in replay made ineligible while the election is young. The
-    candidate that is ahead then streams the WAL that it lacks."""
+    """Return the votes, with candidates that are far behind in WAL replay marked ineligible. A
+    candidate that has replayed more can then fetch any WAL that it lacks, and win. The preference
+    ends when the election has taken too long."""
     if not can_wait_for_better(state, register):
         return cast
     heard = (state.heartbeats.published, *state.recent_records())

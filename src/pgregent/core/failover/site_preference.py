@@ -1,4 +1,5 @@
-"""Prefers a new primary in the old one's site, and a first sync set that reaches another site."""
+"""Makes an election prefer a candidate in the old primary's site, and wait briefly for a voter in
+another site that can be the winner's synchronous standby."""
 
 from collections.abc import Mapping
 
@@ -16,8 +17,9 @@ from pgregent.core.types.register import Incarnation, Register, SyncSet
 def prefer_site(
     state: State, register: Register, cast: Mapping[Incarnation, Vote]
 ) -> Mapping[Incarnation, Vote]:
-    """The votes, with those of other sites made ineligible while the election is young and the
-    primary's site has a candidate. That one then streams the WAL that it lacks."""
+    """Return the votes, with candidates outside the old primary's site marked ineligible if that
+    site has a candidate. The local candidate can then fetch any WAL that it lacks, and win. The
+    preference ends after FAILOVER_TIME."""
     primary = register.primary.name
     began = max(state.dcs.register_seen_at, state.server.awaited_primary_at)
     if not cast or not site_of(state, primary) or state.now - began >= FAILOVER_TIME:
@@ -34,8 +36,9 @@ def prefer_site(
 
 
 def lacks_remote_vote(state: State, first: SyncSet, cast: Mapping[Incarnation, Vote]) -> bool:
-    """Whether the winner's first sync set leaves commits in one site, although a running standby in
-    another one has yet to vote. The link makes that vote the last."""
+    """Whether the election should wait briefly for a running standby in another site, whose vote
+    takes longer to arrive. Without that vote, the winner's first synchronous standby set, `first`,
+    would keep commits in one site although the settings ask for two."""
     winner = first.writer.name
     if not cross_site_mode(state, winner).promises_two_sites or spans_two_sites(state, first):
         return False

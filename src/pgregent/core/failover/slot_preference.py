@@ -1,4 +1,5 @@
-"""Prefers a new primary that has the logical slots: elsewhere their consumers miss changes."""
+"""Prefers a new primary that has copies of the logical slots, so that no consumer misses
+changes."""
 
 from collections.abc import Mapping
 
@@ -19,7 +20,8 @@ def missing_slots(state: State, record: Record) -> tuple[str, ...]:
 
 
 def slots_refusal(state: State, candidates: list[Record]) -> str:
-    """Why a switchover to any of these would lose a logical slot; empty if one has them all."""
+    """The reason to refuse a switchover if every candidate lacks a logical slot; otherwise
+    empty."""
     missing = {record.incarnation.name: missing_slots(state, record) for record in candidates}
     if not missing or not all(missing.values()):
         return ""
@@ -37,8 +39,9 @@ def slots_refusal(state: State, candidates: list[Record]) -> str:
 def prefer_slots(
     state: State, register: Register, cast: Mapping[Incarnation, Vote]
 ) -> Mapping[Incarnation, Vote]:
-    """The votes, with those that lack logical slots made ineligible while the election is young and
-    another candidate has the slots. That one then streams the WAL that it lacks."""
+    """Return the votes, with candidates that lack logical slots marked ineligible if another
+    candidate has the slots. That candidate can then fetch any WAL that it lacks, and win. The
+    preference ends when the election has taken too long."""
     lacking = {m for m, vote in cast.items() if vote.eligible and vote.priority == 0}
     if not lacking or not can_wait_for_better(state, register):
         return cast
@@ -49,7 +52,8 @@ def prefer_slots(
 
 
 def sent_by_earlier_primaries(state: State, timeline: int) -> int:
-    """The furthest LSN that the primaries of `timeline`, from which the new one forks, and of later
-    ones have reported. Logical consumers may have received WAL up to there."""
+    """The highest LSN that former primaries have reported on `timeline` or a later timeline. The
+    new primary forks from `timeline`, and logical consumers may have received changes up to this
+    LSN."""
     ends = (peer.primary_wal_end for peer in state.peers.values())
     return max((end.lsn for end in ends if end is not None and end.timeline >= timeline), default=0)

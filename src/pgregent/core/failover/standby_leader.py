@@ -41,7 +41,8 @@ def led_by(leader: Incarnation, seq: int, election: int, system_id: str, why: st
 
 
 def replace_leader(state: State, role: Standby, register: Register) -> None:
-    """Replace a failed leader, if this member has the most WAL."""
+    """Make this member the standby cluster's leader, if the leader has failed and this member is
+    the candidate with the most WAL."""
     name = register.primary.name
     record, silent = state.recent_record_or_dcs(name), state.silent_for(name)
     if record is not None and record.state is PgState.STANDBY and not record.leaving:
@@ -64,7 +65,8 @@ def replace_leader(state: State, role: Standby, register: Register) -> None:
 
 
 def leader_candidates(state: State) -> dict[str, tuple[int, int, int]]:
-    """The members that could become the leader or be promoted, with end of WAL and priority."""
+    """The members that could lead the standby cluster or be promoted. Each name maps to the
+    timeline and LSN of the member's end of WAL, and its priority."""
     found: dict[str, tuple[int, int, int]] = {}
     own, settings = state.postgres, state.settings
     if own.state is PgState.STANDBY and own.position is not None and not settings.nofailover:

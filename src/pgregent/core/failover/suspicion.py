@@ -20,7 +20,18 @@ _NOT_RUNNING = (PgState.STOPPED, PgState.ABSENT, PgState.STARTING)
 
 
 def suspicion(state: State, register: Register) -> Suspicion | None:
-    """This member's evidence that the primary is down; None if it has none."""
+    """This standby's evidence that the primary has failed; None if it has none.
+
+    The evidence is `positive` if the primary's agent reports a failure, or if that agent's
+    connection was closed and PostgreSQL does not respond. Otherwise only a timeout has expired. A
+    suspicion alone starts no election; see `pre_vote`.
+
+    Example, with synchronous replication, `suspect_after` 1 s and `lease` 5 s: n2 gets the last
+    heartbeat of the primary n1 at 10.0 s, and after 10.3 s tries to connect to n1's PostgreSQL. If
+    n1's host has frozen, nothing answers, and n2 suspects n1 at about 11.0 s. If only n1's agent
+    hangs, PostgreSQL answers, and n2 waits for a heartbeat until 15.0 s. If n1's agent instead
+    reports a crash at 10.1 s, n2 has positive evidence at once.
+    """
     name, term = register.primary.name, register.term
     peer = state.peer(name)
     record = peer.record
@@ -39,7 +50,8 @@ def suspicion(state: State, register: Register) -> Suspicion | None:
         return Suspicion(term, True, why)
     grace = state.started_at + state.settings.startup_grace
     first = peer.heard_at if peer.heard_at >= state.started_at else grace
-    # After a stall of this agent, a long limit does not start again: the promise would expire.
+    # After this agent was frozen, it gives the primary a short time to be heard. It does not
+    # restart a long timeout, during which the promise of the short lease would expire.
     awake = state.now - state.agent.awake_since >= max(NEWS_WITHIN, state.settings.suspect_after)
     heard = first if awake else max(first, state.agent.awake_since)
     # WAL that arrives while heartbeats are overdue shows a busy host. A frozen one stops both.
@@ -50,7 +62,7 @@ def suspicion(state: State, register: Register) -> Suspicion | None:
     if is_damped(state) and not register.sync_set.asynchronous:
         answer_limit = max(answer_limit, state.settings.damped_timeout)
         heartbeat_limit = max(heartbeat_limit, state.settings.damped_timeout)
-    # The write of a primary that is back may come before its heartbeat.
+    # A primary that is reachable again may write the register before its heartbeat arrives.
     has_written = state.now - state.dcs.seq_seen_at < min(SETTLE_TIME, state.settings.suspect_after)
     if has_written and register.sync_set.asynchronous:
         answer_limit = heartbeat_limit = float("inf")
@@ -80,7 +92,7 @@ def suspicion(state: State, register: Register) -> Suspicion | None:
 
 
 def reports_crash(name: str) -> str:
-    """The cause of an election that the primary itself has asked for."""
+    """The text that explains an election after the primary `name` has reported its own crash."""
     return f"primary {name} reports that PostgreSQL is down"
 
 
@@ -92,7 +104,8 @@ def asks_for_failover(register: Register, record: Record) -> bool:
 
 
 def wants_probe(state: State, register: Register) -> bool:
-    """Whether to connect to the primary's PostgreSQL: its agent's channel closed, or is silent."""
+    """Whether to test the primary's PostgreSQL with a new connection, because the primary's agent
+    has disconnected or its heartbeats are late."""
     peer = state.peer(register.primary.name)
     late = state.now - max(peer.heard_at, state.started_at) > 3 * HEARTBEAT
     return peer.closed or late

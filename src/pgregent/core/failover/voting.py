@@ -1,4 +1,5 @@
-"""A member's part in an election: it seals, votes, completes its WAL, and names the winner.
+"""A member's part in an election: it stops receiving WAL from the old primary (seals), votes with
+its end of WAL, fetches missing WAL from another voter if needed, and records the winner.
 
 Changes: process, rejoining, server.
 """
@@ -50,7 +51,8 @@ from pgregent.core.wal_high_water import reset_if_wal_lost
 
 
 def seal_and_vote(state: State, register: Register) -> None:
-    """Stop receiving WAL of earlier terms, and report the end of WAL."""
+    """Take the next step towards this member's vote: stop or start PostgreSQL if necessary, stop
+    receiving WAL from the old primary (seal), and find the end of WAL that the vote reports."""
     if state.server.vote is not None and not state.server.catching_up:
         state.rejoining.voted_end = state.server.vote.position
         reset_if_wal_lost(state, state.server.vote.position)
@@ -91,7 +93,7 @@ def seal_and_vote(state: State, register: Register) -> None:
                 "election",
                 "election in progress: disconnecting from the old primary to vote (seal)",
             )
-            # An election takes over the vote of an early seal.
+            # A seal that was begun for an early vote also serves this election, so let it finish.
             is_early = not state.votes_early and state.pg == Seal(early_round(register.seq - 1))
             waits = is_early or isinstance(state.pg, Stop | Start)
             request(state, Seal(register.round), preempt=not waits)
@@ -119,12 +121,14 @@ def seal_and_vote(state: State, register: Register) -> None:
 
 
 def vote_in_election(state: State, register: Register) -> None:
-    """Take part in the register's election, and end it once the votes suffice."""
+    """Vote in the election that the register shows, and record the winner once there are enough
+    votes."""
     vote = state.server.vote
     if vote is not None and vote.round == early_round(register.seq - 1):
         # No register in between could have lifted the seal.
         state.server.vote, state.server.voted_at = replace(vote, round=register.round), state.now
-    # The others may do without its vote, or be streaming its WAL.
+    # A stuck server is not restarted at once: the other members may not need its vote, or may be
+    # streaming its WAL.
     if not restart_if_stuck(state, CATCH_UP_LIMIT if vote else FAILOVER_TIME):
         seal_and_vote(state, register)
     if (elected := elect_winner(state, register)) is not None:
@@ -132,8 +136,9 @@ def vote_in_election(state: State, register: Register) -> None:
 
 
 def elect_winner(state: State, register: Register) -> Register | None:
-    """The register with the new primary, once the votes suffice and this member is to write it: the
-    winner at once, the others in turn."""
+    """The register that names the election's winner, if this member should write it now; else None.
+    The winner normally writes at once. The other voters wait their turns, in case the winner does
+    not. If this member first needs WAL from another voter, that transfer is requested instead."""
     cast = without_silent_primaries(state, register, votes(state, register))
     cast = prefer_slots(state, register, cast)
     cast = _prefer_responsive(state, cast)
@@ -144,7 +149,8 @@ def elect_winner(state: State, register: Register) -> Register | None:
     anywhere, cast = cast, prefer_site(state, register, cast)
     winner = choose_winner(counted, cast)
     if (found := catch_up_plan(counted, cast)) is not None:
-        # A voter that is passed over only for its site is not to be rewound for that.
+        # Fetch the WAL of a voter that is passed over only for its site, so that it needs no
+        # rewind.
         is_worth = counted != register or anywhere[found[0]].eligible
         completes = found[1] and is_worth and can_fetch_from(state, found[0])
         if winner is None or completes:
@@ -192,8 +198,9 @@ def _why_no_winner(state: State, register: Register, cast: Mapping[Incarnation, 
 
 
 def _may_have_lost_wal(state: State, register: Register, cast: Mapping[Incarnation, Vote]) -> bool:
-    """Whether another member may know that this one has lost WAL: this agent has just started, and
-    has neither a heartbeat nor a vote from that member."""
+    """Whether this member might have lost WAL without knowing, as after a snapshot restore: its
+    agent has just started, and some member that could tell it has sent neither a heartbeat nor a
+    vote."""
     young = state.now - state.started_at < state.settings.startup_grace
     silent = [m for m in register.named if m not in cast and m != state.me]
     return young and any(state.peer(m.name).heard_at < state.started_at for m in silent)
@@ -206,7 +213,8 @@ def _catch_up(
     source: Incarnation,
     candidates: tuple[Incarnation, ...],
 ) -> None:
-    """Have the furthest eligible voter stream what only an ineligible one has."""
+    """If this member is one of the `candidates`, fetch missing WAL from `source`, a voter that has
+    all commits but may not be promoted. The candidates begin in turn, the most advanced first."""
     vote = cast[source]
     if state.postgres.damaged_wal:
         return
@@ -243,7 +251,8 @@ def end_catching_up(state: State, register: Register) -> None:
 
 
 def is_silent(state: State, limit: float) -> bool:
-    """Whether its server has not answered for `limit` seconds, and the agent may act on that."""
+    """Whether the local PostgreSQL has not answered for `limit` seconds, and the agent may
+    intervene: no other action on the server is running, and the cluster is not paused."""
     since = max(state.postgres.answered_at, state.observing_since)
     return state.now - since > limit and state.pg is None and not state.settings.paused
 
@@ -257,6 +266,7 @@ def stop_if_silent(state: State, limit: float) -> None:
 
 
 def needs_parameter_restart(state: State) -> bool:
-    """Whether a restart would let its replay go on."""
+    """Whether to restart this standby because WAL replay has paused over settings that are lower
+    than the primary's, such as max_connections. False if the server was started only recently."""
     lately = state.now - state.process.started_at < RESTART_TIME
     return state.postgres.needs_higher_parameters and not lately

@@ -1,8 +1,8 @@
 """The state of one agent's core: everything that decisions are made from.
 
-Its parts are grouped by how long they last. Each is created when its subject begins, and dropped
-when that ends. The last paragraph of a core module's docstring names the parts that it changes
-itself; what it calls in other modules may change theirs.
+The state is divided into parts by lifetime. For example, `server` is replaced for each run of
+PostgreSQL, and `role` when the member's role changes. Each core module's docstring ends with a list
+of the parts that the module changes directly.
 """
 
 from dataclasses import dataclass, field, replace
@@ -37,7 +37,8 @@ BEATS_PER_RUN = 1 << 32
 
 @dataclass(slots=True)
 class State:
-    """One agent. `now` is the time of the event being handled (CLOCK_BOOTTIME in production)."""
+    """Everything that one agent knows. `now` is the time of the event being handled (CLOCK_BOOTTIME
+    in production), and `out` collects the actions (effects) that the core requests."""
 
     settings: Settings
     durable: Durable
@@ -53,7 +54,7 @@ class State:
     server: ServerRun = field(default_factory=ServerRun)
     postgres: Postgres = field(default_factory=Postgres)
     pg: PostgresEffect | None = None
-    """The effect on PostgreSQL that is in progress."""
+    """The action on PostgreSQL that is in progress, such as a start or a promotion; else None."""
 
     # kept as long as the agent runs
     agent: AgentRun = field(default_factory=AgentRun)
@@ -91,17 +92,18 @@ class State:
 
     @property
     def me(self) -> Incarnation:
-        """This member as the protocol counts it now."""
+        """This member's current identity: its name, and the id of its data directory."""
         return self.durable.incarnation
 
     @property
     def register(self) -> Register | None:
-        """The newest register seen, which is on disk before anything follows from it."""
+        """The newest register that this member has seen. The agent saves it to disk before acting
+        on it."""
         return self.durable.register
 
     @property
     def is_primary(self) -> bool:
-        """Whether the newest register names this very incarnation as the primary."""
+        """Whether the newest register names this member, with its current data, as the primary."""
         register, me = self.durable.register, self.durable.incarnation
         if register is None:
             return False
@@ -110,7 +112,8 @@ class State:
 
     @property
     def votes_early(self) -> bool:
-        """Whether this member is sealed, although the newest register shows no election."""
+        """Whether this member has cut itself off from the primary (sealed) to vote after a crash,
+        although the newest register shows no election yet."""
         register = self.durable.register
         return register is not None and register.seq == self.durable.sealed_seq
 
@@ -132,11 +135,13 @@ class State:
 
     @property
     def suspicion(self) -> Suspicion | None:
-        """Why this is a standby that believes that the primary has failed."""
+        """Why this standby believes that the primary has failed; None if it does not, or is the
+        primary."""
         return self.role.suspicion if isinstance(self.role, Standby) else None
 
     def update_role(self) -> None:
-        """Begin a new role if the register no longer gives this member the one that it has."""
+        """Replace `role` with a fresh `Primary` or `Standby` if the register has changed this
+        member's role, or has made it the primary of another term."""
         role, register = self.role, self.register
         if register is None or not self.is_primary:
             self.role = role if isinstance(role, Standby) else Standby()
@@ -144,7 +149,8 @@ class State:
             self.role = Primary(register.term, self.me)
 
     def forget_data(self) -> None:
-        """Drop what described the data that a restore or an upgrade has replaced."""
+        """Reset the role and any plans to rewind or clone, after a restore or an upgrade has
+        replaced the data to which they applied."""
         self.role, self.rejoining = Standby(), Rejoining()
         self.update_role()
 
@@ -162,8 +168,9 @@ class State:
 
     @property
     def priority(self) -> int:
-        """The tie-breaker between members with the same end of WAL: 0, the lowest, if consumers of
-        logical slots would miss commits here."""
+        """This member's failover priority, which decides between candidates with equal WAL. It is 0
+        while the member lacks a logical slot, whose consumer would miss commits after a
+        promotion."""
         return 0 if self.postgres.lacks_slots else self.settings.priority
 
     @property
@@ -200,15 +207,16 @@ class State:
 
     @property
     def is_as_upgraded(self) -> bool:
-        """Whether the stopped server is as pg_upgrade has left the primary: it looks like a primary
-        that was shut down, but has written no WAL."""
+        """Whether the stopped server's data is unchanged since pg_upgrade. Such data looks like a
+        primary that was shut down, even on a standby, but no server has written WAL to it."""
         upgrade = self.register.committed_upgrade if self.register is not None else None
         at = (self.postgres.disk_timeline, self.postgres.checkpoint_lsn)
         return upgrade is not None and at == (upgrade.term, upgrade.start_lsn)
 
     @property
     def observing_since(self) -> float:
-        """Since when this agent could have received a response from its server."""
+        """The time from which PostgreSQL's silence can count: the latest of the agent's start, the
+        server's exit, and the end of a freeze of the agent or a suspension of the server."""
         return max(
             self.started_at, self.process.exited_at, self.agent.awake_since, self.server.resumed_at
         )
@@ -230,32 +238,36 @@ class State:
 
     @property
     def crowding(self) -> int:
-        """By which factor a standby slows down work that all standbys do at once, and that costs
-        each of the others or the DCS: 1 with three members, 7 with fifteen or more."""
+        """The factor by which a standby delays work that all standbys do at once, so that a large
+        cluster does not overload its members or the DCS: 1 with three members, 7 with fifteen or
+        more."""
         return min(max(1, len(self.peers) // 2), 7)
 
     def peer(self, name: str) -> Peer:
-        """The peer's entry; a new one if the peer was unknown."""
+        """What is known about the member `name`. An empty entry is created for an unknown
+        member."""
         found = self.peers.get(name)
         if found is None:
             found = self.peers[name] = Peer()
         return found
 
     def last_record(self, name: str) -> Record | None:
-        """The peer's newest record, however old."""
+        """The newest heartbeat of the member `name`, however old; None if there is none."""
         peer = self.peers.get(name)
         return peer.record if peer is not None else None
 
     def silent_for(self, name: str) -> float:
-        """Seconds since this agent last heard the peer, over the channel or through the DCS."""
+        """Seconds since this agent last got a heartbeat of member `name`, directly or through the
+        DCS."""
         return self.now - max(self.peer(name).seen_at, self.started_at)
 
     def recent_records(self) -> list[Record]:
-        """Each peer's `recent_record`, in the order of their names."""
+        """The last heartbeat of each other member that was heard recently, sorted by name."""
         return [r for name in sorted(self.peers) if (r := self.recent_record(name)) is not None]
 
     def recent_record(self, name: str, within: float | None = None) -> Record | None:
-        """The peer's record if it was heard within `within` seconds (default suspect_after)."""
+        """The last heartbeat of member `name`, if that member is still connected and was heard
+        directly in the last `within` seconds (default: suspect_after); else None."""
         peer = self.peers.get(name)
         limit = self.settings.suspect_after if within is None else within
         if peer is None or peer.record is None or peer.closed or self.now - peer.heard_at > limit:
@@ -263,8 +275,8 @@ class State:
         return peer.record
 
     def recent_record_or_dcs(self, name: str) -> Record | None:
-        """The peer's record if it arrived recently, over the channel or through the DCS. The DCS
-        counts too, since a firewall may separate the agents."""
+        """The last heartbeat of member `name` if it arrived recently, directly or through the DCS;
+        else None. The DCS counts too, since a firewall may separate the agents."""
         record = self.recent_record(name)
         peer = self.peers.get(name)
         if record is None and peer is not None:
@@ -273,10 +285,10 @@ class State:
         return record
 
     def explain(self, code: str, text: str) -> None:
-        """Say what this member is doing, or waiting for."""
+        """Set the status text that tells operators what this member is doing or waiting for."""
         self.why = Reason(code, text)
 
     def announce(self, event: str, why: str, *, outage: float = 0.0, how: str = "") -> None:
-        """Add an event for people: what was decided, and why in one sentence."""
+        """Add an entry to the operators' event log: what was decided, and why in one sentence."""
         term = self.register.term if self.register else 0
         self.out.append(Announce(event, why, term, self.me.name, outage, how))

@@ -14,26 +14,28 @@ from pgregent.core.types.settings import Settings
 
 @dataclass(slots=True)
 class AgentRun:
-    """The agent's own process."""
+    """The state of the agent's own process, as opposed to PostgreSQL's."""
 
     awake_since: float = float("-inf")
-    """When it last resumed after being frozen: silence before that means nothing."""
+    """When the agent last resumed after being frozen. It could hear nobody while frozen, so silence
+    before this time is no evidence of a failure."""
     restart_since: float = float("inf")
-    """When it began to announce its restart; inf if it does not."""
+    """When the agent began to announce its own restart to the other members; inf if it has not."""
     exiting: bool = False
     settled: bool = False
-    """The result of `pace.is_settled` after the last decision."""
+    """Whether the last decision found this member in a steady state (`pace.is_settled`), in which
+    the agent takes decisions less often."""
     decided_at: float = float("-inf")
     decided_with: Settings | None = None
-    """When the last decision was taken, and with which settings."""
+    """The settings that were in force at the core's last decision, at `decided_at`."""
     has_news: bool = False
-    """Whether an event that calls for a decision has left that to the next one."""
+    """Whether an event has arrived that needs a decision, and that decision was postponed."""
     plain_why: Reason | None = None
-    """The last decision's `why`, before errors were added to it."""
+    """The status text (`State.why`) of the last decision, before error messages were appended."""
     problems_seen: dict[Problem, float] = field(default_factory=dict[Problem, float])
     """The problems that were announced, and when each was last observed."""
     site_problems: tuple[Problem, ...] = ()
-    """Those of the last observation."""
+    """The problems concerning sites (data centres) that were found at the last observation."""
 
 
 @dataclass(slots=True)
@@ -45,29 +47,32 @@ class Heartbeats:
     published: Record | None = None
     published_at: float = float("-inf")
     broadcast_at: float = float("-inf")
-    """When a record was last sent to all peers."""
+    """When a heartbeat was last sent to all other members, and not only to some."""
     put_at: float = float("-inf")
     put_vote: Vote | None = None
-    """When this member's key in the DCS was last written, and with which vote."""
+    """The vote that this member included when it last wrote its key in the DCS, at `put_at`."""
     mark_delegated: bool = False
-    """Whether that write left its WAL position to the primary's key."""
+    """Whether this member, at the last write of its DCS key, relied on the primary's key to record
+    how much WAL this member has."""
 
 
 @dataclass(slots=True)
 class Network:
-    """The faults of the network so far; see core/isolation.py and core/failover/damping.py."""
+    """What this agent remembers of network faults, to tell when it was cut off itself
+    (core/isolation.py) and to delay repeated failovers (core/failover/damping.py)."""
 
     contact_at: float = float("-inf")
     """When a peer or the DCS last responded."""
     isolated: tuple[float, float] = (float("-inf"), float("-inf"))
-    """The start and end of the last long interval in which none of them did."""
+    """The start and end of the last long interval in which neither a member nor the DCS
+    responded."""
     damped_until: float = float("-inf")
     undamped_term: int = 0
 
 
 @dataclass(slots=True)
 class WalMarks:
-    """How far the members' WAL has been, by incarnation id."""
+    """The highest WAL positions known of the members, by incarnation id."""
 
     high_water: dict[str, Position] = field(default_factory=dict[str, Position])
     """The position that each member has certainly reached; see core/wal_high_water.py."""
@@ -77,32 +82,37 @@ class WalMarks:
 
 @dataclass(slots=True)
 class Poolers:
-    """See core/poolers.py."""
+    """What the watchers of the connection poolers have reported to this agent; see
+    core/poolers.py."""
 
     reports: dict[str, tuple[PoolerReport, float]] = field(
         default_factory=dict[str, tuple[PoolerReport, float]]
     )
     """Each pooler's last report, and when it came."""
     replaced_at: dict[str, float] = field(default_factory=dict[str, float])
-    """When a report last came from another process than the one just before it."""
+    """For each pooler name, when the watcher process that reports under that name last changed. A
+    recent change may mean that two watchers use one name."""
     check: int = 0
-    """See Record.pooler_check. No decision depends on it."""
+    """The number of the latest request to the watchers to check that their poolers serve clients.
+    It is only passed on in heartbeats; no decision depends on it."""
 
 
 @dataclass(slots=True)
 class ReplayLag:
-    """See core/read_only_lag.py."""
+    """Measurements of the standbys' replay lag, which keep new read-only sessions away from
+    standbys that are too far behind; see core/read_only_lag.py."""
 
     measured_at: float = float("-inf")
     wal_ends: deque[tuple[float, int]] = field(default_factory=deque[tuple[float, int]])
     """When the primary was first seen to have reached each LSN, the oldest first."""
     exceeded_at: dict[str, float] = field(default_factory=dict[str, float])
-    """The standbys that lag, and when each was last too far behind to return."""
+    """The standbys that get no new read-only sessions because they lag, each with the last time at
+    which its lag was too high to admit sessions again."""
 
 
 @dataclass(slots=True)
 class Script:
-    """A script that was started in `term`; see core/scripts.py."""
+    """One run of a user's pre_promote or before_stop script, started in `term`."""
 
     effect: RunScript
     term: int
@@ -113,19 +123,21 @@ class Script:
 
 @dataclass(slots=True)
 class Scripts:
-    """See core/scripts.py."""
+    """The state of the user's pre_promote and before_stop scripts; see core/scripts.py."""
 
     current: Script | None = None
     count: int = 0
     pre_promote_retry: Retry | None = None
-    """Not among `Retries`: its failure causes an election, which would reset the pause."""
+    """The back-off after a failure of the pre_promote script. It is kept outside `Retries`, because
+    the failure causes an election, and an election resets the back-offs there."""
 
 
 @dataclass(slots=True)
 class Retries:
-    """See core/retries.py."""
+    """The back-offs before failed work, such as a start or a clone, is retried; see
+    core/retries.py."""
 
     failed: dict[str, Retry] = field(default_factory=dict[str, Retry])
     """The work that has failed, by kind."""
     election: tuple[int, int, Incarnation] | None = None
-    """The term, round and primary for which the pauses hold."""
+    """The term, election round and primary to which the back-offs apply. A change resets them."""

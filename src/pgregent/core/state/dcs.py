@@ -8,25 +8,28 @@ from pgregent.core.types.record import Record
 
 @dataclass(slots=True)
 class RegisterLoss:
-    """Lasts while the register in the DCS is missing, or older than this member's copy."""
+    """Notes that the DCS has lost data. This object exists while the register in the DCS is
+    missing, or is older than this member's copy."""
 
     seq: int
-    """The seq that the DCS shows; 0: no register."""
+    """The version (`seq`) of the outdated register in the DCS; 0 if the DCS has no register."""
     beat: int
-    """The first heartbeat that this member sent after it saw the loss: a peer's record that
-    mentions this heartbeat is newer than the loss."""
+    """The number of this member's first heartbeat after it noticed that the DCS had lost data. A
+    peer's heartbeat that confirms this number was certainly sent after the loss."""
     blocker: str = ""
     """Why this member does not restore the register."""
 
     @property
     def progress(self) -> str:
-        """What the member does about the loss, or waits for."""
+        """A status text: why this member does not restore the lost register, or that it is
+        restoring it."""
         return self.blocker or "restoring the DCS keys"
 
 
 @dataclass(slots=True)
 class DcsView:
-    """Lasts as long as the agent."""
+    """What this agent knows from its reads and writes of the DCS. It is kept while the agent
+    runs."""
 
     reads: bool = False
     """Whether the last read succeeded."""
@@ -36,22 +39,25 @@ class DcsView:
     """The DCS shows another cluster's register, which may have the same seq."""
     error: str = "not read yet"
     read_at: float = float("-inf")
-    """When the last linearizable read that showed the newest register was asked for."""
+    """When this agent sent the last DCS request whose reply showed the newest register."""
     confirmed_at: float = float("-inf")
-    """As `read_at`, but of the last read that showed no election."""
+    """When this agent sent the last DCS request whose reply showed the newest register, with no
+    election in progress."""
     register_seen_at: float = float("-inf")
     """When the register's term, round or election was last seen to change."""
     seq_seen_at: float = float("-inf")
     absent_since: float | None = None
-    """When a read first showed that there is no register, as long as this member never saw one."""
+    """When a read first showed that the DCS has no register; None once this member has seen one."""
     loss: RegisterLoss | None = None
     own_record: Record | None = None
-    """This member's key, as last read."""
+    """This member's own heartbeat, as last read back from its key in the DCS."""
     cas: WriteRegister | None = None
     """The write of the register that is in progress."""
     cas_expected: int = 0
+    """The version (`seq`) of the register that this agent's last compare-and-swap tried to
+    replace."""
     cas_failed_at: float = float("-inf")
-    """The seq that the last write expected, and when one last failed."""
+    """When a compare-and-swap of the register last failed, or ended with an unknown outcome."""
 
     @property
     def lost(self) -> bool:

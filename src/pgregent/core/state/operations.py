@@ -1,4 +1,5 @@
-"""The operations that run on a member. Each exists from its beginning to its end."""
+"""The state of planned operations, such as a switchover. Each object exists while its operation
+runs."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -17,7 +18,7 @@ class Pause:
     attempts: int = 0
     number: int = 0
     began_at: float = 0.0
-    """The current request (0: none), and when it was made."""
+    """When the current request to pause the poolers was made. `number` identifies it (0: none)."""
     retry_at: float = float("-inf")
     skipped: tuple[str, ...] = ()
     """The poolers that are not waited for, because their watchers are missing."""
@@ -42,7 +43,8 @@ class Shutdown:
 
 @dataclass(slots=True, kw_only=True)
 class Leaving(Shutdown):
-    """The agent was asked to end, alone or with the whole cluster."""
+    """A shutdown of the agent and its server. `cluster` says whether the whole cluster is
+    stopping."""
 
     cluster: bool
 
@@ -58,9 +60,10 @@ class SwitchingOver(Shutdown):
     """How many checkpoints have begun since the candidate was last seen to lag."""
     checkpoint_at: float = 0.0
     checkpoint_lsn: int = 0
-    """When, and at which end of WAL, the last checkpoint began."""
+    """The primary's end of WAL when the switchover's last checkpoint began, at `checkpoint_at`."""
     ready_at: float = float("inf")
-    """Since when a failback has waited only for its last search for losses."""
+    """When an automatic switchover back to the preferred member (failback) became ready, except for
+    a last check for running backups and unlogged tables that it would lose."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -72,7 +75,8 @@ class Restarting(Shutdown):
 
 @dataclass(slots=True, kw_only=True)
 class Upgrading(Shutdown):
-    """This primary leads a major upgrade. `upgrade` and `standbys` are as at its beginning."""
+    """A major upgrade that this primary leads. `upgrade` and `standbys` hold the register's upgrade
+    entry and the synchronous standby set from when the upgrade began."""
 
     upgrade: Upgrade
     standbys: SyncSet
@@ -84,21 +88,23 @@ class Upgrading(Shutdown):
     progressed_at: float = 0.0
     """When pg_upgrade ended, or the `progress` of the standbys that are not ready last changed."""
     enough_at: float = float("inf")
-    """When enough standbys had their new clusters."""
+    """When enough standbys had built their data directories for the new version; inf: not yet."""
     cut_off_since: float = float("inf")
-    """Since when it has been waiting for the DCS, which other members reach."""
+    """Since when this upgrading primary has been waiting for the DCS although other members reach
+    it."""
     failure: str = ""
     """Why the upgrade has to be cancelled."""
 
 
 @dataclass(slots=True)
 class RollingBack:
-    """The kept member is about to become the primary of the old version."""
+    """A rollback of a major upgrade: this member, which kept the old version's data, is about to
+    become the primary."""
 
     since: float
     request: RollBackUpgrade
     started: bool = False
-    """Whether the start of its server was requested."""
+    """Whether the agent has requested the start of the old version's PostgreSQL."""
 
 
 @dataclass(slots=True)
@@ -110,11 +116,12 @@ class UpgradeWork:
     failed: UpgradeEffect | None = None
     failure: str = ""
     failures: int = 0
-    """The last step if it has failed; why, and how often in succession."""
+    """How many times in a row the upgrade step `failed` has failed. `failure` gives the reason."""
     report: UpgradeReport | None = None
     concluded: int = 0
+    """The id of the last upgrade for which this agent has completed the step ConcludeUpgrade."""
     removed: int = 0
-    """The upgrades (ids) for which this agent has done ConcludeUpgrade and RemoveOldVersion."""
+    """The id of the last upgrade for which this agent has removed the old version's data."""
     rollback: RollingBack | None = None
     rollback_failure: str = ""
     """Why the last rollback was given up."""
@@ -122,7 +129,8 @@ class UpgradeWork:
 
 @dataclass(slots=True)
 class CuttingOver:
-    """This member stores a restore, in which it is `member`."""
+    """The decisive step of a restore: this member is writing to the register that its restored data
+    replaces the cluster's. `member` is the new identity under which it will be the primary."""
 
     since: float
     request: CutOver
@@ -135,11 +143,12 @@ class RestoreWork:
 
     request: CuttingOver | None = None
     failure: str = ""
-    """Why the last request was given up."""
+    """Why this member gave up the last request to switch the cluster to restored data."""
     unrenewed_since: dict[tuple[int, SyncSet], float] = field(
         default_factory=dict[tuple[int, SyncSet], float]
     )
-    """Since when nothing can renew an old primary's lease, by restore and sync set."""
+    """Since when the primary from before a restore has been unable to renew its lease, by restore
+    id and synchronous standby set."""
     is_emptied: bool = False
     """Whether this member has yet to clone the restored primary. It does so by pg_basebackup: the
     newest backup is usually of the abandoned timeline."""
@@ -147,7 +156,8 @@ class RestoreWork:
 
 @dataclass(slots=True)
 class Reinitializing:
-    """A clone replaces this standby's data. `since`: when the clone was last incomplete."""
+    """A `reinit` in progress: a new base backup replaces this standby's data. `since` is the last
+    time at which that backup was still incomplete."""
 
     since: float
     from_leader: bool = False
@@ -162,15 +172,17 @@ class AcceptingLoss:
     restarts: bool = False
     """Whether PostgreSQL is restarted first, to give up damaged WAL."""
     automatic: bool = False
-    """Whether no operator has asked, since asynchronous mode allows this loss."""
+    """Whether the agent accepts the loss of commits without an operator, as asynchronous mode
+    allows."""
 
 
 @dataclass(slots=True)
 class Outcomes:
-    """How the last operations ended, for those who wait for them. A failure is empty on success."""
+    """The results of the last operations, for commands that wait for them. Each `*_failure` field
+    holds the reason for a failure, and is empty after a success."""
 
     switchovers: int = 0
-    """How many switchovers this agent has ended, whether another primary came of them or not."""
+    """How many switchovers have ended on this agent, whether they succeeded or failed."""
     switchover_failure: str = ""
     restart_failure: str = ""
     accepted_loss_failure: str = ""
@@ -178,7 +190,7 @@ class Outcomes:
 
 @dataclass(slots=True)
 class Operations:
-    """At most one operation of each kind."""
+    """The planned operations that are running on this member, at most one of each kind."""
 
     leaving: Leaving | None = None
     switchover: SwitchingOver | None = None

@@ -9,8 +9,10 @@ from pgregent.core.types.register import Position
 
 @dataclass(frozen=True, slots=True)
 class Promise:
-    """A primary's promise of a short lease of `seconds`. It holds for an election that replaces
-    register `seq`, and that this member sees by `until`."""
+    """An asynchronous primary's promise to this standby: the primary is suspended `seconds` after
+    the last heartbeat that the standby has confirmed (the short lease). The promise holds only for
+    an election that directly follows register version `seq`, and that the standby sees by
+    `until`."""
 
     seq: int
     seconds: float
@@ -23,12 +25,13 @@ class Peer:
 
     record: Record | None = None
     voted_at: float = float("-inf")
-    """When its newest vote was first heard."""
+    """When this agent first received the peer's vote for the peer's latest election round."""
     heard_at: float = float("-inf")
     returned_at: float = float("-inf")
-    """When a heartbeat last ended a silence of `suspect_after` or more."""
+    """When a heartbeat of the peer last arrived after a silence of `suspect_after` or more."""
     closed: bool = False
-    """Whether the peer's kernel closed the channel, and the peer has not been heard since."""
+    """Whether the peer's host has closed the connection between the agents, as after a crash, and
+    no heartbeat has arrived directly since."""
     closed_at: float = float("-inf")
     probed_ok_at: float = float("-inf")
     probed_bad_at: float = float("-inf")
@@ -40,28 +43,31 @@ class Peer:
     granted_term: int = 0
     promise: Promise | None = None
     agent_restarts: int = 0
-    """The term in which the peer's agent announced its restart; 0 if it did not, or if the next
-    agent has been heard over the channel."""
+    """The term in which the peer's agent announced its restart; 0 if it announced none, or if the
+    restarted agent has been heard directly."""
     awaited_at: float = float("-inf")
     """When this member sent the newest announcement of its own agent's restart that the peer has
     answered."""
     duplicate: str = ""
     """The address of a second agent that uses the peer's name; else empty."""
     duplicate_reported: str = ""
-    """The duplicate that was reported last."""
+    """The address of the last agent reported for using the peer's name, so that it is reported
+    once."""
     beat_seen: int = -1
     beat_changed_at: float = float("-inf")
-    """When its heartbeat in the DCS was last seen to change."""
+    """When the peer's heartbeat in the DCS was last seen to change."""
     wrote_at: float = float("-inf")
-    """When the DCS last had a newer record than the known one. The first may be of any age."""
+    """When the DCS last showed a newer heartbeat of the peer than this agent knew. The very first
+    heartbeat that the agent reads does not count, since it may be old."""
     stalled_at: float = float("-inf")
-    """When it last reported a fault of its server."""
+    """When the peer last reported that its disk hangs or that its new sessions fail."""
     sessions_fail: bool = False
-    """Whether new sessions failed on its server when that last ran."""
+    """Whether new sessions failed on the peer's PostgreSQL when that server was last seen
+    running."""
     advanced_at: float = float("-inf")
-    """When its end of WAL was last heard to advance."""
+    """When a heartbeat last showed that the peer's WAL had grown."""
     primary_wal_end: Position | None = None
-    """The end of WAL that it reported in its last term as the primary."""
+    """The end of WAL that the peer reported in its last term as the primary."""
 
     def update(self, record: Record, now: float) -> None:
         """Store `record` as the peer's newest one."""
@@ -85,11 +91,11 @@ class Peer:
 
     @property
     def seen_at(self) -> float:
-        """When it was last heard, over the channel or through the DCS."""
+        """When the peer's last heartbeat arrived, directly or through the DCS."""
         return max(self.heard_at, self.beat_changed_at)
 
     @property
     def is_down(self) -> bool:
-        """Whether there is positive evidence of a failure: its kernel closed the channel, and a
-        later connection to its PostgreSQL failed."""
+        """Whether there is more evidence of the peer's failure than silence: its host closed the
+        connection between the agents, and a later connection to its PostgreSQL failed."""
         return self.closed and self.probed_bad_at >= max(self.closed_at, self.probed_ok_at)

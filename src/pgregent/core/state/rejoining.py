@@ -8,21 +8,22 @@ from pgregent.core.types.register import Position
 
 @dataclass(frozen=True, slots=True)
 class CannotFollow:
-    """This member cannot follow the primary of `term`."""
+    """This member cannot stream from the primary of `term` until it is rewound or cloned."""
 
     term: int
     clone_because: str = ""
-    """Why it takes a clone; empty if a rewind will do."""
+    """Why the member needs a new base backup; empty if pg_rewind is enough."""
 
 
 @dataclass(slots=True)
 class Rejoining:
-    """Lasts until a restore or an upgrade replaces the cluster's data. It is no part of the role:
-    a base backup keeps running if this member is promoted."""
+    """The state of rewinding or cloning this member. Only a restore or an upgrade resets it. A
+    change of role does not, because a base backup keeps running if this member is promoted."""
 
     cannot_follow: CannotFollow | None = None
     diverged_at: int = 0
-    """In a standby cluster, the last result of `diverged_at`, kept while the server is stopped."""
+    """In a standby cluster, the LSN at which this member's WAL was last found to diverge from the
+    upstream's; 0: nowhere. It is remembered while the server is stopped."""
     voted_end: Position | None = None
     """The end of WAL in this member's last vote. A rewind saves the WAL up to there."""
     clone_in_progress: PrepareClone | None = None
@@ -34,7 +35,8 @@ class Rejoining:
     clone_failure: str = ""
     """Why the last clone failed and left the old data directory in use; empty if it did not."""
     clone_unproven: bool = False
-    """Cloned, and not seen streaming since: cloning it again would not help."""
+    """Whether this standby has not streamed since it was cloned. Another clone would not help
+    then."""
     stuck_clones: int = 0
     """How often this standby was cloned for lack of WAL since it last streamed."""
     restarted_for_damage_at: int = -1

@@ -10,7 +10,8 @@ from pgregent.core.types.register import Incarnation, SyncSet
 
 @dataclass(slots=True)
 class SlotsRequest:
-    """The newest request about replication slots; see core/slots.py."""
+    """When, and for which members, the agent last requested the maintenance of replication
+    slots."""
 
     at: float = float("-inf")
     members: tuple[str, ...] = ()
@@ -23,52 +24,58 @@ class Stream:
 
     member: Incarnation
     since: float = float("inf")
-    """Since when it has streamed without an interruption."""
+    """Since when the standby has streamed without an interruption; inf if it does not stream."""
     is_member: bool = False
     removals: int = 0
     removed_at: float = float("-inf")
-    """How often, and when last, it had to leave the sync set."""
+    """When the standby was last removed from the synchronous standby set while it did not stream.
+    `removals` counts these removals."""
 
 
 @dataclass(slots=True)
 class Failback:
-    """See core/operations/failback.py."""
+    """The state of the automatic switchover back to the preferred member or site; see
+    core/operations/failback.py."""
 
     healthy_since: dict[str, float] = field(default_factory=dict[str, float])
     sampled_at: float = float("-inf")
     wal_end: int = 0
-    """The primary's end of WAL at that time."""
+    """The primary's end of WAL when the standbys' health was last sampled, at `sampled_at`."""
     search: FindLosses | None = None
     found: LossesFound | None = None
     attempts: int = 0
     next_at: float = float("-inf")
     why: str = ""
-    """What it does, or waits for; empty if the primary is where it belongs."""
+    """What the failback is doing or waiting for; empty if the primary is already a preferred
+    member."""
 
 
 @dataclass(slots=True)
 class Primary:
-    """Lasts while the register names this incarnation as the primary of `term`, also during an
-    election against it."""
+    """The state that only a primary needs. It exists while the register names this member as the
+    primary of `term`, even during an election to replace it."""
 
     term: int
     incarnation: Incarnation
     down: bool = False
-    """Whether it asks another member to take over."""
+    """Whether this primary cannot serve, and asks another member to take over."""
     promotion: Promoted | None = None
     restarted: bool = False
-    """Whether its server was started again within the term."""
+    """Whether this primary's PostgreSQL was started again during the current term."""
     fenced_on: int = -1
-    """The other timeline on which its server was found running, and was stopped."""
+    """The timeline on which this primary's server was found running instead of its term's timeline,
+    so that the agent stopped the server; -1: none."""
     wal_check_started_at: float = float("inf")
-    """When its server was last started as a standby, to check its WAL."""
+    """When this primary's server was last started in standby mode, to check that it has lost no
+    WAL."""
     wal_verified: bool = False
-    """Whether it has verified that it lost no WAL. Then it may start as a primary."""
+    """Whether this member has verified that it lost no WAL, so that it may start as a primary."""
     announced_sync_set: SyncSet | None = None
-    """The sync set whose change was announced last, until the register has it. If the DCS fails to
-    store the change, it is retried without another announcement."""
+    """The new synchronous standby set that was last announced in the event log, until the register
+    has it. If the write to the DCS fails, it is retried without a second announcement."""
     reclaim_armed: bool = True
-    """Whether a barrier was acknowledged since it last cancelled an election."""
+    """Whether this primary may cancel another election against itself. After cancelling one, it
+    must first show that it works, by getting a test commit (barrier) acknowledged."""
     reclaim_round: int = -1
     slots: SlotsRequest = field(default_factory=SlotsRequest)
     streams: dict[str, Stream] = field(default_factory=dict[str, Stream])
@@ -78,21 +85,23 @@ class Primary:
         self.down = False
 
     def is_upstream_of(self, member: Incarnation) -> bool:
-        """Whether the member streamed from this primary when that last served."""
+        """Whether `member` was streaming from this primary when the primary last served clients."""
         stream = self.streams.get(member.name)
         return stream is not None and stream.member == member and stream.since < float("inf")
 
 
 @dataclass(slots=True)
 class Standby:
-    """Lasts until this member becomes the primary. The leader of a standby cluster is one, too."""
+    """The state that only a standby needs, kept until this member becomes the primary. The leader
+    of a standby cluster also has this role."""
 
     suspicion: Suspicion | None = None
     suspected_at: float = float("-inf")
     cascade_seen_at: float = float("-inf")
     """When the cascading upstream was last known to be streaming itself."""
     cascade_avoided_until: float = float("-inf")
-    """Until when it streams from the primary: its cascading upstream sent no WAL."""
+    """Until when this standby streams from the primary, because the standby that it should stream
+    from (tag replicatefrom) sent no WAL."""
     leader_ran_at: float = float("-inf")
     """When the PostgreSQL of a standby cluster's leader was last known to run."""
     slots: SlotsRequest = field(default_factory=SlotsRequest)

@@ -11,33 +11,38 @@ from pgregent.core.types.register import Incarnation, Position, SyncSet
 
 @dataclass(slots=True)
 class ShortLease:
-    """The short lease of this primary; see core/short_lease.py."""
+    """An asynchronous primary's promises to its standbys that it is suspended `seconds` after
+    losing contact with them, and the matching orders to its guard; see core/short_lease.py."""
 
     seconds: float = MIN_SHORT_LEASE
     seq: int = 0
     promised_at: dict[Incarnation, float] = field(default_factory=dict[Incarnation, float])
-    """When each standby may last have got a promise under register `seq`."""
+    """The last time at which each standby may have been promised the short lease, under version
+    `seq` of the register."""
     holders: tuple[str, ...] = ()
-    """The ids of the standbys that the next heartbeat makes a promise to."""
+    """The incarnation ids of the standbys to which the next heartbeat promises the short lease."""
     suspend_at: float | None = None
-    """The time that the guard was last sent; None: never; -inf: an earlier agent may have sent
-    one."""
+    """The time at which the guard was last ordered to suspend PostgreSQL. None: no suspension is
+    scheduled. -inf: unknown, since an earlier agent may have scheduled one."""
     pending: Suspend | None = None
-    """The last command, until the guard has confirmed it."""
+    """The last order sent to the guard about the suspension, until the guard has confirmed it."""
     confirmed: bool = False
-    """Whether the guard certainly has a time."""
+    """Whether the guard has confirmed that it has a time at which to suspend PostgreSQL."""
     sent_at: float = float("-inf")
     silent_at: dict[str, float] = field(default_factory=dict[str, float])
-    """When each standby's promise was revoked, or when it was last silent after that."""
+    """For each standby whose promise of a short lease was revoked, when it was last
+    unresponsive."""
 
     def has_expired(self, now: float) -> bool:
-        """Whether the last time that this agent sent its guard has passed."""
+        """Whether the time at which this agent ordered the guard to suspend PostgreSQL has
+        passed."""
         return self.suspend_at is not None and float("-inf") < self.suspend_at <= now
 
     @classmethod
     def inherited(cls, durable: Durable, now: float) -> "ShortLease":
-        """The short lease of a server that may be running, and for which any promise may have been
-        made, for example by the previous agent."""
+        """The initial state for a server that may already be running. The previous agent's promises
+        are unknown, so this assumes that every asynchronous standby has just been promised a short
+        lease."""
         lease, register = cls(suspend_at=float("-inf")), durable.register
         if register is not None and register.rules and register.primary == durable.incarnation:
             members = register.sync_set.members if register.sync_set.asynchronous else ()
@@ -57,57 +62,67 @@ class WalRepair:
 
 @dataclass(slots=True)
 class ServerRun:
-    """Valid for one run of PostgreSQL; the next run begins with these defaults."""
+    """What the agent knows of one run of PostgreSQL. Each new run begins with these defaults."""
 
     written_seq: int = -1
-    """The newest seq that a CAS of this agent produced during this run."""
+    """The newest version (`seq`) of the register that this agent wrote during this run of the
+    server."""
     is_standby: bool = False
+    """Whether the server was a standby when its state was last known."""
     may_be_promoted: bool = False
-    """Whether it was a standby when its state was last known, and was asked to end that."""
+    """Whether a promotion of the server was requested, so that it may become a primary at any
+    time."""
     deadline: float | None = float("-inf")
+    """The end of the lease, as last sent to the guard. None: no limit; -inf: unknown."""
     repeat_deadline_at: float = float("-inf")
-    """The deadline that the guard was last sent (-inf: unknown), and when to send it again."""
+    """When to send the lease's deadline to the guard again, in case the guard has missed it."""
     confirmed_deadline: float | None = None
     """The last deadline that the guard has confirmed."""
     suspended_at: float = float("inf")
+    """When the guard reported that it had suspended PostgreSQL; inf while it is not suspended."""
     resumed_at: float = float("-inf")
-    """When the guard reported the present suspension, and the end of the last one."""
+    """When the guard last reported that it had resumed the suspended PostgreSQL."""
     observed_at: float = float("-inf")
     """When the last poll of the server ended."""
     silent_since: float = float("-inf")
-    """The time of its last response, plus the seconds for which this agent was frozen since."""
+    """The time from which the server counts as silent: its last response, moved forward by the
+    seconds for which this agent itself has been frozen since."""
 
     # as a primary
     applied: SyncSet | None = None
     """The sync set in PostgreSQL's synchronous_standby_names; None: unknown."""
     barrier: Barrier | None = None
-    """The barrier in progress."""
+    """The running test commit (barrier), which shows that a synchronous standby set is in
+    effect."""
     confirmed: SyncSet | None = None
-    """The applied sync set, once a barrier was acknowledged under it."""
+    """The synchronous standby set that an acknowledged test commit (barrier) has shown to be in
+    effect."""
     missing_since: dict[Incarnation, float] = field(default_factory=dict[Incarnation, float])
     """Since when each member of this primary's sync set has not been streaming."""
     opened: bool = False
     """Whether this primary has begun to accept writes."""
     closed_to_clients: bool = True
-    """Whether clients may still be locked out: the server was started as a primary, or it is
-    unknown how it was started."""
+    """Whether PostgreSQL may still reject clients. The agent locks clients out when it starts a
+    server as a primary, and assumes the same if it does not know how the server was started."""
     short_lease: ShortLease = field(default_factory=ShortLease)
     names_differ: int = 0
-    """How many observations in a row showed names other than those of the applied sync set."""
+    """How many observations in a row showed another synchronous_standby_names than the agent has
+    set."""
     unconfirmed: dict[str, tuple[int, float]] = field(default_factory=dict[str, tuple[int, float]])
     """For each walsender with unconfirmed WAL, by lower-case application_name: the LSN that it
     confirmed last, and when."""
     blocked_since: float = float("inf")
     """Since when too few standbys confirm the commits of this open primary."""
     lags_since: float = float("inf")
+    """Since when all standbys of this asynchronous primary have lagged too much to take over."""
     lagged_for: float = 0.0
-    """Since when, and for how long by the last observation, all standbys of this asynchronous
-    primary have lagged too much to take over."""
+    """For how many seconds, at the last observation, all standbys had lagged too much to take
+    over."""
 
     # as a standby
     upstream: Incarnation | None = None
     upstream_term: int = 0
-    """The member that this standby was last configured to stream from, and in which term."""
+    """The term in which this standby was last configured to stream from the member `upstream`."""
     upstream_address: tuple[str, int] = ("", 0)
     """The host and port in the last requested primary_conninfo."""
     application_name: str = ""
@@ -119,25 +134,28 @@ class ServerRun:
     shows "streaming" briefly at each attempt, even if the primary has removed the WAL."""
     stuck_lsn: int = -1
     stuck_since: float = float("inf")
-    """The end of WAL when a standby that does not stream last made progress, and when that was."""
+    """When this standby, which does not stream, last got more WAL. Its WAL then ended at
+    `stuck_lsn`."""
     repair: WalRepair | None = None
     replay_lsn: int = 0
     """The replay position at the last observation."""
     wal_end: int = 0
     without_wal_since: float = float("inf")
-    """Where this standby's WAL ended at the last observation, and since when it has got none
-    although its upstream has more."""
+    """Since when this standby's WAL has stayed at `wal_end` although its upstream has more."""
 
     # as a voter
     sealed_timeline: int = 0
-    """The newest timeline that this sealed server has; 0 if it may still take WAL."""
+    """The newest timeline that the server had when it stopped receiving WAL in order to vote
+    (sealed); 0 if it may still receive WAL."""
     vote: Vote | None = None
     voted_at: float = float("-inf")
     highest_vote: Position = Position(0, 0)  # noqa: RUF009
     awaited_primary_at: float = float("-inf")
-    """When an election last had to wait for an asynchronous primary, or its lease."""
+    """When an election last had to wait for the old asynchronous primary to vote or lose its
+    lease."""
     archive_read: bool = False
-    """Whether the Seal behind the vote first took all WAL from the upstream cluster's archive."""
+    """In a standby cluster, whether this member fetched all WAL from the upstream cluster's archive
+    before it voted."""
     catching_up: bool = False
     """Whether this voter has fetched WAL from another one since it voted, so that it may have more
     WAL than its vote says."""
@@ -147,22 +165,26 @@ class ServerRun:
 
 @dataclass(slots=True)
 class Process:
-    """What outlasts a run and a role. A primary that was replaced may still be running."""
+    """Facts about the local PostgreSQL that are kept across its restarts and across changes of
+    role. For example, a primary that was replaced may still be running."""
 
     effects_done: int = 0
-    """Observations from before the last effect are outdated."""
+    """How many actions (effects) on PostgreSQL have completed. An observation that began at a lower
+    count is outdated."""
     started_at: float = float("-inf")
     exited_at: float = float("-inf")
-    """When this agent last started the server, and when it last saw it end."""
+    """When this agent last saw the server exit."""
     is_own: bool = False
     """Whether this agent itself started or promoted the server."""
     has_served: bool = False
-    """This agent has seen its server serve as the primary: the machine was not restored since."""
+    """Whether this agent has seen its server serve as the primary. If so, the host cannot have been
+    restored from a disk snapshot since, because that would have ended the agent."""
     may_have_served: int | None = None
-    """The last term in which this member may have acknowledged commits. It begins as the first term
-    that the agent reads from the DCS, since the state directory may be from a snapshot."""
+    """The last term in which this member may have acknowledged commits. A new agent assumes the
+    term that it first reads from the DCS, since its own files may be from an old snapshot."""
     start_failures: int = 0
-    """Starts that failed, or whose server died soon, since it last streamed or served."""
+    """How many starts have failed, or were soon followed by a crash, since the server last streamed
+    or served."""
     start_error: str = ""
     """Why the server's last start failed; empty if it did not."""
     restarted_for_fault_at: float = float("-inf")
@@ -173,4 +195,5 @@ class Process:
     """Whether synchronous_standby_names may have been empty since the last checkpoint."""
     barriers: int = 0
     suspends: int = 0
-    """These number the requests, so that a late reply is not taken for a newer request's."""
+    """`suspends` numbers the suspension orders to the guard, and `barriers` the test commits, so
+    that a late reply is not mistaken for the reply to a newer request."""

@@ -5,7 +5,8 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class BackupStatus:
-    """Times are Unix times: 0 means never, and None that the member does not know."""
+    """One member's report on backups, WAL archiving and restore tests. Times are Unix times: 0
+    means never, and None that the member does not know."""
 
     at: float = 0.0
     """When the member reported this."""

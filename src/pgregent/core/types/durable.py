@@ -8,21 +8,24 @@ from pgregent.core.types.register import NOBODY, Incarnation, Register, Stored
 
 
 class Stage(Enum):
-    """What is being done to the data directory; anything but NONE makes its content unusable."""
+    """Which unfinished clone or rewind has made the data directory unusable; NONE if none has."""
 
     NONE = "none"
     CLONE = "clone"
     REWIND = "rewind"
     REWOUND = "rewound"
-    """Rewound, and consistent only once it has replayed what it needs of its source's WAL."""
+    """pg_rewind has finished, but the data is consistent only after the server has replayed enough
+    WAL from the primary that it was rewound from."""
 
 
 @dataclass(frozen=True, slots=True)
 class Durable(Stored):
-    """What a member must not forget. Persisted before anything that follows from it is done.
+    """The state that has to survive a crash. The agent syncs each change to disk before acting on
+    it.
 
-    A member is sealed while its newest register is an election's, or is `sealed_seq`; only a later
-    one lifts the seal.
+    This state also records the seal, a voter's promise to take no more WAL from the old primary.
+    The member is sealed while `register` shows an election, or has the version `sealed_seq`. Only a
+    later version of the register lifts the seal.
     """
 
     incarnation: Incarnation
@@ -30,37 +33,44 @@ class Durable(Stored):
     promoting: int = 0
     """The term of a requested promotion that may still complete; 0: none."""
     promoted: int = 0
-    """The term that this data directory was seen to be the primary of."""
+    """The last term in which the server ran as the primary with this data directory."""
     stage: Stage = Stage.NONE
     rewound: int = 0
     """While the stage is REWOUND, the term of the primary that the data was rewound from."""
     handing: int = 0
-    """The seq of the register that this primary last tried to replace in a switchover; 0: never."""
+    """The version (`seq`) of the register that this primary last tried to overwrite for a
+    switchover; 0: never. That write may have succeeded even if no reply came."""
     sealed_seq: int = 0
-    """The seq of the register under which this member has voted early; 0: none."""
+    """The version (`seq`) of the register under which this member has voted early, that is, before
+    the register showed an election; 0: none."""
     remade: int = 0
-    """The number of this data directory in the incarnation's id; 0 for the member's first one."""
+    """The counter in the incarnation's id. It grows whenever the member gets a new identity, as
+    after a clone or a rewind, and is 0 for the first identity."""
     rewritten: int = 0
-    """The seq and round under which it last tried to write a lost register again; 0: never."""
+    """The number that this member used as `seq` and `round` when it last tried to restore a
+    register that the DCS had lost; 0: never. The next attempt uses a higher number."""
     beats: int = 0
     """Higher than the number of every heartbeat that this member has sent."""
     may_start: bool = False
     """Whether the stopped server may be started while the cluster is paused: an agent has stopped
     it, or the operator wants it started."""
     told: int = 0
-    """The term in which the server, before it accepted connections, was last configured to stream
-    from a member; 0: never, or by an older release."""
+    """The last term in which the agent configured the server to stream from another member while
+    the server did not accept connections yet; 0: never, or an older release did it."""
     relayed: Incarnation = NOBODY
-    """The cascading upstream from which this standby may have WAL that is not verified yet."""
+    """The standby from which this standby has streamed (cascading replication), until the WAL from
+    there is verified to be the cluster's own; else NOBODY."""
     relayed_in: int = 0
     """The term in which this standby was configured to stream from `relayed`."""
     resigned: Incarnation | None = None
-    """This member's former incarnation that won a term, and has acknowledged no commit in it."""
+    """The former identity under which this member was chosen as the primary, and then gave up that
+    role without having acknowledged a commit."""
     upgrade: int = 0
     """The id of the upgrade whose files this member has yet to install or remove; 0: none."""
     upgraded: int = 0
-    """The id of the last committed upgrade whose version this member has changed to."""
+    """The id of the last major upgrade for which this member has switched to the new version."""
     restored: int = 0
-    """The id of the last restore from before which this member has no data in use."""
+    """The id of the last restore of the cluster that this member has caught up with: the member no
+    longer uses any data from before that restore."""
     api_urls: Mapping[str, str] = field(default_factory=dict[str, str])
     """The address of each member's agent, by name, for a start without the DCS."""

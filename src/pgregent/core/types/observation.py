@@ -32,8 +32,9 @@ class Walsender:
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Something that endangers backups, consumers or a failover while the cluster serves. `kind`
-    is one of problem_kinds.py, or a newer release's; `text` names cause and remedy."""
+    """A condition that endangers backups, logical consumers or a future failover, although the
+    cluster still works. `kind` is a value from problem_kinds.py, or from a newer release. `text`
+    names the cause and the remedy."""
 
     kind: str
     text: str
@@ -47,18 +48,21 @@ class Fault:
     text: str
     seconds: float
     of_disk: bool
-    """Whether its disk completes no writes; a restart does not help then."""
+    """Whether the fault is that the server's disk completes no writes. A restart does not help
+    then."""
     restart_helps: bool = True
     """False if the cause of failing sessions would probably outlast a restart."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stuck:
-    """Why the agent cannot act on a standby whose replay is idle; see core/stuck_standby.py."""
+    """A standby that has stopped replaying WAL, and does not react to its agent's requests. `text`
+    gives the reason; see core/stuck_standby.py."""
 
     text: str
     received: Position
-    """The end of the last complete record in its files, even behind damage."""
+    """The end of the last complete record in the standby's WAL files, even past a damaged
+    record."""
     streams: bool
 
 
@@ -67,15 +71,17 @@ NEEDS_CLONE = -1
 
 @dataclass(frozen=True, slots=True)
 class Divergence:
-    """Why a standby cluster's member could not follow its upstream at the last comparison."""
+    """Why a member of a standby cluster cannot replicate from the upstream cluster, as found by the
+    last comparison of their WAL histories."""
 
     lsn: int
-    """Where its WAL leaves the upstream's. NEEDS_CLONE: the upstream has removed the WAL that comes
-    next, or both have written the same timeline."""
+    """The LSN at which this member's WAL diverges from the upstream cluster's. It is NEEDS_CLONE if
+    the upstream has removed the WAL that comes next, or both have written the same timeline."""
     comparisons: int
-    """How many comparisons in succession have found this."""
+    """How many consecutive comparisons with the upstream cluster have found this divergence."""
     archive_failed_for: float = float("inf")
-    """Seconds for which restore_command has not delivered the removed WAL; inf if it cannot."""
+    """For how many seconds restore_command has failed to fetch the WAL that the upstream has
+    removed; inf if restore_command cannot fetch that WAL at all."""
 
 
 @large_value
@@ -84,8 +90,8 @@ class Postgres:
 
     state: PgState = PgState.UNKNOWN
     position: Position | None = None
-    """The end of WAL. During a start it is known only for a standby without an upstream that has
-    read all its WAL and does not accept connections."""
+    """The end of the server's WAL; None if unknown. While the server does not accept connections
+    yet, the end is known only if it is a standby that has no upstream and has read all its WAL."""
     replay_lsn: int = 0
     streaming: bool = False
     upstream_timeline: int = 0
@@ -99,14 +105,17 @@ class Postgres:
     standby_names: str = ""
     """synchronous_standby_names as a session sees it."""
     disk_timeline: int = 0
-    """While stopped, the newest timeline with a real history file or in the control file."""
+    """For a stopped server, the newest timeline that has a real history file or is in
+    pg_control."""
     clean: bool = False
     was_primary: bool = False
-    """While stopped, whether it last ran as a primary (and is not a clone of one)."""
+    """Whether the stopped server last ran as a primary. False for a fresh base backup of a
+    primary."""
     checkpoint_lsn: int = 0
-    """While stopped, the LSN of a primary's shutdown checkpoint, its last WAL record; else 0."""
+    """For a stopped primary, the LSN of its shutdown checkpoint, its last WAL record; else 0."""
     answered_at: float = 0.0
-    """When it last answered; while starting, when it last made progress."""
+    """When the server last answered its agent. For a starting server, when it last made
+    progress."""
     login_error: str = ""
     """Why the server rejects new connections of its agent; empty if it does not. Such a server is
     alive, and the other fields are from the last successful observation."""
@@ -126,15 +135,16 @@ class Postgres:
     lacks_slots: bool = False
     """Whether this standby lacks a copy of a logical slot that the primary is known to have."""
     logical_slots: tuple[str, ...] = ()
-    """On a primary, also a stopped one, the logical slots that have to follow it. On a standby,
-    those of which it has a usable copy."""
+    """Names of logical slots. A primary, even if stopped, lists the slots that must survive a
+    failover. A standby lists the slots of which it has a usable copy."""
     problems: tuple[Problem, ...] = ()
     fault: Fault | None = None
     stuck: Stuck | None = None
     flushed_lsn: int = 0
     """On a standby, the end of a complete record that it has flushed and not replayed; else 0."""
     promotion_steps: int = 0
-    """Grows while a slow promotion, or a standby's part in an upgrade, reads or writes."""
+    """A counter that shows progress. It grows while a slow promotion, or a standby's step of a
+    major upgrade, is still reading or writing data."""
     divergence: Divergence | None = None
     damaged_wal: bool = False
     """Whether this standby has received the record at `replay_lsn`, but cannot read it."""
@@ -145,4 +155,5 @@ class Postgres:
     upstream_error: str = ""
     """Why this standby, which does not stream, cannot log in to its upstream for replication."""
     control_error: str = ""
-    """While stopped, why pg_controldata fails. The other fields are unknown then."""
+    """Why pg_controldata fails for the stopped server. If this is set, the other fields are
+    unknown."""

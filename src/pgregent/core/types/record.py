@@ -10,7 +10,8 @@ from pgregent.core.types.register import Incarnation, Position, Register
 
 @dataclass(frozen=True, slots=True)
 class UpgradeReport:
-    """A standby has built the new cluster of upgrade `id`, unless there is a `failure`."""
+    """A standby's report to the primary on the major upgrade `id`: the standby has built its data
+    directory for the new version, or `failure` says why it could not."""
 
     id: int
     failure: str = ""
@@ -18,12 +19,15 @@ class UpgradeReport:
 
 @dataclass(frozen=True, slots=True)
 class Vote:
-    """The end of a sealed member's WAL, for the election `round`."""
+    """A member's vote in the election `round`. A vote names no candidate. It reports where the
+    member's WAL ends, after the member has stopped receiving WAL from the old primary (sealed)."""
 
     round: int
     position: Position
     newest_history: int
+    """The highest timeline for which the voter has a history file. The next term must be higher."""
     eligible: bool
+    """Whether the voter may become the primary. If not, `reason` says why."""
     reason: str = ""
     system_id: str = ""
     priority: int = 1
@@ -31,8 +35,8 @@ class Vote:
 
 
 def early_round(seq: int) -> int:
-    """The round of the early votes under the register `seq`; see core/failover/early_votes.py. No
-    election in a register has a negative one."""
+    """The round number for early votes: votes cast while version `seq` of the register shows no
+    election yet. The number is negative, so it never equals the round of a recorded election."""
     return -seq
 
 
@@ -60,125 +64,184 @@ class PoolerReport:
 
     name: str
     drained: int = 0
-    """The number of the request for which the pooler is paused and runs no transaction; else 0."""
+    """The number of the `PauseRequest` that the pooler has fulfilled: the pooler is paused, and
+    runs no transaction. Otherwise 0."""
     obstacle: str = ""
-    """What keeps it from that."""
+    """What keeps the pooler from completing the requested pause."""
     process: str = ""
-    """Distinguishes watchers that have the same name."""
+    """Identifies the watcher's process, so that two watchers with the same name can be told
+    apart."""
     checked: int = 0
+    """The number of the last check (`Record.pooler_check`) that the watcher has answered."""
     blocked: str = ""
-    """The last `Record.pooler_check` that it has answered, and why clients were not served then."""
+    """Why the pooler did not serve clients at the watcher's last check; empty if it did."""
 
 
 @large_value
 class Record:
-    """A member's heartbeat: its state, sent up to ten times a second and at every change."""
+    """A heartbeat: the state of one member, the sender. It goes to the other agents up to ten times
+    a second and at every important change, and less often to the sender's key in the DCS."""
 
     incarnation: Incarnation
+    """The sender's name, and the identity of its current data directory."""
     beat: int
+    """The number of this heartbeat. It keeps growing, even across restarts of the agent."""
     state: PgState
+    """Whether the sender's PostgreSQL is stopped, starting, a standby or a primary."""
     position: Position | None = None
+    """The timeline and LSN at which the sender's WAL ends; None if unknown."""
     replay_lsn: int = 0
+    """The LSN up to which the sender has replayed WAL."""
     streaming: bool = False
+    """Whether the sender is a standby whose walreceiver is streaming."""
     upstream_timeline: int = 0
+    """The timeline that the sender receives from its upstream. It is 0 until the sender's agent has
+    configured replication for the current term."""
     register: Register | None = None
+    """The newest version of the register that the sender knows. Members thus learn of a new primary
+    from each other, as well as from the DCS."""
     vote: Vote | None = None
+    """The sender's latest vote in an election for a new primary, if any."""
     suspicion: Suspicion | None = None
+    """Why the sender believes that the primary has failed; None if it does not."""
     grant: int = 0
-    """The term whose primary it has not sealed against; 0: none."""
+    """The term whose primary the sender still accepts; 0 while the sender takes part in an
+    election. The primary renews its lease, its time-limited right to serve, from these grants."""
     heard: Mapping[str, int] = field(default_factory=dict[str, int])
-    """The number of the last heartbeat received from each peer."""
+    """The number of the last heartbeat that the sender has received from each member, by name."""
     down: bool = False
     """Whether this primary cannot serve, and asks another member to take over."""
     serving: bool = False
+    """Whether the sender is the primary, and is open to clients for writes."""
     leaving: bool = False
+    """Whether the sender asks to be left out of the synchronous standby set and of elections,
+    because it is shutting down or a clone is about to replace its data."""
     dcs_ok: bool = True
-    """Whether it reaches the DCS, which a new primary needs before it can accept writes."""
+    """Whether the sender can read and write the DCS, which a new primary must before it serves."""
     dcs_lost: bool = False
     """Whether the register in the DCS is missing, or older than this member's copy."""
     eligible: bool = True
+    """Whether the sender offers to become the primary in a failover."""
     sync: bool = True
+    """Whether the sender may be a synchronous standby, that is, has no nosync tag."""
     priority: int = 1
-    """See Vote."""
+    """The sender's failover priority: among candidates with equal WAL, the highest wins. It is 0
+    while the sender lacks a copy of a logical slot."""
     balanced: bool = True
-    """Whether read-only clients may be routed here."""
+    """Whether read-only clients may be routed to the sender, that is, it has no noloadbalance
+    tag."""
     answered_ago: float = 0.0
+    """For how many seconds the sender's PostgreSQL has not responded to its own agent."""
     host: str = ""
+    """The host at which other members reach the sender's PostgreSQL."""
     port: int = 0
+    """The port of the sender's PostgreSQL."""
     api_url: str = ""
+    """The URL of the REST API of the sender's agent."""
     why: str = ""
+    """A sentence for operators that says what the sender is doing or waiting for."""
     outage: float = 0.0
+    """Unused and always 0. The field remains a part of the heartbeat's format."""
     agent_pid: int = 0
+    """The process id of the sender's agent. It helps to detect two agents that use one name."""
     agent_restarts: int = 0
-    """The term of this primary while its agent restarts and PostgreSQL keeps running; else 0."""
+    """A primary sets this to its term to announce that its agent restarts while PostgreSQL keeps
+    running; else 0."""
     awaits: int = 0
-    """The term of the primary whose announced agent restart this member is waiting for; else 0."""
+    """A standby sets this to the primary's term to confirm that it waits for the announced restart
+    of the primary's agent; else 0."""
     proved: Mapping[str, Position] = field(default_factory=dict[str, Position])
-    """The WAL position that each member has certainly reached, by incarnation id."""
+    """The WAL position that each member is known to have reached, by incarnation id. A member whose
+    WAL later ends before that position has lost data."""
     told: Mapping[str, Position] = field(default_factory=dict[str, Position])
-    """The end of WAL that each asynchronous primary has reported, by incarnation id."""
+    """The last end of WAL that each asynchronous primary has reported, by incarnation id. It shows
+    how much WAL a failover would lose."""
     knows_leases: bool = False
-    """Whether its agent obeys a sync set's lease; early 0.1.0 agents do not."""
+    """Whether the sender, as an asynchronous primary, stops serving when the lease stated in the
+    register (`SyncSet.lease`) expires. Early 0.1.0 agents do not."""
     plain_names: bool = False
-    """Whether standbys may stream from it under their plain names, since commits wait for none."""
+    """Whether the sender's standbys may use their member names as application_name, without an
+    incarnation id. That is allowed when synchronous mode is off."""
     upstream: str = ""
-    """The member that it was last configured to stream from."""
+    """The member from which the sender is configured to stream in the current term; else empty."""
     relayed: bool = False
-    """Whether it may have WAL from a cascading upstream that is not verified yet."""
+    """Whether the sender may have WAL from another standby (cascading replication) that is not yet
+    verified to be the cluster's own."""
     relay: str = ""
-    """See Settings.replicate_from."""
+    """The standby from which the sender wants to stream (tag replicatefrom); empty: the primary."""
     clone_source: bool = False
-    """See Settings."""
+    """Whether other members should clone the sender instead of the primary (tag clonefrom)."""
     nostream: bool = False
-    """See Settings."""
+    """Whether the sender gets its WAL only from the archive, and does not stream (tag nostream)."""
     sync_priority: int = 1
-    """See Settings."""
+    """The sender's priority as a synchronous standby. Commits wait for the sender only while too
+    few standbys with a higher priority stream."""
     logical_slots: tuple[str, ...] | None = None
-    """See Postgres; None: its agent is of a release that does not say."""
+    """A primary lists the logical slots that must survive a failover. A standby lists the slots of
+    which it has a usable copy. None: the sender's release does not report slots."""
     problems: tuple[Problem, ...] = ()
+    """The sender's warnings for operators, such as failing WAL archiving."""
     stalled: bool | None = None
-    """Whether its server has a Fault, however short; None: its release does not say."""
+    """Whether the sender's disk has hung, or its new sessions have failed, for at least STALL
+    seconds. None: the sender's release does not report this."""
     sessions_fail: bool = False
-    """Whether that fault is that every new session fails."""
+    """Whether every new session on the sender's PostgreSQL fails."""
     slow: bool = False
-    """Whether its server's response is late although the postmaster runs."""
+    """Whether the sender's PostgreSQL is late in answering its agent, although the postmaster
+    runs."""
     flushed_lsn: int = 0
-    """See Postgres."""
+    """On a standby, the end of a complete WAL record that is flushed but not yet replayed; else
+    0."""
     promotion_steps: int = 0
-    """See Postgres."""
+    """A counter that grows while the sender's promotion, script or upgrade step makes progress, so
+    that the other members keep waiting for the sender."""
     restarts: bool = False
     """Whether this primary is starting its server after a planned stop."""
     knows_short_lease: bool = False
-    """Whether its release has the short lease, and its settings allow it."""
+    """Whether the sender's release supports the short lease, and its settings enable it. The short
+    lease speeds up asynchronous failovers; see core/short_lease.py."""
     short_lease: float = 0.0
+    """An asynchronous primary's promise: its PostgreSQL is suspended this many seconds after the
+    last heartbeat that a standby in `short_lease_for` has confirmed. 0: no promise."""
     short_lease_for: tuple[str, ...] = ()
-    """The seconds of this primary's short lease, and the ids of the standbys it promises that."""
+    """The incarnation ids of the standbys to which this primary promises its `short_lease`."""
     suspended: bool = False
-    """Whether this primary's short lease has expired."""
+    """Whether this primary's short lease has expired, so that its guard has to suspend
+    PostgreSQL."""
     poolers: tuple[str, ...] | None = None
-    """The poolers whose watchers report to it; None: its release accepts no such reports."""
+    """The names of the connection poolers whose watchers report to the sender. None: the sender's
+    release accepts no such reports."""
     pause: PauseRequest | None = None
+    """This primary's request to pause the connection poolers before a planned shutdown, if any."""
     pooler_check: int = 0
-    """A new number asks the watchers whether their poolers serve clients."""
+    """The sender changes this number to ask each pooler's watcher whether its pooler serves
+    clients."""
     upgrade: UpgradeReport | None = None
+    """Whether this standby has built its data directory for a major upgrade; None: no result
+    yet."""
     lagging: tuple[str, ...] = ()
-    """The standbys that it has seen to lag too much for new read-only sessions."""
+    """The standbys that, in the sender's view, lag too much to get new read-only sessions."""
     damaged_wal: bool = False
-    """See Postgres."""
+    """Whether this standby has received the WAL record at `replay_lsn`, but cannot read it."""
     slow_beats: bool = False
-    """Whether it does with one routine heartbeat per SLOW_HEARTBEAT from other standbys."""
+    """Whether other standbys may send the sender fewer routine heartbeats: one per
+    SLOW_HEARTBEAT."""
     restored: int | None = None
-    """See Durable; None: its release knows no restores."""
+    """The id of the last restore of the cluster that the sender has caught up with, so that it uses
+    no older data. None: the sender's release does not support restores."""
     knows_early_votes: bool = False
-    """Whether it can vote early, and as the primary can be replaced by early votes."""
+    """Whether the sender supports early votes, which are cast after a crash before the register
+    shows an election. As the primary, the sender may then be replaced by such votes."""
     admits: bool = False
-    """Whether the entry point may send clients to this new primary, which does not serve yet."""
+    """Whether the entry point may already send clients to this new primary, before it is
+    `serving`."""
     site: str | None = None
-    """See Settings; None: its release knows no sites."""
+    """The name of the sender's site, such as a data centre. None: its release does not support
+    sites."""
     copies: bool = False
-    """Whether it takes or sends a base backup, is rewound, or has a replication client that is
-    catching up."""
+    """Whether the sender is copying bulk data: it takes or sends a base backup, is being rewound,
+    or has a replication client that is catching up."""
     stops: bool = False
-    """Whether its server is shutting down, although the entry point still routes clients to it."""
+    """Whether the sender's PostgreSQL is shutting down while the entry point still routes to it."""
     blocked_for: int = 0
     """For how many whole seconds too few standbys have confirmed this primary's commits."""

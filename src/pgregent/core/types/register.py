@@ -13,16 +13,16 @@ LABEL_MAX = 63
 
 @dataclass(frozen=True, slots=True, order=True)
 class Incarnation:
-    """One version of a member's data: a clone or a rewind gets a new id under the same name."""
+    """A member's identity: its name, and an id for its current data. A clone or a rewind gives the
+    member a new id, because it may no longer have the commits that it once confirmed."""
 
     name: str
     id: str
 
     @property
     def label(self) -> str:
-        """The walreceiver's application_name if commits may wait for standbys; otherwise that is
-        the plain name. PostgreSQL compares such names case-insensitively, and truncates them. The
-        id alone identifies an incarnation, so the name is shortened to keep the id complete."""
+        """The application_name of this standby under synchronous replication: `name@id`. PostgreSQL
+        truncates long names, so the member's name is shortened to keep the unique id complete."""
         return f"{self.name[: LABEL_MAX - 1 - len(self.id)]}@{self.id}"
 
     @property
@@ -32,7 +32,7 @@ class Incarnation:
 
 
 NOBODY = Incarnation("", "")
-"""The writer of a term that was skipped."""
+"""A placeholder for no member, for example as the primary of a term that was skipped."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -55,16 +55,16 @@ class Stored:
 
 @dataclass(frozen=True, slots=True)
 class SyncSet(Stored):
-    """A synchronous standby set: commits of `writer` are acknowledged once they are flushed there
-    and on `k` of `members`.
+    """A synchronous standby set (sync set): the primary `writer` acknowledges a commit once the
+    primary itself and `k` of the standbys in `members` have flushed it.
 
-    `strict` (k = 0): there are fewer members than synchronous_mode_strict requires, so PostgreSQL
-    gets a name that matches no standby, and commits block.
+    `strict` (with k = 0) means that there are fewer standbys than synchronous_mode_strict requires.
+    synchronous_standby_names then gets a name that matches no standby, so commits block.
 
-    If k = 0 and there are members, replication is asynchronous. Any of them may become the primary
-    although it may lack commits, but only after the writer's lease has expired: `lease` seconds
-    after its last renewal. Early 0.1.0 agents drop that field, and then no election ends without
-    the writer's vote.
+    If k = 0 and there are members, replication is asynchronous. Any member may be promoted although
+    it may lack commits, but only after the primary's lease has expired, `lease` seconds after its
+    last renewal. Early 0.1.0 agents drop the field `lease`; an election then needs the old
+    primary's vote.
     """
 
     writer: Incarnation
@@ -73,8 +73,8 @@ class SyncSet(Stored):
     strict: bool = False
     lease: float = 0.0
     retired: bool = field(default=False, compare=False)
-    """Whether no more commits can be acknowledged under this set, and those that were end at the
-    current term's `acknowledged_end`."""
+    """Whether this set is out of use: no more commits can be acknowledged under it, and all its
+    acknowledged commits lie within the WAL up to the current term's `acknowledged_end`."""
 
     @property
     def asynchronous(self) -> bool:
@@ -83,11 +83,13 @@ class SyncSet(Stored):
 
     @property
     def electors(self) -> int:
-        """How many members can elect one of them without the writer."""
+        """How many standbys of this set must vote to elect a new primary without the old one's
+        vote."""
         return 1 if self.lease > 0.0 else len(self.members) - self.k + 1
 
     def satisfied_by(self, holders: frozenset[Incarnation]) -> bool:
-        """Whether whatever was acknowledged under this sync set is held by one of `holders`."""
+        """Whether every commit acknowledged under this set is certainly on one of `holders`. That
+        is so if they include the primary, or n - k + 1 of the set's n standbys."""
         if self.writer in holders:
             return True
         return sum(m in holders for m in self.members) >= len(self.members) - self.k + 1
@@ -97,14 +99,15 @@ class SyncSet(Stored):
         return self.k > 0 and member in self.members
 
     def can_elect(self, voters: frozenset[Incarnation]) -> bool:
-        """Whether `voters` can elect a primary; in asynchronous mode it may lack commits."""
+        """Whether `voters` are enough, for this set, to elect a new primary. In asynchronous mode,
+        that primary may lack commits."""
         if self.writer in voters:
             return True
         return sum(m in voters for m in self.members) >= self.electors
 
     @property
     def effect(self) -> str:
-        """What this set means for commits, for messages."""
+        """A phrase for operators that says which standbys commits wait for under this set."""
         if self.strict:
             return "commits are blocked: no synchronous standby (synchronous_mode_strict)"
         if self.k:
@@ -122,8 +125,9 @@ class SyncSet(Stored):
 
 @dataclass(frozen=True, slots=True)
 class Term(Stored):
-    """A timeline and its one writer. `start` is where it forks from `parent` (an upper bound
-    until the winner's promotion is recorded)."""
+    """One period with one primary, `writer`, which writes the timeline numbered `term`. That
+    timeline forks from timeline `parent` at the LSN `start`. Until the promotion is recorded,
+    `start` is only an upper bound."""
 
     term: int
     writer: Incarnation
@@ -132,22 +136,27 @@ class Term(Stored):
     why: str = ""
     at: float = 0.0
     lossy: bool = False
-    """Whether the writer may lack commits of its predecessor's (asynchronous replication)."""
+    """Whether this term's primary may lack commits of the previous one (asynchronous
+    replication)."""
     after_silence: bool = False
-    """Whether its predecessor was replaced only because it did not respond."""
+    """Whether the previous primary was replaced only for not responding, with no sign of a
+    crash."""
     by_vote: bool = False
-    """Whether the writer replaced another member in an election, with WAL up to `start`."""
+    """Whether this term's primary replaced another member in an election. Its vote then reported
+    WAL up to `start`."""
     by_choice: bool = False
-    """Whether an operator's switchover named the writer, or its site."""
+    """Whether an operator chose this term's primary, or its site, in a switchover."""
     by_failback: bool = False
     acknowledged_end: Position | None = None
-    """Where the acknowledged WAL of all earlier terms ends, as the election or the handover has
-    proved. None if the term began in another way, or if an older release recorded it."""
+    """A WAL position that includes every acknowledged commit of all earlier terms, as proved by the
+    election or switchover that began this term. None if the term began in another way, or if an
+    older release recorded it."""
 
 
 PREPARING, UPGRADING, CANCELLED = "preparing", "upgrading", "cancelled"
 ANALYZING, UPGRADED, FINISHED = "analyzing", "upgraded", "finished"
-"""The phases of an Upgrade: before its commit, and after it."""
+"""The phases of a major upgrade. ANALYZING, UPGRADED and FINISHED come after the commit, the
+register write that switches the cluster to the new version. The other phases come before it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,15 +177,17 @@ class Upgrade(Stored):
     round: int
     old_system_id: str
     checkpoint_lsn: int = 0
+    """The LSN of the last checkpoint that the old PostgreSQL version wrote."""
     start_lsn: int = 0
-    """The old cluster's last checkpoint, and the new one's first."""
+    """The LSN of the first checkpoint of the upgraded cluster."""
     members: tuple[Incarnation, ...] = ()
-    """Those that had built the new cluster at the commit; the primary comes first."""
+    """The members that had built their new data directory when the upgrade was committed. The
+    primary comes first."""
     why: str = ""
     kept: str = ""
     """The standby that stays on the old version until the upgrade is finished."""
     committed_at: float = 0.0
-    """In seconds since 1970."""
+    """When the upgrade was committed in the register, in seconds since 1970."""
     is_rollback: bool = False
     """Whether this undoes an upgrade: `major` is the older version, and `old_system_id` the newer
     cluster's."""
@@ -184,8 +195,9 @@ class Upgrade(Stored):
 
 @dataclass(frozen=True, slots=True)
 class Restore(Stored):
-    """The cluster's last restore; see core/operations/restore.py. `id` is the seq of the register
-    that began with the prepared directory of `member`, on timeline `term`, at time `at`."""
+    """The cluster's last restore from a backup. At time `at`, the data directory prepared on
+    `member` became the cluster's data, on timeline `term`. `id` is the version (`seq`) of the
+    register that recorded this; see core/operations/restore.py."""
 
     id: int
     member: Incarnation
@@ -194,11 +206,14 @@ class Restore(Stored):
     old_primary: Incarnation
     old_system_id: str
     old_until: float
-    """When the old cluster was replaced. Each member names its old data by this time."""
+    """When the restore replaced the old cluster. Each member puts this time into the name of the
+    data directory that it sets aside."""
     former_system_ids: tuple[str, ...] = ()
-    """Those of the clusters that this restore and earlier ones have replaced."""
+    """The system identifiers of the clusters that this restore and earlier restores have
+    replaced."""
     unfenced: tuple[SyncSet, ...] = ()
-    """The old cluster's sync sets, for as long as commits may be acknowledged under them."""
+    """The synchronous standby sets from before the restore. They stay listed for as long as the old
+    primary might still acknowledge commits under them."""
     stopped: tuple[str, ...] = ()
     """The unreachable members that, as the operator vouches, run no PostgreSQL."""
     is_undo: bool = False
@@ -206,22 +221,27 @@ class Restore(Stored):
 
 @dataclass(frozen=True, slots=True)
 class Register(Stored):
-    """The DCS value that names the primary. `seq` grows by one with every successful CAS."""
+    """The value in the DCS that names the primary. It changes only by compare-and-swap (CAS), and
+    each change raises its version number, `seq`."""
 
     seq: int
     round: int
+    """The number of the latest election. A vote counts only in the round for which it was cast."""
     term: int
     primary: Incarnation
     rules: tuple[SyncSet, ...]
+    """Every synchronous standby set on which an acknowledged commit may depend, the newest last."""
     electing: bool
     system_id: str
     terms: tuple[Term, ...]
     why: str = ""
     released: bool = False
-    """No member of this cluster may be promoted. See `is_released_to_patroni`."""
+    """Whether agents must promote no member: the cluster was handed back to Patroni, or is a
+    standby cluster."""
     follows: bool = False
-    """This is a standby cluster: it has no term and no primary of its own, and `primary` is the
-    member that leads it. It is `released`, too, so that agents of older releases promote nobody."""
+    """Whether this is a standby cluster, which replicates from another cluster and has no term.
+    `primary` then names its leader. `released` is also set, so that older releases promote
+    nobody."""
     plain_slots: bool = False
     """Whether the members' replication slots have Patroni's names. This never changes: a cluster
     that an older release has created keeps the names that its agents and its users know."""
@@ -240,24 +260,27 @@ class Register(Stored):
 
     @property
     def committed_upgrade(self) -> Upgrade | None:
-        """The last upgrade, if it has created this cluster."""
+        """The last major upgrade, if it was committed, so that the cluster runs its version; else
+        None."""
         upgrade = self.upgrade
         return upgrade if upgrade and upgrade.phase in (ANALYZING, UPGRADED, FINISHED) else None
 
     @property
     def kept_member(self) -> str:
-        """The name of the member that has the old version's data, and is stopped; else empty."""
+        """The name of the standby that stays stopped with the old version's data until a major
+        upgrade is finished, to allow a rollback; else empty."""
         upgrade = self.committed_upgrade
         return upgrade.kept if upgrade is not None and upgrade.phase != FINISHED else ""
 
     @property
     def sync_set(self) -> SyncSet:
-        """The sync set that is being applied: the last of `rules`."""
+        """The newest synchronous standby set, which the primary uses or is changing to."""
         return self.rules[-1]
 
     @property
     def acknowledged_end(self) -> Position | None:
-        """See Term."""
+        """A WAL position that includes every commit acknowledged before the current term; None if
+        no such position was recorded."""
         return next((t.acknowledged_end for t in reversed(self.terms) if t.term == self.term), None)
 
     @property
@@ -281,8 +304,9 @@ class Register(Stored):
         return frozenset({self.primary, *(m for r in self.rules for m in (r.writer, *r.members))})
 
     def is_copy_of(self, other: "Register") -> bool:
-        """Whether both are copies of the same value in the DCS. Only fields of format 1 are
-        compared: a copy that came from a member of an older release lacks newer ones."""
+        """Whether both objects are copies of the same version of the register. Only the fields of
+        the first storage format are compared, since a copy from an older release lacks the newer
+        fields."""
         return _format_1(self) == _format_1(other)
 
 

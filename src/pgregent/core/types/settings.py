@@ -7,7 +7,8 @@ from functools import lru_cache
 
 @lru_cache(maxsize=256)
 def site_key(site: str) -> str:
-    """What site names are compared by: "DC-1" is "dc1"."""
+    """Normalize a site name for comparisons, ignoring case and punctuation: "DC-1" becomes
+    "dc1"."""
     return "".join(c for c in site.casefold() if c.isalnum())
 
 
@@ -23,44 +24,50 @@ class CrossSite(Enum):
 
     @property
     def promises_two_sites(self) -> bool:
-        """Whether it puts every commit into a second site, as long as a standby streams there."""
+        """Whether this mode stores every commit in a second site, as long as a standby streams
+        there."""
         return self in (CrossSite.PREFER_REMOTE, CrossSite.REMOTE_ONLY, CrossSite.BALANCED)
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """Durations are in seconds."""
+    """The configuration values on which this member's decisions depend. Durations are in
+    seconds."""
 
     name: str
     suspect_after: float = 1.0
     lease: float = 5.0
     short_lease: bool = True
     silence_timeout: float = 0.0
-    """The least silence after which an asynchronous primary is replaced."""
+    """For how many seconds an asynchronous primary must at least be silent before it is
+    replaced."""
     isolation_timeout: float = float("inf")
     """The longest that an asynchronous primary serves without the DCS or a majority of members."""
     kill_after: float = 30.0
-    """The time without contact after which a suspended primary is killed."""
+    """Seconds without contact to the DCS or the standbys after which the guard kills a primary that
+    it has suspended."""
     damped_timeout: float = 20.7
     damping_period: float = 600.0
-    """See core/failover/damping.py."""
+    """After two failovers of a merely silent primary within this many seconds, the next such
+    failover requires `damped_timeout` seconds of silence. 0 turns this damping off."""
     standby_grace: float = 5.0
     synchronous_node_count: int = 1
     minimum_k: int = 0
     synchronous: bool = True
     site: str = ""
     sites: tuple[str, ...] = ()
-    """The only valid sites; empty: any."""
+    """The site names that members may use. If this is empty, any name is valid."""
     cross_site: CrossSite = CrossSite.ANY
     failback_member: str = ""
     failback_site: str = ""
     failback_empties_unlogged: bool = False
     failback_after: float = 300.0
-    """See core/operations/failback.py."""
+    """For how many seconds the preferred member must be healthy before the primary role is switched
+    back to it; see core/operations/failback.py."""
     maximum_lag: int = 1 << 20
     """Bytes of WAL that a new primary may lack in asynchronous mode."""
     startup_grace: float = 5.0
-    """For an agent or a primary to come up. No key sets it."""
+    """Seconds that an agent or a primary is given to come up. Users cannot configure this."""
     primary_start_timeout: float = 300.0
     slot_ttl: float = 1800.0
     paused: bool = False
@@ -71,25 +78,27 @@ class Settings:
     """Commits wait for this standby only while too few standbys with a higher priority stream."""
     noloadbalance: bool = False
     read_only_max_lag: float = 30.0
-    """See core/read_only_lag.py; 0: no limit."""
+    """Seconds of replay lag above which a standby gets no new read-only sessions; 0: no limit."""
     replicate_from: str = ""
     """The cascading upstream (tag replicatefrom); empty: the primary."""
     clone_source: bool = False
     """Whether other members clone this one instead of the primary (tag clonefrom)."""
     can_restore_without_primary: bool = False
-    """Whether it has a command that restores a backup while there is no primary."""
+    """Whether this member has a command that restores a backup, and that works without a
+    primary."""
     nostream: bool = False
     """Whether this standby gets its WAL from the archive alone."""
     follows: bool = False
     """Whether this is to be a standby cluster: one of its members streams from another cluster."""
     follows_host: bool = False
-    """Whether a host of that cluster is configured, and not only its archive."""
+    """For a standby cluster, whether a host of the upstream cluster is configured to stream from,
+    and not only a WAL archive."""
     promotes: bool = False
     """Whether the operator promotes this standby cluster, so that it gets a primary."""
     pre_promote: tuple[str, ...] = field(default=(), repr=False)
     before_stop: tuple[str, ...] = field(default=(), repr=False)
     script_timeout: float = 60.0
-    """See core/scripts.py."""
+    """For how many seconds the user's `pre_promote` or `before_stop` script may run."""
     use_pg_rewind: bool = True
     use_slots: bool = True
     host: str = ""

@@ -61,7 +61,8 @@ class LossStatus(WalEnd):
     """What `failover --accept-loss` would do on this member, and why its last attempt ended."""
 
     is_needed: bool
-    """Whether this member sees that no election can end without it."""
+    """Whether, in this member's view, no primary can be elected without `failover
+    --accept-loss`."""
     refusal: str
     refusal_code: str
     under_way: bool
