@@ -1,10 +1,12 @@
-"""docs/monitoring.md names the metrics and events that there are, and links to what is there."""
+"""docs/monitoring.md names the metrics, events and alerts that there are."""
 
 import ast
 import re
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
+
+import yaml
 
 from pgregent.api import metrics
 from pgregent.core.types.backup_status import BackupStatus
@@ -53,3 +55,19 @@ def test_the_page_has_the_events_that_are_announced() -> None:
     table = PAGE.partition("| event | when |")[2].partition("\n\n")[0]
     first_cells = " ".join(line.split("|")[1] for line in table.splitlines()[2:])
     assert set(re.findall("`([a-z_]+)`", first_cells)) == set(announced())
+
+
+def test_the_page_has_each_alert_with_its_severity_and_runbook() -> None:
+    groups = yaml.safe_load((ROOT / "deploy" / "monitoring" / "alerts.yml").read_text())["groups"]
+    emphasis = {"critical": "**", "warning": "", "info": "*"}
+    alerts = [
+        (
+            emphasis[rule["labels"]["severity"]],
+            rule["alert"],
+            rule["annotations"]["runbook"].removeprefix("docs/").removeprefix("monitoring.md"),
+        )
+        for group in groups
+        for rule in group["rules"]
+    ]
+    rows = re.findall(r"(?m)^\| (\**)\[`(Pgregent\w+)`\]\((\S+)\)\1 \| \w.* \|$", PAGE)
+    assert sorted(rows) == sorted(alerts)
