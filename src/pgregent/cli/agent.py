@@ -53,7 +53,7 @@ def agent(config: str | None) -> None:
 @click.argument("name")
 @dir_option
 def agent_restart(name: str, directory: str | None) -> None:
-    """Restart the agent of node NAME in a cluster run by `up`.
+    """Restart the agent of member NAME in a cluster run by `up`.
 
     Use it after an upgrade. PostgreSQL keeps running, and sessions stay connected. If the agent's
     configuration file has an error, the command fails and the agent is not restarted.

@@ -54,8 +54,8 @@ def command(target: Target, faults: Sequence[str], rounds: int) -> None:
     entry point.
 
     `postgres` and `agent` kill that process; `node` kills both and the guard. `freeze` suspends the
-    node for 5 s, `site` all nodes in the primary's site (if there are two sites), and `dcs` the DCS
-    (only with -d). `twice` kills PostgreSQL on the primary, then at once on the new primary.
+    member for 5 s, `site` all members in the primary's site (if there are two sites), and `dcs` the
+    DCS (only with -d). `twice` kills PostgreSQL on the primary, then at once on the new primary.
     `partition` isolates the primary's host from the other members for 5 s. It runs only on request,
     and needs a separate host per member and agents that run as root.
 

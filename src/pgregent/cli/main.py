@@ -35,7 +35,7 @@ COMMANDS = {
     "agent": ("agent:agent", "Run the agent of one PostgreSQL server in the foreground."),
     "agent-restart": (
         "agent:agent_restart",
-        "Restart the agent of node NAME in a cluster run by `up`.",
+        "Restart the agent of member NAME in a cluster run by `up`.",
     ),
     "switchover": (
         "switchover:switchover",

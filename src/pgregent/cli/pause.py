@@ -12,6 +12,11 @@ from pgregent.ports.time_limits import time_limit
 
 _WAIT_S = 15.0
 _LOOK_S = 3.0
+_SERVICE_NOTE = (
+    "note: stopping or restarting an agent's service still stops its PostgreSQL, and a primary "
+    "switches over first\n"
+    "note: to restart only the agent, send it SIGUSR1; see docs/commands.md#signals-to-an-agent"
+)
 _wait_option = click.option(
     "--wait", is_flag=True, help="Wait until all reachable members apply it."
 )
@@ -28,6 +33,9 @@ def pause(target: Target, wait: bool) -> None:
     restarted in place. Replication continues, and switchover, restart and reinit still work. A
     primary that reaches neither the DCS nor its standbys still stops, because members that missed
     the pause could elect another primary.
+
+    Unlike in Patroni, stopping or restarting an agent's service during a pause stops its
+    PostgreSQL, and a primary switches over first. To restart only the agent, send it SIGUSR1.
     """
     set_paused(target, True, wait)
 
@@ -53,6 +61,8 @@ def set_paused(target: Target, paused: bool, wait: bool) -> None:
         config["pause"] = True
     store_config(target, stored, config)
     _check_members(target, paused, wait)
+    if paused:
+        warn(_SERVICE_NOTE)
     click.echo(f"Success: cluster management is {'paused' if paused else 'resumed'}")
 
 

@@ -21,7 +21,7 @@ from pgregent.up.cluster_dir import ClusterDir, open_cluster, resolve_dir
     "-q",
     "quiet",
     metavar="primary|NAME",
-    help="Print only the process IDs of that node's PostgreSQL, for example for `kill -9 $(…)`.",
+    help="Print only the process IDs of that member's PostgreSQL, as for `kill -9 $(…)`.",
 )
 def command(directory: str | None, form: str, quiet: str | None) -> None:
     """Show the process IDs of a cluster run by `up`.

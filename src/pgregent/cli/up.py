@@ -11,11 +11,11 @@ from pgregent.cli.options import dir_option, wal_segment_size_option
 @click.command("up")
 @click.argument("directory_argument", metavar="[DIR]", required=False)
 @dir_option
-@click.option("--nodes", type=int, metavar="N", help="Number of nodes, 1 to 7 [default: 3].")
+@click.option("--nodes", type=int, metavar="N", help="Number of members, 1 to 7 [default: 3].")
 @click.option(
     "--sites",
     metavar="A,A,B",
-    help="Give each node a site, and keep every commit in two of them.",
+    help="Give each member a site, and keep every commit in two of them.",
 )
 @click.option(
     "--bin-dir",
@@ -61,8 +61,8 @@ def command(
     process that dies. Ctrl-C stops the cluster. If `up` itself dies, the cluster keeps running, and
     the next `up` takes it over.
 
-    `up` prints `ready` once the cluster accepts writes and, unless it has only one node, a failover
-    would work. If it has to wait for the latter, it first prints `writable` with the connection
+    `up` prints `ready` once the cluster accepts writes and, unless it has only one member, a
+    failover would work. While no failover is possible yet, it prints `writable` with the connection
     string, and then what is missing.
     """
     from pgregent.up.cluster_dir import resolve_dir

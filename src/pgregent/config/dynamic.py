@@ -67,9 +67,13 @@ class Failback(Section):
     member: Name | None = Field(
         default=None, description="[fail back](sites.md#fail-back) to this member"
     )
-    site: Site | None = Field(default=None, description="or to any member in this site")
+    site: Site | None = Field(
+        default=None, description="move the primary role back to any member in this site"
+    )
     after: Annotated[float, seconds(1, 86400)] = Field(
-        default=300, description="seconds for which that member has to be healthy first"
+        default=300,
+        description="seconds for which the preferred member must be healthy before it becomes "
+        "the primary again",
     )
     empty_unlogged_tables: Flag = Field(
         default=False, description="fail back even if unlogged tables lose their rows"
@@ -87,9 +91,9 @@ class Dcs(Section):
 
     ttl: Annotated[float, seconds(1, 3600)] = Field(
         default=30,
-        description="seconds after which a silent member is no longer listed, and after which a "
-        "primary without contact is killed instead of suspended; also see "
-        "`primary_silence_timeout`",
+        description="seconds after which a silent member is no longer listed. A primary that was "
+        "suspended because it is cut off is also killed after this time; see "
+        "`primary_silence_timeout` for failovers",
     )
     loop_wait: Annotated[float, seconds(0.1, 3600)] = Field(
         default=10, description="only sets the default of `primary_silence_timeout`"
@@ -108,9 +112,10 @@ class Dcs(Section):
     )
     failover_damping_period: Annotated[float, seconds(0, 86400)] = Field(
         default=600,
-        description="after two failovers for silence within this many seconds, the next one waits "
-        "for ttl − loop_wait, until the primary's link has been stable for as long; 0: never wait "
-        "longer",
+        description="limits repeated failovers on an unstable network. If silent primaries were "
+        "replaced twice within this many seconds, the next failover needs ttl − "
+        "loop_wait seconds of silence, until the network has been stable for this "
+        "period; 0: no damping",
     )
     maximum_lag_on_failover: Annotated[int, integer(0, 2**62)] = Field(
         default=1048576,
@@ -137,7 +142,9 @@ class Dcs(Section):
         "then acknowledges them alone",
     )
     synchronous_node_count: Annotated[int, integer(1, 100)] = Field(
-        default=1, description="standbys that must confirm a commit; fewer if fewer are streaming"
+        default=1,
+        description="how many standbys must confirm a commit; the number is lowered while fewer "
+        "standbys are streaming",
     )
     synchronous_cross_site: Annotated[str, choice(*(mode.value for mode in CrossSite))] = Field(
         default="any", description="in which [sites](sites.md) the synchronous standbys are"
@@ -149,9 +156,9 @@ class Dcs(Section):
     primary_start_timeout: Annotated[float, seconds(0, 86400)] = Field(
         default=300,
         validation_alias=AliasChoices("primary_start_timeout", "master_start_timeout"),
-        description="seconds that a starting server may make no progress, and that standbys wait "
-        "for a planned restart; a crashed primary is restarted in place only if no standby can be "
-        "promoted",
+        description="seconds that a starting PostgreSQL may go without progress, and that "
+        "standbys wait for the primary's planned restart. After a crash, a standby "
+        "that can be promoted takes over without this wait",
     )
     primary_stop_timeout: Annotated[float, seconds(0, 3600)] = Field(
         default=0,

@@ -177,8 +177,8 @@ class Postgresql(_Listening):
     )
     bin_dir: AbsolutePath | None = Field(
         default=None,
-        description="the directory of PostgreSQL's programs; default: that of the version that "
-        "created data_dir, else the cluster's, else the newest installed one",
+        description="the directory of PostgreSQL's programs; by default, the agent looks for the "
+        "version of data_dir, else the cluster's version, else the newest version",
     )
     pgpass: AbsolutePath | None = Field(
         default=None,
@@ -423,9 +423,9 @@ class Pgregent(Section):
     )
     short_lease: Annotated[Flag, RELOADED] = Field(
         default=True,
-        description="in asynchronous mode, let a failover count from the primary's last heartbeat, "
-        "instead of waiting for a whole lease after the start of the election; off on any "
-        "member, or a required watchdog, turns it off for the cluster",
+        description="speeds up asynchronous failovers: standbys count the old primary's lease "
+        "from its last heartbeat, not from the start of the election. `false` on any "
+        "member, or a required watchdog, turns this off for the whole cluster",
     )
     standby_grace: Annotated[float, seconds(0, 86400), RELOADED] = Field(
         default=5.0,

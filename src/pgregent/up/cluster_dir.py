@@ -183,7 +183,7 @@ class ClusterDir:
         names = [node.name for node in self.nodes]
         hint = did_you_mean(name, names)
         raise Refused(
-            f"{self.path} has no node {name!r}, only {', '.join(names)}{hint}", "unknown_member"
+            f"{self.path} has no member {name!r}, only {', '.join(names)}{hint}", "unknown_member"
         )
 
 

@@ -71,7 +71,7 @@ def check_nodes(options: UpOptions) -> None:
         is_valid = len(keys) == len(sites) == (options.nodes or len(sites)) <= NODES_MAX
         if not is_valid or len(set(keys)) < 2:
             raise Refused(
-                f"--sites {options.sites}: expected a site for each of up to {NODES_MAX} nodes, "
+                f"--sites {options.sites}: expected a site for each of up to {NODES_MAX} members, "
                 "and at least two different ones, as in a,a,b"
             )
     if options.nodes is not None and not 1 <= options.nodes <= NODES_MAX:
@@ -224,7 +224,7 @@ def _check_disk(path: Path, count: int) -> None:
     free, needed = shutil.disk_usage(above).free, count * _NODE_BYTES_MIN
     if free < needed:
         raise Refused(
-            f"{path}: {free >> 20} MB free on the disk, but {count} nodes need at least "
+            f"{path}: {free >> 20} MB free on the disk, but {count} members need at least "
             f"{needed >> 20} MB: free some space, or choose a directory on another disk",
             "disk_full",
         )

@@ -106,7 +106,7 @@ class ClusterSupervisor:
     def _show_location(self) -> None:
         cluster = self._cluster
         self._progress(
-            f"{len(cluster.nodes)} nodes of PostgreSQL {cluster.server.version} in {cluster.path}"
+            f"{len(cluster.nodes)} members of PostgreSQL {cluster.server.version} in {cluster.path}"
         )
         if cluster.nodes_dir != cluster.path / "nodes":
             why = "PostgreSQL cannot run as root, and its user cannot enter the cluster's directory"
@@ -129,10 +129,10 @@ class ClusterSupervisor:
 
     async def _become_ready(self) -> None:
         """Report `ready` once writes are accepted and a failover would work, however long that
-        takes. A single node is ready without a failover."""
+        takes. A single member is ready without a failover."""
         started = time.monotonic()
         statuses = await self._wait_for_writes()
-        outlook = "a single node has no failover"
+        outlook = "a single member has no failover"
         if len(self._cluster.nodes) > 1:
             statuses = await self._wait_for_candidate()
             outlook = "a standby can take over"

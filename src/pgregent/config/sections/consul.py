@@ -92,8 +92,8 @@ class Consul(Section):
     )
     service_check_tls_server_name: Text | None = Field(
         default=None,
-        description="the name that this check expects in the REST API's certificate; Consul 1.7 "
-        "rejects it",
+        description="the name that Consul's role check expects in the REST API's certificate; "
+        "Consul 1.7 rejects this key",
     )
 
     @property

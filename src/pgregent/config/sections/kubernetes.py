@@ -39,7 +39,7 @@ class Kubernetes(Section):
         default="default", description="the Kubernetes namespace of the cluster's ConfigMaps"
     )
     labels: Mapping[_LabelName, _LabelValue] = Field(
-        default={}, description="further labels of the ConfigMaps; they select nothing"
+        default={}, description="labels to add to the ConfigMaps; agents do not search by them"
     )
     scope_label: _LabelName = Field(
         default="cluster-name", description="the label of the ConfigMaps that holds `scope`"

@@ -55,7 +55,8 @@ class StandbyCluster(Section):
     )
     restore_command: Text | None = Field(
         default=None,
-        description="fetches WAL from the upstream cluster's archive; without host, all WAL",
+        description="a command that fetches WAL from the upstream cluster's archive; without "
+        "`host`, it is the only source of WAL",
     )
     archive_cleanup_command: Text | None = Field(
         default=None, description="as in postgresql.recovery_conf"
