@@ -48,7 +48,7 @@ def _cgroup_problem() -> str:
 
 
 NEEDS: Mapping[str, Need] = {
-    "chromium": Need({"chromium": "chromium"}),
+    "chromium": Need({"chromium": "chromium", "node": "nodejs"}),  # Playwright runs on Node.js.
     "containers": Need(
         {"docker": "docker.io", "docker-compose": "docker-compose"}, problem=_engine_problem
     ),
