@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -77,6 +78,34 @@ def test_page_switches_to_another_agent_and_shows_the_failover(
     with frozen({some(cluster.node(name).agent, "agent") for name in cluster.members}):
         expect(page.locator("#lost")).to_contain_text("Lost connection to")
     assert not errors
+
+
+def test_resources_are_shown_only_while_they_are_current(cluster: Cluster, page: Page) -> None:
+    expect.set_options(timeout=LIMIT_MS)
+    primary = cluster.wait_healthy()
+    standby, url = cluster.standbys()[0], cluster.members[primary].api_url
+    own, other = (page.locator(f"[data-member={name}]") for name in (primary, standby))
+    page.goto(f"{url}/ui")
+    limit = int(cluster.sql(primary, "SHOW max_connections")[0][0])
+    limit -= int(cluster.sql(primary, "SHOW superuser_reserved_connections")[0][0])
+    expect(own.locator(".connections")).to_have_text(re.compile(rf"^[1-9]\d* of {limit}$"))
+    version = cluster.sql(primary, "SHOW server_version")[0][0].split()[0]
+    expect(other.locator(".version")).to_have_text(version)
+    expect(other.locator(".disks")).to_contain_text(str(cluster.members[standby].data_dir))
+
+    # From here on, the page gets the same report again and again, with markup in its paths.
+    report = page.request.get(f"{url}/pgregent/doctor").text().replace("/nodes/", "<i>x</i>")
+    page.route("**/pgregent/doctor", lambda route: route.fulfill(body=report))
+    page.reload()
+    expect(other.locator(".disks")).to_contain_text("<i>x</i>")
+    with frozen({some(cluster.node(standby).agent, "agent")}):
+        expect(other.locator("td")).to_have_text(["unknown"] * 4)
+        expect(own.locator(".version")).to_have_text(version)
+
+    # A hidden page requests no reports, so its last report expires.
+    page.evaluate("Object.defineProperty(document, 'hidden', {value: true})")
+    page.evaluate("() => { const now = Date.now; Date.now = () => now() + 60000; }")
+    expect(own.locator("td")).to_have_text(["unknown"] * 4)
 
 
 def test_operator_logs_in_and_changes_the_cluster(cluster: Cluster, page: Page) -> None:

@@ -65,15 +65,18 @@ def routes(
 
 async def _public_report(node: Node, key: Key, tls: ssl.SSLContext | None) -> dict[str, Any]:
     from pgregent.api.examine import examine
+    from pgregent.api.ui.resources import resources
+    from pgregent.core.doctor.backups import summarize
     from pgregent.core.doctor.findings import KINDS
     from pgregent.core.doctor.report import report
 
     agents = {n: at for n, r in node.records.items() if (at := codec.api_address(r.api_url))}
     # Anyone may request this report, so it starts no server and tries no login.
-    findings, backups = await examine(agents, key, tls, probe=False)
+    findings, cluster = await examine(agents, key, tls, probe=False)
     # pgBackRest's errors name the repository's address, and values from its configuration.
     text = "could not read the backup repository"
     findings = [replace(f, text=text) if f.kind == "repository_unreadable" else f for f in findings]
     private = (name for name, kind in KINDS.items() if kind.private)
     document = report(node.scope, findings, private)
-    return {**document, "backups": backups, "at": round(node.state.epoch, 1)}
+    document["resources"] = resources(cluster) if cluster else None
+    return {**document, "backups": summarize(cluster), "at": round(node.state.epoch, 1)}

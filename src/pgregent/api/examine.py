@@ -4,12 +4,11 @@ import asyncio
 import json
 import ssl
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from pgregent.api.client import fetch_statuses, request
 from pgregent.api.signing import FACTS, HEADER, PROBES, sign
 from pgregent.core import codec
-from pgregent.core.doctor.backups import summarize
 from pgregent.core.doctor.facts import Cluster, Facts, has_facts
 from pgregent.core.doctor.findings import Finding, finding
 from pgregent.core.doctor.probes import Probes
@@ -41,14 +40,14 @@ async def examine(
     tls: ssl.SSLContext | None,
     *,
     probe: bool = True,
-) -> tuple[list[Finding], dict[str, Any]]:
-    """Return the findings about the cluster of these agents, and the summary of its backups. Raises
-    Refused if its register is of an unknown format."""
+) -> tuple[list[Finding], Cluster | None]:
+    """Return the findings about the cluster of these agents, and the facts behind them (None if no
+    agent answered). Raises Refused if the register is of an unknown format."""
     statuses = await fetch_statuses(agents, tls)
     if (best := statuses.best) is None:
         names = ", ".join(f"{name} at {host}:{port}" for name, (host, port) in agents.items())
         text = f"nothing was checked: no answer from {names}"
-        return [finding("no_agent", None, text)], summarize(None)
+        return [finding("no_agent", None, text)], None
     able = [name for name, one in sorted(statuses.by_node.items()) if one and has_facts(one)]
     answers = await asyncio.gather(*(_fetch(Facts, agents[name], key, tls) for name in able))
     register = None
@@ -61,7 +60,7 @@ async def examine(
     results = await asyncio.gather(*(_fetch(Probes, agents[name], key, tls) for name in probed))
     probes = dict(zip(probed, results, strict=True))
     cluster = Cluster(statuses.judged, register, statuses.by_node, statuses.problems, facts, probes)
-    return run_checks(cluster), summarize(cluster)
+    return run_checks(cluster), cluster
 
 
 async def _fetch(cls: type[T], address: tuple[str, int], key: Key, tls: ssl.SSLContext | None) -> T:

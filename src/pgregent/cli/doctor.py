@@ -12,6 +12,7 @@ from pgregent.cli.options import format_option, print_json
 from pgregent.cli.target import target_options
 from pgregent.client.target import Target, poll_agents
 from pgregent.config.closest_name import did_you_mean
+from pgregent.core.doctor.backups import summarize
 from pgregent.core.doctor.findings import CRITICAL, KINDS, OK, UNKNOWN, WARNING
 from pgregent.core.doctor.report import report
 from pgregent.core.errors import Refused, Unavailable
@@ -64,9 +65,9 @@ def command(target: Target, form: str, ignore: tuple[str, ...]) -> None:
                 f"--ignore: unknown kind {kind!r}{did_you_mean(kind, KINDS)}; a finding's kind is "
                 "shown in brackets"
             )
-    findings, backups = asyncio.run(examine(target.agents, target.key(), target.tls))
+    findings, cluster = asyncio.run(examine(target.agents, target.key(), target.tls))
     document = report(target.scope, findings, ignore)
-    document["backups"] = backups
+    document["backups"] = summarize(cluster)
     document["tolerance"] = (poll_agents(target).best or {}).get("tolerance") or None
     if form == "json":
         print_json(document)

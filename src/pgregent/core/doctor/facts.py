@@ -56,6 +56,9 @@ class ServerFacts:
     loaded_ago: float
     """Since the server last read its configuration, and with it its certificates."""
     oldest_ids: tuple[OldestId, ...] = ()
+    connections: int = 0
+    connection_limit: int = 0
+    """max_connections minus the reserved connections; 0 if an older release sent these facts."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,11 @@ _SERVER: LiteralString = """
 SELECT CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END AS replay_paused,
        (SELECT json_object_agg(name, setting) FROM pg_settings WHERE name = ANY(%s)) AS settings,
        (SELECT count(*) FROM pg_stat_replication WHERE application_name <> %s) AS walsenders,
+       (SELECT count(*) FROM pg_stat_activity
+        WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()) AS connections,
+       current_setting('max_connections')::int
+           - current_setting('superuser_reserved_connections')::int
+           - coalesce(current_setting('reserved_connections', true)::int, 0) AS connection_limit,
        count(*) AS unarchived_files,
        coalesce(extract(epoch FROM now() - min(modification)), 0)::float8 AS unarchived_for,
        current_setting('archive_command') ~ '^\\s*((/usr)?(/bin/)?true|:|exit 0|cd \\.)\\s*(#.*)?$'

@@ -7,6 +7,12 @@ const EVERY_MS = 15000;
 const TIMEOUT_MS = 12000;
 const LEVELS = { critical: "bad", warning: "warn", unknown: "warn", note: "ok" };
 
+let latest = null;
+
+// Returns the last report, or null if the next report has failed or is overdue, as in a tab that
+// was hidden.
+export const currentReport = () => (latest && Date.now() - latest.receivedAt < EVERY_MS + TIMEOUT_MS ? latest : null);
+
 export async function followDoctor() {
   for (;;) {
     if (!document.hidden) await refresh();
@@ -21,11 +27,13 @@ async function refresh() {
     const answer = await fetch("/pgregent/doctor", { cache: "no-store", signal: AbortSignal.timeout(TIMEOUT_MS) });
     const report = await answer.json();
     if (!answer.ok) throw new Error(report.error);
+    latest = { ...report, receivedAt: Date.now() };
     show("findings", report.findings, (list) => grouped(list).map(item));
     backups.textContent = sentence(report.backups?.text, []);
     const result = report.status === "ok" ? "Nothing needs attention. " : "";
     summary.textContent = `${result}Checked at ${clock(report.at)}. Only the command pgregent doctor also tries starts and logins, and checks the databases, the poolers and open access.`;
   } catch (error) {
+    latest = null;
     backups.textContent = "";
     show("findings", [], () => []);
     summary.textContent = `The checks could not run: ${error.message}`;

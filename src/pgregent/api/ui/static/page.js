@@ -5,9 +5,10 @@ import { forCluster } from "./actions.js";
 import { icon, make, show } from "./dom.js";
 import { events } from "./events.js";
 import { follow } from "./connection.js";
-import { followDoctor } from "./doctor.js";
+import { currentReport, followDoctor } from "./doctor.js";
 import { members } from "./members.js";
 import { outages } from "./outages.js";
+import { showResources } from "./resources.js";
 import { acceptsWrites, verdict } from "./verdict.js";
 import { bytes, clock, moment, took } from "./format.js";
 
@@ -123,6 +124,7 @@ followDoctor();
 follow({
   onEvent(event, data) {
     handlers[event]?.(data);
+    if (cluster) showResources(cluster, currentReport());
     showLive();
   },
   onLost: showLost,

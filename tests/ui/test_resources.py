@@ -1,0 +1,49 @@
+"""What the page says about disks, connections, slots and the DCS, given the facts of `doctor`."""
+
+from dataclasses import replace
+from typing import Any
+
+from pgregent.api.ui.resources import resources
+from pgregent.core.doctor.facts import Cluster, DcsFacts, DcsServer, Disk, Facts, ServerFacts, Slot
+from pgregent.core.doctor.unchecked import Unchecked
+
+GB = 1 << 30
+SERVER = ServerFacts(False, {}, {}, 2, (), (), 0, 0.0, False, 1.0)
+
+
+def shown(**facts: Facts) -> dict[str, Any]:
+    statuses: Any = {name: {"server_version": 150013} for name in facts} | {"dead": None}
+    return resources(Cluster({"primary": "n1"}, None, statuses, {}, facts))
+
+
+def test_missing_facts_are_unknown_and_not_zero() -> None:
+    found = shown(older=Facts(server=SERVER), stopped=Facts(disks=(Disk("/data", GB, GB),)))
+    known = [{key for key, lines in one.items() if lines} - {"name"} for one in found["members"]]
+    assert known == [{"version", "slots"}, {"disks"}, set()]
+    assert not found["dcs"]
+
+
+def test_a_capacity_that_runs_out_is_marked() -> None:
+    disks = tuple(Disk("/data", 100 * GB, free * GB) for free in (50, 10, 1))
+    server = replace(SERVER, connections=99, connection_limit=97)
+    member = shown(n1=Facts(server=server, disks=disks))["members"][0]
+    found = [(line.level, line.used) for line in member["disks"] + member["connections"]]
+    assert found == [("", 0.5), ("warn", 0.9), ("bad", 0.99), ("bad", 1)]
+
+
+def test_the_largest_slots_are_named_and_only_an_abandoned_original_is_marked() -> None:
+    slots = tuple(Slot(f"s{n}", True, n != 4, "extended", n * GB, False) for n in range(6))
+    facts = {name: Facts(server=replace(SERVER, slots=slots)) for name in ("n1", "n2")}
+    originals, copies, _ = (one["slots"] for one in shown(**facts)["members"])
+    texts = ["s5: 5.0 GB", "s4: 4.0 GB", "s3: 3.0 GB", "and 2 more"]
+    assert [line.text for line in originals] == texts
+    assert [line.text for line in originals + copies if line.level] == ["s4: 4.0 GB"]
+
+
+def test_a_dcs_server_is_healthy_only_if_it_serves_every_member() -> None:
+    def view(down: str) -> Facts:
+        servers = tuple(DcsServer(name, "refused" if name in down else "") for name in "abcd")
+        return Facts(dcs=DcsFacts("zookeeper", servers, unchecked=(Unchecked("d", "no srvr"),)))
+
+    levels = {line.text: line.level for line in shown(n1=view("c"), n2=view("bc"))["dcs"]}
+    assert levels == {"a": "", "b": "warn", "c": "bad", "d": "warn"}
