@@ -41,7 +41,8 @@ class HbaLine:
 
 @dataclass(frozen=True, slots=True)
 class ServerFacts:
-    """A running PostgreSQL. `warnings` are those of `config check` about its parameters."""
+    """Facts about a running PostgreSQL server. `warnings` has what `pgregent config check` would
+    say about its parameters."""
 
     replay_paused: bool
     settings: Mapping[str, str]
@@ -54,7 +55,7 @@ class ServerFacts:
     discards_wal: bool
     """Whether archive_command is a program that does nothing."""
     loaded_ago: float
-    """Since the server last read its configuration, and with it its certificates."""
+    """Seconds since the server last loaded its configuration files and TLS certificates."""
     oldest_ids: tuple[OldestId, ...] = ()
     connections: int = 0
     connection_limit: int = 0
@@ -63,7 +64,8 @@ class ServerFacts:
 
 @dataclass(frozen=True, slots=True)
 class Disk:
-    """A file system, and the first of the member's directories on it."""
+    """The size and free bytes of a file system. `directory` is the first of the member's
+    directories that lies on it."""
 
     directory: str
     size: int
@@ -72,7 +74,8 @@ class Disk:
 
 @dataclass(frozen=True, slots=True)
 class CertificateFile:
-    """The file that the setting `key` names, and the time left for each of its certificates."""
+    """A certificate file, which the setting `key` names. `left` has the seconds until each
+    certificate in the file expires."""
 
     key: str
     path: str
@@ -83,7 +86,8 @@ class CertificateFile:
 
 @dataclass(frozen=True, slots=True)
 class DcsServer:
-    """`error` is empty if it serves. `size` and `quota` are 0 if there is no known quota."""
+    """One server of the DCS. `error` is empty if the server works. `size` and `quota` are its
+    database's bytes and their limit, or 0 if no limit is known."""
 
     name: str
     error: str = ""
@@ -94,7 +98,8 @@ class DcsServer:
 
 @dataclass(frozen=True, slots=True)
 class DcsFacts:
-    """The configured servers as one member sees them. `product` is the configuration's section."""
+    """The state of the DCS's servers as one member sees it. `product` is the kind of DCS, named
+    like its section in the configuration file."""
 
     product: str
     servers: tuple[DcsServer, ...] = ()
@@ -129,10 +134,10 @@ class Facts:
     disks: tuple[Disk, ...] = ()
     certificates: tuple[CertificateFile, ...] = ()
     installed_version: int = 0
-    """That of PostgreSQL's programs, as a number such as 150004; 0: unknown."""
+    """The version of the installed PostgreSQL binaries, such as 150004; 0 if it is unknown."""
     commands: Mapping[str, str] = field(default_factory=dict[str, str])
-    """A digest of each setting that has a command, since that may contain a secret; empty if it is
-    not set."""
+    """Maps each setting that holds a command to a hash of its value, or to an empty string if it is
+    unset. Members are compared by hashes because a command may contain a secret."""
     config_is_invalid: bool = False
     config_warnings: int = 0
     short_lease_allowed: bool = True
@@ -144,7 +149,8 @@ class Facts:
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """The input of every check. `status` is the one with the newest register."""
+    """All that the agents have reported, as the input of every `pgregent doctor` check. `status`
+    comes from the agent that has the newest register."""
 
     status: Status
     register: Register | None
@@ -178,5 +184,6 @@ class Cluster:
 
 
 def has_facts(status: Status) -> bool:
-    """Whether this agent's release gathers facts. The key came with the same release."""
+    """Whether the agent that sent this status is new enough to gather facts for `pgregent doctor`.
+    The status key `candidates` shows that, because both were added in the same release."""
     return "candidates" in status
