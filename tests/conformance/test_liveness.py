@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -281,12 +282,14 @@ async def test_monitoring_adds_almost_nothing_to_the_server_log(
     monkeypatch.undo()
     noisy = {"log_statement": "all", "log_connections": "on", "log_disconnections": "on"}
     server = await primary(members, log_min_duration_statement="0", **noisy)
+    began = time.monotonic()
     await server.observe()
     lines = server.config.log_file.read_text().splitlines()
     for _ in range(100):
         await server.observe()
     added = server.config.log_file.read_text().splitlines()[len(lines) :]
-    assert len(added) <= 3, added  # One fresh connection, at most.
+    logins = 1 + (time.monotonic() - began) // observer.LOGIN_EVERY
+    assert len(added) <= 3 * logins, added
     assert not [line for line in added if "pg_is_in_recovery" in line]
 
 

@@ -79,6 +79,7 @@ async def test_a_standby_that_an_earlier_agent_started_takes_pg_hba_too(members:
     await members.start_primary(primary)
     await primary.admit()
     standby = await members.add("n2", postgresql={"pg_hba": list(HBA)})
+    await primary.keep_slots(("n2",))
     await members.start_standby(standby, primary)
     await standby.close()
     successor = LocalServer(standby.config, lambda path, size: None)

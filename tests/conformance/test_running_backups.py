@@ -14,6 +14,7 @@ async def test_backups_and_unlogged_tables_are_found(members: Members) -> None:
     n1, n2 = await members.add("n1"), await members.add("n2")
     await members.start_primary(n1)
     await n1.admit()
+    await n1.keep_slots(("n2",))
     await members.start_standby(n2, n1)
     effect = FindLosses("n2", True, 0.0)
 

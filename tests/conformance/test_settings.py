@@ -34,6 +34,7 @@ async def test_a_server_started_as_a_primary_is_closed_to_clients_until_it_admit
     with pytest.raises(Unavailable, match=r"pg_hba\.conf"):
         await sql.connect(address, client, timeout=5)
     replica = await members.add("n2")
+    await server.keep_slots(("n2",))
     await members.start_standby(replica, server)
     await server.admit()
     await sql.close(await sql.connect(address, client, timeout=5))
