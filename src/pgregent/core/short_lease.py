@@ -15,6 +15,11 @@ goes on without that standby. In case the DCS rejects writes, promises also expi
 without a valid promise waits for the ordinary lease. tests/model/short_lease.py checks this
 argument.
 
+The failover also waits for the ordinary lease if the primary's agent returns without its data,
+stops while it cannot reach the DCS, or can send to the DCS but gets no replies. The same happens if
+the only standby's agent restarts while the primary is silent. With a short lease of 1 s, losing a
+standby while the DCS rejects writes suspends the primary for about 7 s, until the promise expires.
+
 Changes: peers, process, server.
 """
 

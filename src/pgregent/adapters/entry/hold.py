@@ -206,6 +206,7 @@ class Holder:
         async with asyncio.timeout(time_limit(_ERROR_TIMEOUT_SECONDS)):
             while packet is not None and packet.kind is Kind.NEGOTIATION:
                 # libpq shows no error that answers an SSLRequest since its fix of CVE-2024-10977.
+                # A client with sslmode=require then reports "server does not support SSL".
                 await loop.sock_sendall(client.sock, b"N")
                 packet = await read_packet(client)
             if packet is not None and packet.kind is Kind.STARTUP:

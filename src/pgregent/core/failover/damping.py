@@ -2,8 +2,8 @@
 
 If FAILOVERS primaries were replaced within `damping_period` only because they did not respond, the
 next primary must be silent for `damped_timeout` before it is replaced. Damping ends when the
-primary's link has been stable for a whole period. A failover after an evident crash is never
-delayed.
+primary's link has been stable for a whole period. A failover after an evident crash is not
+delayed, unless a connection attempt to the primary from the last 12 s is still unanswered.
 
 Changes: network, peers.
 """

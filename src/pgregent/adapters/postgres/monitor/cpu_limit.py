@@ -18,7 +18,9 @@ SATURATED = 0.5
 SATURATED_FOR = 5.0
 """Seconds for which a group still counts as saturated."""
 SERVER_NICENESS = 10
-"""By how much PostgreSQL is nicer than an agent that shares a CPU limit with it."""
+"""By how much PostgreSQL is nicer than an agent that shares a CPU limit with it. This sufficed for
+half a core and 80 busy sessions. It also favours other programs under the limit, such as backups.
+"""
 
 
 class CpuLimit:

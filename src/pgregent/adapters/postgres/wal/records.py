@@ -13,7 +13,10 @@ _LAST_PAGES = 64
 
 def is_record_end(received: int) -> bool:
     """True if a record certainly ends where the received WAL ends: a primary flushes and sends
-    parts of a record only up to a page boundary."""
+    parts of a record only up to a page boundary.
+
+    So damage in WAL that ends at a page boundary can look like an incomplete record. If such a
+    standby restarts before it is elected, the loss can stay undetected (docs/safety.md)."""
     return received % PAGE > layout.LONG_HEADER
 
 
