@@ -13,7 +13,8 @@ SERVER = ServerFacts(False, {}, {}, 2, (), (), 0, 0.0, False, 1.0)
 
 def shown(**facts: Facts) -> dict[str, Any]:
     statuses: Any = {name: {"server_version": 150013} for name in facts} | {"dead": None}
-    return resources(Cluster({"primary": "n1"}, None, statuses, {}, facts))
+    status: Any = {"primary": "n1"}
+    return resources(Cluster(status, None, statuses, {}, facts))
 
 
 def test_missing_facts_are_unknown_and_not_zero() -> None:
