@@ -17,7 +17,8 @@ _SHOWN = {
 
 
 def _newest(cluster: Cluster, field: str) -> tuple[float | None, float]:
-    """Return the latest time that any member has in this field of `BackupStatus`, and its age."""
+    """Return the latest time that any member reports for the event `field`, such as last_backup,
+    and its age in seconds. The time is 0 if the event never happened, and None if nobody knows."""
     found = ((getattr(f.backups, field), f.backups.at) for f in cluster.facts.values())
     return max(((at, max(0, now - at)) for at, now in found if at is not None), default=(None, 0))
 

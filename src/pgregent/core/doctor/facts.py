@@ -25,7 +25,7 @@ class Slot:
     wal_status: str
     retained: int
     of_archive: bool
-    """Whether it is the slot with which the agent retains WAL until that is archived."""
+    """Whether the agent uses this replication slot to retain WAL until the WAL is archived."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,7 +166,8 @@ class Cluster:
 
     @property
     def leader(self) -> str | None:
-        """The primary, or the leader of a standby cluster."""
+        """The name of the primary or, in a standby cluster, of the member that replicates from the
+        upstream cluster; None if there is none."""
         return self.status.get("primary") or self.status.get("standby_leader")
 
     def answers(self) -> Iterator[tuple[str, Status]]:

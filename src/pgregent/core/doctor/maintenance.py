@@ -25,8 +25,9 @@ UNSAFE = {
     "ignore_invalid_pages": ("on", WARNING, "recovery continues after corruption"),
     "max_slot_wal_keep_size": ("-1", NOTE, "one inactive slot can fill the disk"),
 }
-"""Each parameter's unsafe value, the severity, and the consequence. The agent itself enforces
-fsync, full_page_writes and synchronous_commit."""
+"""Maps each PostgreSQL parameter to its unsafe value, the severity with which `pgregent doctor`
+reports that value, and the consequence. The agent itself enforces fsync, full_page_writes and
+synchronous_commit."""
 
 
 def check_certificates(cluster: Cluster) -> Iterator[Finding]:

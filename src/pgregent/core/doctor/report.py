@@ -80,7 +80,8 @@ def run_checks(cluster: Cluster) -> list[Finding]:
 
 
 def report(scope: str, findings: Iterable[Finding], ignored: Iterable[str] = ()) -> dict[str, Any]:
-    """Return the JSON document, without the findings of the `ignored` kinds."""
+    """Return the JSON output of `pgregent doctor` for the cluster `scope`, without the findings of
+    the `ignored` kinds."""
     hidden = set(ignored)
     shown = [one for one in findings if one.kind not in hidden]
     severities = (one.severity for one in shown if one.severity != NOTE)

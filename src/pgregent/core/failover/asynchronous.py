@@ -69,8 +69,9 @@ def _is_writer(state: State, rules: tuple[SyncSet, ...]) -> bool:
 def without_silent_primaries(
     state: State, register: Register, cast: Mapping[Incarnation, Vote]
 ) -> Mapping[Incarnation, Vote]:
-    """Return `cast` without the vote of any old asynchronous primary that has fallen silent since
-    it voted, so that the election does not wait for WAL that nobody can fetch."""
+    """Return an election's votes, `cast`, without that of any old asynchronous primary that has
+    fallen silent since it voted, so that the election does not wait for WAL that nobody can
+    fetch."""
     writers = {r.writer for r in register.rules if r.asynchronous and r.writer != state.me}
     silent = {w for w in writers & cast.keys() if state.recent_record_or_dcs(w.name) is None}
     return {m: vote for m, vote in cast.items() if m not in silent} if silent else cast
@@ -180,8 +181,8 @@ def _why_wait_for_primary(
 def leases_expired_at(
     state: State, register: Register, sync_sets: Iterable[SyncSet], began: float
 ) -> float:
-    """By when the primaries of these sync sets have stopped, if nothing has renewed their leases
-    since `began`."""
+    """The time by which the asynchronous primaries of `sync_sets` must have stopped serving, if
+    nothing has renewed their leases (their time-limited right to serve) since `began`."""
     over = began + max(sync_set.lease for sync_set in sync_sets) * DRIFT
     return min(over, promised_suspension(state, register)) + GUARD_TIME
 

@@ -22,9 +22,9 @@ def is_damped(state: State) -> bool:
 
 def earliest_replacement(state: State, register: Register) -> float:
     """The earliest time at which a silent asynchronous primary may be replaced after repeated
-    failovers; -inf if there is no such delay. Only the election's result is delayed. If the
-    election began later, the promise of the short lease would have expired, adding a whole lease of
-    waiting."""
+    failovers; -inf if there is no such delay. Only the election's result is delayed, not its start:
+    the primary's promise to stop quickly (the short lease) holds only for an election that begins
+    promptly."""
     peer = state.peer(register.primary.name)
     if not is_damped(state) or peer.closed:
         return float("-inf")

@@ -89,8 +89,9 @@ def vote_early(state: State, register: Register, why: str) -> None:
 
 
 def withdraw_early_votes(state: State, register: Register) -> None:
-    """Cancel all early votes by writing a new version of the register, so that this member may
-    receive WAL from the primary again."""
+    """Cancel the votes that members cast before the register showed an election (early votes), by
+    writing a new version of the register. This member may then receive WAL from the primary
+    again."""
     state.explain("election", "withdrawing this member's vote, which takes a write to the DCS")
     _void_early_votes(state, register)
 
@@ -103,8 +104,9 @@ def has_voted_early(record: Record, register: Register) -> bool:
 
 
 def release_stranded_voters(state: State, register: Register) -> None:
-    """As a healthy primary, write a new version of the register if a standby has voted early and
-    then lost the DCS. That standby cannot cancel its vote itself, and could not stream again."""
+    """As a healthy primary, free a standby that has stopped streaming to vote, although the
+    register shows no election, and has then lost the DCS. Only a new version of the register
+    cancels that vote, so the primary writes one."""
     if any(not r.dcs_ok and has_voted_early(r, register) for r in state.recent_records()):
         _void_early_votes(state, register)
 

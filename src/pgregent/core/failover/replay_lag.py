@@ -13,8 +13,8 @@ that much takes longer than letting the other candidate fetch the last commits."
 
 
 def is_behind(record: Record, others: Iterable[Record]) -> bool:
-    """Whether one of the `others` has replayed much more WAL of the same timeline than `record`
-    shows."""
+    """Whether the standby with the heartbeat `record` is more than BACKLOG bytes behind one of the
+    `others` in replaying the same timeline."""
     return any(
         other.replay_lsn - record.replay_lsn > BACKLOG
         for other in others

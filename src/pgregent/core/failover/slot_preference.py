@@ -11,7 +11,8 @@ from pgregent.core.types.register import Incarnation, Register
 
 
 def missing_slots(state: State, record: Record) -> tuple[str, ...]:
-    """This primary's logical slots of which the standby has no usable copy."""
+    """This primary's logical slots of which the standby that sent the heartbeat `record` has no
+    usable copy."""
     needed = state.postgres.logical_slots
     if record.logical_slots is None:
         # An older release says only whether it lacks any.

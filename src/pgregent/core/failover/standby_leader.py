@@ -15,7 +15,8 @@ from pgregent.core.types.register import Incarnation, Register
 
 
 def as_standby_cluster(state: State, register: Register | None, why: str) -> Register:
-    """The register of a standby cluster that this member leads."""
+    """Build the next register (the DCS value with the cluster's roles), in which the cluster has no
+    primary, and this member replicates from another cluster as the standby leader."""
     if register is None:
         return led_by(state.me, 1, 0, "", why)
     led = led_by(state.me, register.seq + 1, register.round, register.system_id, why)
@@ -23,7 +24,9 @@ def as_standby_cluster(state: State, register: Register | None, why: str) -> Reg
 
 
 def led_by(leader: Incarnation, seq: int, election: int, system_id: str, why: str) -> Register:
-    """The register of a standby cluster; `election` is the number of its last election."""
+    """Build version `seq` of the register (the DCS value with the cluster's roles) for a standby
+    cluster, in which `leader` replicates from the upstream cluster. `election` is the number of the
+    last election."""
     return Register(
         seq=seq,
         round=election,
@@ -41,8 +44,10 @@ def led_by(leader: Incarnation, seq: int, election: int, system_id: str, why: st
 
 
 def replace_leader(state: State, role: Standby, register: Register) -> None:
-    """Make this member the standby cluster's leader, if the leader has failed and this member is
-    the candidate with the most WAL."""
+    """Make this member the standby cluster's leader, which replicates from the upstream cluster, if
+    the leader has failed and this member is the candidate with the most WAL. Without candidates,
+    the first name wins. Does nothing while the cluster is paused or this member is shutting
+    down."""
     name = register.primary.name
     record, silent = state.recent_record_or_dcs(name), state.silent_for(name)
     if record is not None and record.state is PgState.STANDBY and not record.leaving:

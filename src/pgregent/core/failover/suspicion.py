@@ -97,8 +97,8 @@ def reports_crash(name: str) -> str:
 
 
 def asks_for_failover(register: Register, record: Record) -> bool:
-    """Whether the primary asks another member to take over. If it is elected again, its request
-    from an earlier term does not count."""
+    """Whether the primary's heartbeat, `record`, asks another member to take over. A request from
+    an earlier term, before that primary was elected again, does not count."""
     known = record.register
     return record.down and known is not None and known.term == register.term
 

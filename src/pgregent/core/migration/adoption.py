@@ -164,7 +164,9 @@ def check_scope(
 def _join_existing(
     own: Durable, data: DataDir, register: Register
 ) -> TakeOver | Join | NothingToDo:
-    """Decide how a host is adopted if the cluster already has a register."""
+    """Decide what `pgregent adopt` does on this host if the cluster's primary has already been
+    adopted. Normally the host joins as a standby. Raises Refused if it is a second primary, or its
+    timeline has diverged."""
     me, primary = own.incarnation, register.primary
     if primary.name == me.name:
         return _resume_adoption(own, register)
@@ -357,7 +359,8 @@ def fresh_number(released: Register | None, now: float) -> int:
 
 
 def is_untouched(register: Register) -> bool:
-    """Whether the register is still as an adoption wrote it: no agent has changed it."""
+    """Whether the register in the DCS is still as `pgregent adopt` wrote it when it took the
+    cluster over: no agent has changed it since."""
     if not register.terms or register.seq != register.round:
         return False
     # `pgregent dcs restore` also leaves seq and round equal, but its last term is a skipped one.

@@ -19,8 +19,8 @@ from pgregent.core.types.register import ANALYZING, NOBODY, Register
 from pgregent.core.types.settings import site_key
 
 _OF_THE_CLUSTER = (ARCHIVE_GAP, SLOT_LOST, SLOT_UNPROTECTED)
-"""Kinds of problems that concern the whole cluster. A member that reports one still counts as
-healthy enough for a failback."""
+"""Kinds of problems that concern the whole cluster. A preferred member that reports one still
+counts as healthy enough to get the primary role back (failback)."""
 
 
 def plan_failback(state: State, role: Primary, register: Register) -> None:
@@ -53,8 +53,9 @@ def _is_wanted(state: State, name: str) -> bool:
 
 
 def _is_fit(state: State, role: Primary, name: str) -> bool:
-    """Whether the standby `name` is healthy and streams from this primary, as a failback to it
-    requires. False while the cluster is paused, since the operator may be working on it."""
+    """Whether the standby `name` is healthy and streams from this primary, as an automatic
+    switchover back to it (failback) requires. False while the cluster is paused, since the operator
+    may be working on it."""
     record = state.recent_record(name)
     if record is None or state.settings.paused:
         return False
@@ -66,9 +67,9 @@ def _is_fit(state: State, role: Primary, name: str) -> bool:
 
 
 def _why_never(state: State, register: Register) -> str:
-    """Why no failback may happen now, however healthy the preferred member is; empty if one may.
-    The age of the last failback relies on another host's clock, whose error only shifts the
-    next."""
+    """Why the primary role must not return to the preferred member (failback) now, however healthy
+    that member is; empty if it may. The reasons are a paused cluster, a primary that an operator
+    chose, an unfinished upgrade, and a recent failback (as timed by another host's clock)."""
     if state.settings.paused:
         return "the cluster is paused"
     for term in reversed(register.terms):
@@ -103,9 +104,10 @@ def _why_not_yet(state: State, role: Primary, asked: Switchover) -> str:
 
 
 def _why_losses(state: State, failback: Failback, name: str) -> str:
-    """Why a failback to `name` has to wait: it would abort a backup or empty unlogged tables, or
-    the check for those is still running; empty otherwise. Repeats the check when it is outdated,
-    and sooner if it found a backup, which is cheap to detect."""
+    """Why the automatic switchover back to the preferred member `name` has to wait: it would abort
+    a backup or empty unlogged tables, or the check for those is still running; empty otherwise.
+    Repeats the check when it is outdated, and sooner if it found a backup, which is cheap to
+    detect."""
     found = failback.found
     is_cheap = found is not None and found.effect == failback.search and bool(found.backup)
     since = state.now - (STEP_TIMEOUT if is_cheap else GONE_AFTER)

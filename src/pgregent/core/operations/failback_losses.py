@@ -15,8 +15,9 @@ _ALLOW = "or set failback.empty_unlogged_tables"
 
 
 def ensure_searched(state: State, failback: Failback, candidate: str, since: float) -> bool:
-    """Start the check for running backups and unlogged tables that precedes a failback, unless that
-    check has begun at or after `since`. Returns whether its result has arrived."""
+    """Before an automatic switchover back to the preferred member, start a check for running
+    backups and unlogged tables, unless the same check has begun at or after `since`. Returns
+    whether its result has arrived."""
     last, unlogged = failback.search, not state.settings.failback_empties_unlogged
     if last is None or last.at < since or (last.candidate, last.unlogged) != (candidate, unlogged):
         failback.search = FindLosses(candidate, unlogged, state.now)
@@ -25,15 +26,17 @@ def ensure_searched(state: State, failback: Failback, candidate: str, since: flo
 
 
 def handle_losses(state: State, found: LossesFound) -> None:
-    """Store the result of a failback's check for running backups and unlogged tables, unless a
-    newer check has been started."""
+    """Store the result of the check for backups and unlogged tables that an automatic switchover
+    would destroy. The result is ignored if a newer check has begun, or this member is no longer the
+    primary."""
     if isinstance(state.role, Primary) and state.role.failback.search == found.effect:
         state.role.failback.found = found
 
 
 def losses_refusal(found: LossesFound | None) -> str:
-    """Why the check for running backups and unlogged tables forbids a failback; empty if it does
-    not. Anybody may read the text, so it names no table or database."""
+    """Why an automatic switchover back to the preferred member is refused: the check has found a
+    running backup or unlogged tables, or has failed. Empty otherwise. Anybody may read the text, so
+    it names no table or database."""
     if found is None:
         return ""
     if found.backup:

@@ -138,7 +138,9 @@ def may_stop(state: State, operation: Shutdown) -> bool:
 
 
 def stop_to_hand_over(state: State, operation: Shutdown, doing: Reason) -> None:
-    """Shut the primary down after a checkpoint; the entry point holds new sessions meanwhile."""
+    """Take the next step to stop the primary for a switchover: run a checkpoint, then shut down
+    cleanly. During the shutdown, the entry point (the clients' proxy) makes new connections
+    wait."""
     if not operation.checkpointed:
         state.why = doing + ": running a checkpoint to shorten the shutdown"
         request(state, Checkpoint())

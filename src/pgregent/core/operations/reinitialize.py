@@ -19,7 +19,8 @@ from pgregent.core.upstream import primary_serves, why_upstream_unavailable
 
 
 def reinitialize_refusal(state: State) -> str:
-    """Why this member cannot be reinitialized; empty if it can."""
+    """Why this member refuses `pgregent reinit`, which replaces a standby's data with a new base
+    backup; empty if it agrees."""
     register = state.register
     if register is None or (register.term == 0 and not register.follows):
         return NO_CLUSTER
@@ -63,7 +64,8 @@ def _why_not_now(state: State, register: Register) -> str:
 
 
 def begin_reinitialize(state: State, from_leader: bool) -> None:
-    """Begin to reinitialize this member, or announce why not."""
+    """Begin to replace this standby's data with a new base backup (`pgregent reinit`), or log why
+    that is refused. With `from_leader`, the backup must come directly from the primary."""
     if refusal := reinitialize_refusal(state):
         state.announce("refused", f"reinitialize: {refusal}")
         return

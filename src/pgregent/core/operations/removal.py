@@ -86,7 +86,8 @@ def _why_needed(state: State, register: Register, name: str) -> str:
 
 
 def is_named(register: Register, name: str) -> bool:
-    """Whether the register names this member, so that commits or an election may depend on it."""
+    """Whether `name` is the primary or belongs to a synchronous standby set in the register, so
+    that commits or an election may depend on that member."""
     return name in {m.name for m in register.named}
 
 

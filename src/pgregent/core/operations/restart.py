@@ -30,7 +30,7 @@ _RESTARTABLE = (PgState.PRIMARY, PgState.STANDBY, PgState.STOPPED)
 
 
 def restart_refusal(state: State) -> str:
-    """Why this member does not restart its PostgreSQL now; empty if it does."""
+    """Why this member refuses a request to restart its PostgreSQL now; empty if it agrees."""
     register = state.register
     if register is None or (register.term == 0 and not register.follows):
         return NO_CLUSTER
@@ -52,7 +52,7 @@ def restart_refusal(state: State) -> str:
 
 
 def begin_restart(state: State, asked: Restart) -> None:
-    """Begin the restart, or announce why not."""
+    """Begin a requested restart of this member's PostgreSQL, or log why it is refused."""
     if refusal := restart_refusal(state):
         state.announce("refused", f"restart: {refusal}")
         state.operations.last.restart_failure = refusal
@@ -108,7 +108,8 @@ def _why_not_to_stop(state: State) -> str:
 
 
 def end_restart(state: State, why: str) -> None:
-    """Cancel the restart, if one is in progress, because of `why`."""
+    """Cancel the planned restart of PostgreSQL, if one is in progress, and report `why` as the
+    cause."""
     if state.operations.restart is not None:
         state.announce("refused", f"restart: cancelled: {why}")
         state.operations.restart, state.operations.last.restart_failure = None, why

@@ -84,7 +84,8 @@ def plan_leaving(state: State, leaving: Leaving) -> None:
 
 
 def _is_voter(state: State, leaving: Leaving) -> bool:
-    """Whether an election that is under way may need this member's vote."""
+    """Whether this member delays its shutdown because it has voted in an election that is still
+    running. It waits at most STEP_TIMEOUT, and not at all if the whole cluster is stopping."""
     votes = state.in_election and state.server.vote is not None and not leaving.cluster
     return votes and state.now - leaving.since < STEP_TIMEOUT
 

@@ -128,7 +128,7 @@ def _lead_refusal(state: State, register: Register, asked: Switchover) -> str:
 
 
 def begin_switchover(state: State, asked: Switchover) -> None:
-    """Begin the switchover, or announce why not."""
+    """Begin the requested switchover from this member to a standby, or log why it is refused."""
     if refusal := switchover_refusal(state, asked):
         state.announce("refused", f"switchover: {refusal}")
         _note_end(state, refusal)

@@ -15,8 +15,9 @@ from pgregent.core.types.register import Register
 
 
 def admits_clients(state: State) -> bool:
-    """Whether the entry point may already send clients to this newly promoted primary, although the
-    last steps of its takeover are not complete."""
+    """Whether the entry point (the clients' proxy) may send clients to this newly promoted primary
+    before its takeover is complete. synchronous_standby_names must be set, enough synchronous
+    standbys must have the WAL up to the promotion, and the primary's lease must be valid."""
     register, role, server = state.register, state.role, state.server
     if server.opened or register is None or register.electing or not isinstance(role, Primary):
         return False

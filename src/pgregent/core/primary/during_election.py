@@ -44,7 +44,9 @@ def _may_reclaim(state: State, role: Primary, register: Register) -> bool:
 
 
 def plan_during_election(state: State, role: Primary, register: Register) -> None:
-    """Cancel the election against this primary if its PostgreSQL is alive; else vote."""
+    """React to an election that would replace this primary. Cancel it if PostgreSQL works and
+    `_may_reclaim` allows that, or if PostgreSQL is restarting with all its WAL and nobody else
+    could take over. Otherwise vote in it."""
     postgres = state.postgres
     waited = state.now - state.dcs.register_seen_at
     if postgres.state is PgState.PRIMARY and _may_reclaim(state, role, register):

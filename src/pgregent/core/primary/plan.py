@@ -33,7 +33,8 @@ from pgregent.core.types.register import Register
 
 
 def plan_primary(state: State, role: Primary, register: Register) -> None:
-    """Become the primary, serve, or ask another member to take over."""
+    """Choose the next step of the member that the register names as the primary: promote or restart
+    PostgreSQL, serve clients, react to an election, or ask another member to take over."""
     if is_restored(state, register):
         role.down, state.why = True, why_not_served(state, register)
         if register.electing:

@@ -98,9 +98,10 @@ def run_standby(state: State, role: Standby, register: Register) -> None:
 
 
 def _waits_for_former_upstream(state: State, role: Standby, register: Register) -> bool:
-    """Whether this starting standby needs a restart, because it was configured to stream from a
-    former primary or leader. It may need more WAL before it accepts connections, and without a
-    connection the agent cannot point it to the new upstream."""
+    """Whether this starting standby needs a restart, because it is still configured to stream from
+    a former primary or leader STEP_TIMEOUT after the change. It may need more WAL before it accepts
+    connections, and without a connection the agent cannot redirect it. False while the cluster is
+    paused."""
     starts = isinstance(state.pg, Start) or state.postgres.state is PgState.STARTING
     earlier = starts and 0 < state.server.requested_term < register.term
     lately = state.now - state.dcs.register_seen_at < STEP_TIMEOUT

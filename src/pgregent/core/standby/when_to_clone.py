@@ -31,7 +31,8 @@ from pgregent.core.types.register import Register
 from pgregent.core.upstream import primary_serves, why_upstream_unavailable
 
 START_ATTEMPTS = 5
-"""Failed starts after which a data directory is set aside, and replaced by a clone."""
+"""The number of failed starts after which a standby's data directory is set aside, and replaced by
+a new base backup."""
 ONLY_COPY = "local WAL may be the only copy of commits whose loss the operator accepted"
 LACKS_WAL = "the upstream has removed WAL that this standby needs"
 DAMAGED_WAL = "local WAL is damaged, and could not be repaired"
@@ -71,8 +72,9 @@ def stop_if_diverged(state: State, register: Register) -> bool:
 
 
 def stop_if_wal_is_gone(state: State, register: Register) -> bool:
-    """Stop a starting server that waits for WAL which neither its upstream nor the archive has, so
-    that it is cloned."""
+    """Stop a starting standby that waits for WAL which neither its upstream nor the archive has, so
+    that it is cloned; returns whether it is being stopped. This needs a serving primary, a cluster
+    that is not paused, and that no election could need this standby's data."""
     starts = state.postgres.state is PgState.STARTING
     if not starts or diverged_at(state.postgres) != NEEDS_CLONE or state.settings.paused:
         return False
@@ -139,8 +141,9 @@ def reclone_if_source_replaced(state: State, register: Register) -> bool:
 
 
 def repair_or_clone(state: State, register: Register) -> None:
-    """Repair damaged WAL. If that fails, restart, so that the standby streams or restores that WAL
-    again. If it is still damaged then, clone."""
+    """Repair a WAL record that this standby cannot replay. If that fails and the cluster can do
+    without this standby, restart it, so that it fetches that WAL again. If the record is still
+    damaged then, take a new base backup, except in a standby cluster."""
     failed = repair_wal(state, register) > RECOVERY_LIMIT
     spared = primary_serves(state, register) and can_be_spared(state, register)
     if not failed or not (spared or register.follows):

@@ -97,8 +97,8 @@ class State:
 
     @property
     def register(self) -> Register | None:
-        """The newest register that this member has seen. The agent saves it to disk before acting
-        on it."""
+        """The newest version that this member has seen of the register, the DCS value that names
+        the primary. The agent saves it to disk before acting on it."""
         return self.durable.register
 
     @property
@@ -119,12 +119,14 @@ class State:
 
     @property
     def in_election(self) -> bool:
-        """Whether a new primary is being elected, in the register or by early votes."""
+        """Whether a new primary is being elected: the register shows an election, or this member
+        has begun to vote without one after a crash of the primary."""
         return self.votes_early or (self.register is not None and self.register.electing)
 
     @property
     def is_standby_leader(self) -> bool:
-        """Whether this member is the leader of a standby cluster."""
+        """Whether the cluster is a standby of another cluster, and this member is the one that
+        replicates from there."""
         register = self.durable.register
         return register is not None and register.follows and register.primary.name == self.me.name
 
@@ -140,8 +142,8 @@ class State:
         return self.role.suspicion if isinstance(self.role, Standby) else None
 
     def update_role(self) -> None:
-        """Replace `role` with a fresh `Primary` or `Standby` if the register has changed this
-        member's role, or has made it the primary of another term."""
+        """Reset the role-specific state, `role`, if this member has become the primary or a
+        standby, or is now the primary of another term."""
         role, register = self.role, self.register
         if register is None or not self.is_primary:
             self.role = role if isinstance(role, Standby) else Standby()
@@ -161,7 +163,9 @@ class State:
 
     @property
     def reads_archive(self) -> bool:
-        """Whether this is a running standby that may get all its WAL from an archive."""
+        """Whether this is a running standby that gets its WAL from an archive instead of streaming:
+        it is tagged nostream, or leads a standby cluster with a restore_command and no upstream
+        host."""
         restores = self.is_standby_leader and self.postgres.has_restore_command
         has_no_host = restores and not self.settings.follows_host
         return (self.settings.nostream or has_no_host) and self.postgres.state is PgState.STANDBY
@@ -175,13 +179,15 @@ class State:
 
     @property
     def reinit_from_leader(self) -> bool:
-        """Whether the next clone has to be taken from the primary by pg_basebackup."""
+        """Whether this member's next base backup must come from the primary by pg_basebackup: the
+        operator asked for that in `pgregent reinit`, or the cluster has just been restored."""
         requested = self.operations.reinit is not None and self.operations.reinit.from_leader
         return requested or self.operations.restore_work.is_emptied
 
     @property
     def is_withdrawing(self) -> bool:
-        """Whether this member asks to be removed from the sync set and from elections."""
+        """Whether this member asks to be left out of the synchronous standby set and of elections,
+        because it is shutting down or `pgregent reinit` is about to replace its data."""
         replaced = self.operations.reinit is not None and self.rejoining.clone_ready is not None
         return self.operations.leaving is not None or replaced
 
@@ -202,7 +208,8 @@ class State:
 
     @property
     def is_kept(self) -> bool:
-        """Whether this member keeps the old version's data after an upgrade."""
+        """Whether this is the standby that stays stopped on the old PostgreSQL version after a
+        major upgrade, to allow a rollback."""
         return self.register is not None and self.register.kept_member == self.me.name
 
     @property
@@ -223,12 +230,14 @@ class State:
 
     @property
     def is_suspended(self) -> bool:
-        """Whether the guard has reported that it has suspended PostgreSQL."""
+        """Whether the guard, the watchdog process beside the agent, has reported that it has frozen
+        PostgreSQL's processes, so that they acknowledge no commits."""
         return self.server.suspended_at <= self.now
 
     @property
     def running(self) -> bool:
-        """Whether PostgreSQL answers here."""
+        """Whether the local PostgreSQL was last seen running as a primary or a standby; False while
+        it starts."""
         return self.postgres.state in (PgState.STANDBY, PgState.PRIMARY)
 
     @property

@@ -40,7 +40,8 @@ class AgentRun:
 
 @dataclass(slots=True)
 class Heartbeats:
-    """This member's own heartbeats; see core/heartbeat.py."""
+    """Tracks when this agent sent its heartbeats (status messages) to the other members and to the
+    DCS; see core/heartbeat.py."""
 
     beat: int = 0
     sent_at: dict[int, float] = field(default_factory=dict[int, float])
@@ -72,10 +73,12 @@ class Network:
 
 @dataclass(slots=True)
 class WalMarks:
-    """The highest WAL positions known of the members, by incarnation id."""
+    """The highest WAL positions known of the members, by the id of each member's data directory
+    (incarnation). They reveal lost WAL."""
 
     high_water: dict[str, Position] = field(default_factory=dict[str, Position])
-    """The position that each member has certainly reached; see core/wal_high_water.py."""
+    """The WAL position that each member has certainly reached. A member whose WAL later ends before
+    that position has lost data; see core/wal_high_water.py."""
     reported_ends: dict[str, Position] = field(default_factory=dict[str, Position])
     """The end of WAL that each asynchronous primary has reported."""
 
@@ -138,6 +141,6 @@ class Retries:
     core/retries.py."""
 
     failed: dict[str, Retry] = field(default_factory=dict[str, Retry])
-    """The work that has failed, by kind."""
+    """The back-off for each kind of work that has failed, such as a start or a clone."""
     election: tuple[int, int, Incarnation] | None = None
     """The term, election round and primary to which the back-offs apply. A change resets them."""

@@ -17,7 +17,7 @@ class RegisterLoss:
     """The number of this member's first heartbeat after it noticed that the DCS had lost data. A
     peer's heartbeat that confirms this number was certainly sent after the loss."""
     blocker: str = ""
-    """Why this member does not restore the register."""
+    """Why this member does not write its copy of the register back to a DCS that has lost it."""
 
     @property
     def progress(self) -> str:
@@ -36,7 +36,8 @@ class DcsView:
     put_failure: str = ""
     """Why the last write of this member's key failed; empty if it did not."""
     foreign: bool = False
-    """The DCS shows another cluster's register, which may have the same seq."""
+    """Whether the register in the DCS belongs to another cluster. Its version number may still
+    equal that of this cluster's register."""
     error: str = "not read yet"
     read_at: float = float("-inf")
     """When this agent sent the last DCS request whose reply showed the newest register."""
@@ -61,7 +62,8 @@ class DcsView:
 
     @property
     def lost(self) -> bool:
-        """Whether the DCS has lost the register."""
+        """Whether the DCS has lost data: its register, the value that names the primary, is missing
+        or older than this member's copy."""
         return self.loss is not None
 
     @property

@@ -12,7 +12,8 @@ from pgregent.core.types.register import Incarnation, SyncSet, Upgrade
 
 @dataclass(slots=True)
 class Pause:
-    """The attempts to pause the poolers; see core/poolers.py."""
+    """The primary's attempts to pause the connection poolers before a planned shutdown; see
+    core/poolers.py."""
 
     since: float = float("inf")
     attempts: int = 0
@@ -21,7 +22,8 @@ class Pause:
     """When the current request to pause the poolers was made. `number` identifies it (0: none)."""
     retry_at: float = float("-inf")
     skipped: tuple[str, ...] = ()
-    """The poolers that are not waited for, because their watchers are missing."""
+    """The connection poolers whose pause a planned shutdown does not wait for, because the
+    processes that control them (watchers) are missing."""
     complete: bool = False
     refusal: str = ""
 
@@ -35,7 +37,8 @@ class Shutdown:
     holding: bool = False
     """Whether the shutdown has begun, so that the entry point holds new connections."""
     ends_sessions: bool = False
-    """Whether the operator allows it to end the sessions that keep a pooler from pausing."""
+    """Whether the operator allows this shutdown to end the sessions that keep a connection pooler
+    from pausing."""
     pause_limit: float = 120.0
     """Seconds after which the poolers resume, even if the operation has not ended."""
     pause: Pause = field(default_factory=Pause)
@@ -51,13 +54,14 @@ class Leaving(Shutdown):
 
 @dataclass(slots=True, kw_only=True)
 class SwitchingOver(Shutdown):
-    """This primary hands over to a standby."""
+    """The progress of a switchover, in which this primary shuts down and a standby takes over."""
 
     request: Switchover
     first_replayed: dict[str, int] = field(default_factory=dict[str, int])
     """Each standby's replay LSN when the switchover began."""
     checkpoints: int = 0
-    """How many checkpoints have begun since the candidate was last seen to lag."""
+    """How many checkpoints this switchover has begun since the standby to be promoted was last seen
+    to lag."""
     checkpoint_at: float = 0.0
     checkpoint_lsn: int = 0
     """The primary's end of WAL when the switchover's last checkpoint began, at `checkpoint_at`."""
@@ -68,7 +72,8 @@ class SwitchingOver(Shutdown):
 
 @dataclass(slots=True, kw_only=True)
 class Restarting(Shutdown):
-    """PostgreSQL is stopped and started again."""
+    """The progress of a planned restart of this member's PostgreSQL. `stopped` means that only the
+    start remains."""
 
     stopped: bool = False
 
@@ -109,22 +114,24 @@ class RollingBack:
 
 @dataclass(slots=True)
 class UpgradeWork:
-    """The steps of a major upgrade on any member."""
+    """This member's progress in a major upgrade: the running step, the last failure, and what is
+    done."""
 
     effect: UpgradeEffect | None = None
-    """The step in progress."""
+    """The step of a major upgrade that is running on this member, such as pg_upgrade; else None."""
     failed: UpgradeEffect | None = None
     failure: str = ""
     failures: int = 0
     """How many times in a row the upgrade step `failed` has failed. `failure` gives the reason."""
     report: UpgradeReport | None = None
     concluded: int = 0
-    """The id of the last upgrade for which this agent has completed the step ConcludeUpgrade."""
+    """The id of the last major upgrade after which this agent has gathered planner statistics and
+    prepared the WAL archive for the new version."""
     removed: int = 0
     """The id of the last upgrade for which this agent has removed the old version's data."""
     rollback: RollingBack | None = None
     rollback_failure: str = ""
-    """Why the last rollback was given up."""
+    """Why the last attempt to roll back a major upgrade was given up."""
 
 
 @dataclass(slots=True)
@@ -139,7 +146,8 @@ class CuttingOver:
 
 @dataclass(slots=True)
 class RestoreWork:
-    """A member's part in a restore."""
+    """This member's progress in `pgregent restore`, which replaces the whole cluster's data with a
+    backup."""
 
     request: CuttingOver | None = None
     failure: str = ""
@@ -165,7 +173,8 @@ class Reinitializing:
 
 @dataclass(slots=True)
 class AcceptingLoss:
-    """This standby is made the primary although it lacks commits."""
+    """The progress of a failover that promotes this standby although it lacks commits, as with
+    `pgregent failover --accept-loss`."""
 
     since: float
     request: AcceptLoss
@@ -196,7 +205,8 @@ class Operations:
     switchover: SwitchingOver | None = None
     restart: Restarting | None = None
     demotion: Shutdown | None = None
-    """This primary shuts down to become the leader of a standby cluster."""
+    """The running shutdown, if any, after which this primary replicates from another cluster as the
+    leader of a standby cluster."""
     upgrade: Upgrading | None = None
     reinit: Reinitializing | None = None
     accepted_loss: AcceptingLoss | None = None
@@ -219,7 +229,8 @@ class Operations:
 
     @property
     def cluster_stops(self) -> bool:
-        """Whether the agent was asked to end with the whole cluster."""
+        """Whether this agent is shutting down as part of a stop of all members, so that no standby
+        should take over."""
         return self.leaving is not None and self.leaving.cluster
 
     @property

@@ -9,10 +9,10 @@ from pgregent.core.types.register import Position
 
 @dataclass(frozen=True, slots=True)
 class Promise:
-    """An asynchronous primary's promise to this standby: the primary is suspended `seconds` after
-    the last heartbeat that the standby has confirmed (the short lease). The promise holds only for
-    an election that directly follows register version `seq`, and that the standby sees by
-    `until`."""
+    """An asynchronous primary's promise to this standby (the short lease): its PostgreSQL is frozen
+    `seconds` after the last heartbeat that the standby has confirmed, so a failover need not wait
+    longer. The promise holds only for an election that directly follows register version `seq`, and
+    that the standby sees by `until`."""
 
     seq: int
     seconds: float
@@ -70,7 +70,8 @@ class Peer:
     """The end of WAL that the peer reported in its last term as the primary."""
 
     def update(self, record: Record, now: float) -> None:
-        """Store `record` as the peer's newest one."""
+        """Store `record` as this peer's newest heartbeat, and note what it shows: a new vote, more
+        WAL, or a fault."""
         before = self.record.vote if self.record is not None else None
         if record.vote is not None and (before is None or before.round != record.vote.round):
             self.voted_at = now

@@ -40,14 +40,15 @@ class Failback:
     healthy_since: dict[str, float] = field(default_factory=dict[str, float])
     sampled_at: float = float("-inf")
     wal_end: int = 0
-    """The primary's end of WAL when the standbys' health was last sampled, at `sampled_at`."""
+    """The primary's end of WAL at `sampled_at`. The preferred standby must have replayed this far
+    before the primary role returns to it."""
     search: FindLosses | None = None
     found: LossesFound | None = None
     attempts: int = 0
     next_at: float = float("-inf")
     why: str = ""
-    """What the failback is doing or waiting for; empty if the primary is already a preferred
-    member."""
+    """What the automatic switchover back to the preferred member is doing or waiting for; empty if
+    none is needed."""
 
 
 @dataclass(slots=True)

@@ -11,8 +11,9 @@ from pgregent.core.types.register import Incarnation, Position, SyncSet
 
 @dataclass(slots=True)
 class ShortLease:
-    """An asynchronous primary's promises to its standbys that it is suspended `seconds` after
-    losing contact with them, and the matching orders to its guard; see core/short_lease.py."""
+    """An asynchronous primary's promises to its standbys that its PostgreSQL is frozen `seconds`
+    after losing contact with them, which allows a faster failover. Also holds the matching orders
+    to the guard, the watchdog process that freezes it; see core/short_lease.py."""
 
     seconds: float = MIN_SHORT_LEASE
     seq: int = 0
@@ -20,7 +21,8 @@ class ShortLease:
     """The last time at which each standby may have been promised the short lease, under version
     `seq` of the register."""
     holders: tuple[str, ...] = ()
-    """The incarnation ids of the standbys to which the next heartbeat promises the short lease."""
+    """The ids of the standbys to which this primary's next heartbeat promises that it stops serving
+    soon after losing contact with them (the short lease)."""
     suspend_at: float | None = None
     """The time at which the guard was last ordered to suspend PostgreSQL. None: no suspension is
     scheduled. -inf: unknown, since an earlier agent may have scheduled one."""
@@ -40,9 +42,9 @@ class ShortLease:
 
     @classmethod
     def inherited(cls, durable: Durable, now: float) -> "ShortLease":
-        """The initial state for a server that may already be running. The previous agent's promises
-        are unknown, so this assumes that every asynchronous standby has just been promised a short
-        lease."""
+        """A new agent's initial state for a server that may already be running. If this member is
+        an asynchronous primary, assume that the previous agent has just promised every standby to
+        freeze PostgreSQL soon after losing contact (the short lease)."""
         lease, register = cls(suspend_at=float("-inf")), durable.register
         if register is not None and register.rules and register.primary == durable.incarnation:
             members = register.sync_set.members if register.sync_set.asynchronous else ()
@@ -73,11 +75,13 @@ class ServerRun:
     """Whether a promotion of the server was requested, so that it may become a primary at any
     time."""
     deadline: float | None = float("-inf")
-    """The end of the lease, as last sent to the guard. None: no limit; -inf: unknown."""
+    """When this primary's right to serve (lease) ends, as last sent to the guard, the watchdog
+    process that enforces it. None: no limit; -inf: unknown."""
     repeat_deadline_at: float = float("-inf")
     """When to send the lease's deadline to the guard again, in case the guard has missed it."""
     confirmed_deadline: float | None = None
-    """The last deadline that the guard has confirmed."""
+    """The last time limit for serving as the primary that the guard (the watchdog process) has
+    confirmed."""
     suspended_at: float = float("inf")
     """When the guard reported that it had suspended PostgreSQL; inf while it is not suspended."""
     resumed_at: float = float("-inf")
@@ -112,7 +116,7 @@ class ServerRun:
     """For each walsender with unconfirmed WAL, by lower-case application_name: the LSN that it
     confirmed last, and when."""
     blocked_since: float = float("inf")
-    """Since when too few standbys confirm the commits of this open primary."""
+    """Since when this primary's commits have been blocked because too few standbys confirm them."""
     lags_since: float = float("inf")
     """Since when all standbys of this asynchronous primary have lagged too much to take over."""
     lagged_for: float = 0.0

@@ -8,7 +8,8 @@ from pgregent.core.types.register import Position
 
 
 class PgState(Enum):
-    """What PostgreSQL is doing here."""
+    """The state of a member's PostgreSQL. ABSENT means that it has no data, and UNKNOWN that it
+    does not respond or has not been observed yet."""
 
     UNKNOWN = "unknown"
     ABSENT = "absent"

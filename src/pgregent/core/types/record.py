@@ -52,7 +52,8 @@ class Suspicion:
 
 @dataclass(frozen=True, slots=True)
 class PauseRequest:
-    """A primary's request to pause all poolers, for at most `limit` seconds."""
+    """A primary's request to pause all connection poolers before a planned shutdown, for at most
+    `limit` seconds."""
 
     number: int
     limit: float
@@ -60,12 +61,13 @@ class PauseRequest:
 
 @dataclass(frozen=True, slots=True)
 class PoolerReport:
-    """What a pooler's watcher tells the agents."""
+    """A report to the agents from a watcher, the process that controls one connection pooler:
+    whether the pooler has paused, and whether it serves clients."""
 
     name: str
     drained: int = 0
-    """The number of the `PauseRequest` that the pooler has fulfilled: the pooler is paused, and
-    runs no transaction. Otherwise 0."""
+    """The number of the primary's request to pause that this connection pooler has fulfilled: the
+    pooler is paused, and runs no transaction. Otherwise 0."""
     obstacle: str = ""
     """What keeps the pooler from completing the requested pause."""
     process: str = ""
@@ -206,8 +208,8 @@ class Record:
     short_lease_for: tuple[str, ...] = ()
     """The incarnation ids of the standbys to which this primary promises its `short_lease`."""
     suspended: bool = False
-    """Whether this primary's short lease has expired, so that its guard has to suspend
-    PostgreSQL."""
+    """Whether this asynchronous primary's standbys have not answered within its short lease, so
+    that its guard (the watchdog process) has to freeze PostgreSQL."""
     poolers: tuple[str, ...] | None = None
     """The names of the connection poolers whose watchers report to the sender. None: the sender's
     release accepts no such reports."""
@@ -233,8 +235,8 @@ class Record:
     """Whether the sender supports early votes, which are cast after a crash before the register
     shows an election. As the primary, the sender may then be replaced by such votes."""
     admits: bool = False
-    """Whether the entry point may already send clients to this new primary, before it is
-    `serving`."""
+    """Whether the entry point (the clients' proxy) may already send clients to this newly promoted
+    primary, before the last steps of its takeover are complete."""
     site: str | None = None
     """The name of the sender's site, such as a data centre. None: its release does not support
     sites."""

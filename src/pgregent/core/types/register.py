@@ -37,7 +37,8 @@ NOBODY = Incarnation("", "")
 
 @dataclass(frozen=True, slots=True, order=True)
 class Position:
-    """The end of WAL. The timeline is the term, so this sorts like Raft's (lastTerm, lastIndex)."""
+    """A position in the WAL, usually a member's end of WAL. Positions compare by timeline first,
+    then by LSN. Each new primary has a higher timeline, so this is Raft's (lastTerm, lastIndex)."""
 
     timeline: int
     lsn: int
@@ -99,8 +100,9 @@ class SyncSet(Stored):
         return self.k > 0 and member in self.members
 
     def can_elect(self, voters: frozenset[Incarnation]) -> bool:
-        """Whether `voters` are enough, for this set, to elect a new primary. In asynchronous mode,
-        that primary may lack commits."""
+        """Whether `voters` are enough, for this standby set, to elect a new primary: they include
+        the set's primary, or at least `electors` of its standbys. In asynchronous mode, the new
+        primary may lack commits."""
         if self.writer in voters:
             return True
         return sum(m in voters for m in self.members) >= self.electors
@@ -252,7 +254,8 @@ class Register(Stored):
 
     @property
     def pending_upgrade(self) -> Upgrade | None:
-        """The upgrade that can still be committed or cancelled. Any election cancels it."""
+        """The major upgrade that has begun, but has not yet switched the cluster to the new
+        version; else None. Any election or change of primary since its start cancels it."""
         upgrade = self.upgrade
         if upgrade is None or upgrade.phase not in (PREPARING, UPGRADING):
             return None
@@ -290,17 +293,20 @@ class Register(Stored):
 
     @property
     def longest_lease(self) -> float:
-        """The longest lease of an asynchronous sync set; 0 if there is none."""
+        """The longest time, in seconds, for which an asynchronous primary listed in this register
+        may keep serving without renewing its lease; 0 if there is no such primary."""
         return max((sync_set.lease for sync_set in self.rules), default=0.0)
 
     @property
     def is_released_to_patroni(self) -> bool:
-        """Whether the cluster was released to Patroni, so that no agent acts on this register."""
+        """Whether `pgregent release` has handed the cluster's management back to Patroni, so that
+        no agent acts on this register."""
         return self.released and not self.follows
 
     @property
     def named(self) -> frozenset[Incarnation]:
-        """The members that commits or an election may need: the primary and those in `rules`."""
+        """The members that commits or an election may need: the primary, and the primaries and
+        standbys of all synchronous standby sets that are still listed."""
         return frozenset({self.primary, *(m for r in self.rules for m in (r.writer, *r.members))})
 
     def is_copy_of(self, other: "Register") -> bool:

@@ -3,8 +3,12 @@
 from dataclasses import dataclass
 
 NOT_APPLIED, OVERRIDDEN, LOCAL = "setting_not_applied", "setting_overridden", "setting_local"
-"""The reasons why a configured setting is not in effect (`Unapplied.kind`). LOCAL is a local
-exception to the configuration, which the operator has often made on purpose."""
+"""Why PostgreSQL does not use a setting from pgregent's configuration.
+
+NOT_APPLIED: PostgreSQL has rejected or not yet loaded it, or a file that the agent writes is
+outdated or was edited. OVERRIDDEN: ALTER SYSTEM, the command line or another file sets another
+value. LOCAL, often harmless: a role or database has its own value, the agent sets a value that
+logical slots need, or this server cannot use the parameter or pg_hba.conf line."""
 
 
 @dataclass(frozen=True, slots=True)

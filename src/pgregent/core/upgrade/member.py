@@ -43,7 +43,8 @@ def work(state: State, effect: UpgradeEffect) -> None:
 
 
 def mark(state: State, upgrade: Upgrade) -> None:
-    """Record on disk that this member may have files of this upgrade."""
+    """Record on disk that this member may have created files for this major upgrade, so that they
+    are installed or removed even after a crash."""
     if state.durable.upgrade != upgrade.id:
         state.durable = replace(state.durable, upgrade=upgrade.id)
 

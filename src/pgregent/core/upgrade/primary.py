@@ -76,7 +76,9 @@ def upgrade_refusal(state: State, kept: str = "") -> str:
 def handle_upgrade_request(
     state: State, asked: StartUpgrade | AbortUpgrade | FinishUpgrade
 ) -> None:
-    """Begin, abort or finish an upgrade, if the request still applies."""
+    """Handle an operator's request to begin, abort or finish a major upgrade. A request that names
+    an outdated register version or another upgrade is ignored. Finishing lets the members delete
+    the old version's data."""
     register, operation = state.register, state.operations.upgrade
     if register is None:
         return

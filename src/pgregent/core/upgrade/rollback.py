@@ -60,7 +60,8 @@ def _has_all_commits(state: State, upgrade: Upgrade) -> bool:
 
 
 def rollback_refusal(state: State) -> str:
-    """Why this member cannot become the primary of the old version now; empty if it can."""
+    """Why this member refuses to roll back a major upgrade by becoming the primary with the old
+    version's data that it has kept; empty if it agrees."""
     upgrade = state.register.committed_upgrade if state.register is not None else None
     if upgrade is None or not state.is_kept:
         return Reason("not_kept", f"{state.me.name} does not keep the old version")
