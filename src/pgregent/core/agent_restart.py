@@ -32,9 +32,10 @@ def awaited_term(state: State) -> int:
 
 
 def may_be_suspended(state: State) -> bool:
-    """Whether an asynchronous primary may be silent only because its guard has suspended PostgreSQL
-    at the end of the short lease. That is assumed if its last heartbeat reported a suspension, or
-    if its PostgreSQL responded after that heartbeat."""
+    """Whether this standby's asynchronous primary may be silent only because PostgreSQL was
+    suspended there, for lack of replies from standbys (the short lease). That is assumed if the
+    primary's last heartbeat reported a suspension, or its PostgreSQL responded after that
+    heartbeat."""
     register = state.register
     if register is None or not register.rules or register.electing or state.is_primary:
         return False
@@ -75,7 +76,8 @@ def plan_agent_restart(state: State) -> None:
 
 
 def _needs_time(state: State) -> bool:
-    """Whether the guard will stop this server when its lease ends."""
+    """Whether a restart of the agent needs a later deadline for PostgreSQL: this is a running
+    primary that is not shutting down, and would be stopped when its lease ends."""
     register = state.register
     if register is None or not register.rules or not state.is_primary or not state.running:
         return False

@@ -18,7 +18,8 @@ def accepts_slow_beats(state: State) -> bool:
 
 
 def distant_peers(state: State) -> frozenset[str]:
-    """The peers with which this member exchanges slow heartbeats."""
+    """The other standbys to which this standby sends routine heartbeats less often. Both sides must
+    accept the lower rate, and neither may be the other's upstream."""
     own, register = state.heartbeats.published, state.register
     if own is None or register is None or not _is_bystander(own):
         return frozenset()

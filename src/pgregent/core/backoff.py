@@ -34,14 +34,15 @@ class Retry:
     """Seconds between the first and the latest failure."""
     error: str = ""
     failures: int = 0
-    """The failures since the pauses were last reset."""
+    """The number of failed attempts since the retry delay was last reset to its minimum."""
     due: float = 0.0
     due_epoch: float = 0.0
     """The time of the next attempt by the wall clock. `due` is that time by the monotonic clock."""
     earliest: float = 0.0
     """The time of the next attempt if the pause is reset to its shortest length."""
     wanted_at: float = float("-inf")
-    """When the work was last waiting for its pause to end, or running."""
+    """When the failed work was last seen to be still needed: it was running, or waiting for a
+    retry."""
 
 
 def shortened(error: str) -> str:

@@ -85,7 +85,7 @@ def avoid_stuck_cascade(state: State, role: Standby, register: Register) -> bool
 
 
 def streams_from_primary(state: State, register: Register) -> bool:
-    """Whether WAL still comes from the primary itself, as far as this agent knows."""
+    """Whether this standby streams WAL, and is not known to get it through another standby."""
     return state.postgres.streaming and state.server.upstream in (None, register.primary)
 
 
@@ -111,8 +111,9 @@ def ensure_timeline_verified(state: State, register: Register, source: Incarnati
 
 
 def verify_timeline(state: State, reached: int) -> bool:
-    """Check that this server's newest timeline, `reached`, is the cluster's; if it is not, mark the
-    member for a clone. Call this only while the server receives no WAL."""
+    """After streaming from another standby, check that the newest timeline received, `reached`, did
+    not come from a manual promotion. Returns False while that is unproven; if it stays so, the
+    member is marked for a clone. Call this only while the server receives no WAL."""
     cascade, since, register = state.durable.relayed, state.durable.relayed_in, state.register
     if cascade == NOBODY or register is None:
         return True
@@ -149,7 +150,8 @@ def _follows_timeline(state: State, cascade: Incarnation, timeline: int) -> bool
 
 
 def configured_upstream(state: State, register: Register) -> Record | None:
-    """The standby that the tag replicatefrom names, unless the tags form a cycle."""
+    """The last heartbeat of the standby that this member's tag replicatefrom names. None if the tag
+    is unset or names the primary, or if the chain of such tags has a cycle or an unknown member."""
     name, seen = state.settings.replicate_from, {state.me.name}
     first = state.last_record(name)
     while name and name != register.primary.name:

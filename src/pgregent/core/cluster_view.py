@@ -26,7 +26,9 @@ from pgregent.core.wal_high_water import note_high_water
 
 
 def accept_register(state: State, register: Register) -> None:
-    """Keep `register` if it is newer than the known one."""
+    """Adopt `register` as this member's copy of the cluster's shared state, unless it is no newer
+    than the present copy or belongs to another cluster. If it shows that another member won the
+    race to create the cluster, mark this member's new data directory for replacement by a clone."""
     known = state.register
     if known is not None and register.seq <= known.seq:
         return
@@ -60,8 +62,10 @@ def accept_register(state: State, register: Register) -> None:
 
 
 def _may_have_created(state: State, register: Register) -> bool:
-    """Whether this member may be the creator of the cluster that `register` describes. The register
-    must list it as a past or present primary, unless that list may have been truncated."""
+    """Whether this member may have created the cluster that `register` describes. Two conditions
+    must hold: the member's own stored state says that it has been a primary, and the register's
+    history of primaries either lists the member or is so long that entries may have been
+    dropped."""
     forgotten = len(register.terms) >= MAX_TERMS
     listed = any(term.writer == state.me for term in register.terms)
     return state.durable.promoted > 0 and (listed or forgotten)
@@ -70,7 +74,8 @@ def _may_have_created(state: State, register: Register) -> bool:
 def handle_register_read(
     state: State, register: Register | None, asked_at: float, members: tuple[Record, ...]
 ) -> None:
-    """Apply the result of a linearizable read of the DCS."""
+    """Update this member's view of the cluster and its members from a linearizable read of the DCS.
+    Also detect that the DCS has lost data, or holds another cluster's state."""
     if state.dcs.put_failure and not state.dcs.reads:
         state.heartbeats.put_at = float(
             "-inf"
@@ -245,7 +250,9 @@ def handle_cas_result(state: State, answer: CasAnswer) -> None:
 
 
 def handle_peer_record(state: State, record: Record) -> None:
-    """Apply a peer's record that arrived over the channel."""
+    """Process a heartbeat that came directly from another member: note that member's status, any
+    newer cluster state, and any renewal of this member's lease. Heartbeats from other clusters and
+    from duplicate agents are ignored."""
     if _is_duplicate_or_foreign(state, record):
         return
     peer = state.peer(record.incarnation.name)
@@ -283,8 +290,9 @@ def handle_peer_record(state: State, record: Record) -> None:
 
 
 def _is_silence_harmless(state: State) -> bool:
-    """Whether an unanswered connection attempt should not count against the primary, because its
-    WAL still arrives, its agent is restarting, or its guard may only have suspended it."""
+    """Whether an unanswered connection attempt is no evidence that the primary has failed, because
+    its WAL still arrives, its agent is restarting, or it may only be suspended. Always False once
+    this member has voted in an election."""
     if state.server.vote is not None:
         return False
     receives_wal = state.register is not None and streams_from_primary(state, state.register)

@@ -52,7 +52,8 @@ def encode(value: object) -> bytes:
 
 
 def decode(cls: type[T], data: bytes, where: str) -> T:
-    """The dataclass that `data` holds. Raises Refused naming `where` it was found."""
+    """Parse the JSON `data` into the dataclass `cls`. If it is corrupt or has an unknown format
+    version, raise Refused with a message that names its source, `where`."""
     try:
         fields = json.loads(data)
         version = fields.pop("v")
@@ -72,8 +73,8 @@ def decode(cls: type[T], data: bytes, where: str) -> T:
 
 
 class HeartbeatEncoder:
-    """Encodes one member's records as `encode` does, but in up to four lines: BEAT_FIELDS,
-    WAL_FIELDS, the register, and the rest. A line is built again only after a change."""
+    """Encodes one member's heartbeats as JSON. To save CPU time, fields that change together share
+    a line, and each line is encoded again only after a change."""
 
     def __init__(self) -> None:
         apart = (*BEAT_FIELDS, *WAL_FIELDS, "register")
@@ -104,8 +105,8 @@ class HeartbeatEncoder:
 
 
 class HeartbeatDecoder:
-    """Decodes one member's records as `decode` does, but parses only the lines that the record
-    before did not have. `where` names the records in errors."""
+    """Decodes one member's JSON heartbeats. To save CPU time, it parses only the lines that differ
+    from the previous heartbeat. `where` names the source in error messages."""
 
     def __init__(self, where: str) -> None:
         self._where = where
@@ -253,7 +254,7 @@ class Keys:
 
     @property
     def register(self) -> str:
-        """The register's key."""
+        """The DCS key of the cluster's shared state, which names the primary."""
         return f"{self.prefix}/register"
 
     @property
@@ -262,7 +263,7 @@ class Keys:
         return f"{self.prefix}/members"
 
     def member(self, name: str) -> str:
-        """A member's own key."""
+        """The DCS key under which the member `name` stores its heartbeat."""
         return f"{self.members}/{name}"
 
 

@@ -46,7 +46,8 @@ from pgregent.core.types.register import Position, SyncSet
 
 
 def handle_server_exit(state: State, why: str, *, data_at_fault: bool = True) -> None:
-    """Handle the end of the server, which the guard reported or an observation showed."""
+    """Record that PostgreSQL has exited unexpectedly; an exit during or soon after a start counts
+    as a failed start. Does nothing while the agent is stopping the server itself."""
     if isinstance(state.pg, Stop):
         return
     if state.running or state.pg is not None:
@@ -89,7 +90,8 @@ def _forget_server(state: State) -> None:
 
 
 def handle_done(state: State, answer: Done) -> None:
-    """Handle a successful effect, unless another one has replaced it."""
+    """Update the state after an action on PostgreSQL has succeeded. The result is ignored if the
+    agent no longer waits for that action."""
     effect = answer.effect
     if isinstance(effect, Barrier):
         if state.server.barrier == effect:

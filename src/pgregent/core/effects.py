@@ -17,9 +17,10 @@ class WriteRegister:
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """Start PostgreSQL. With `sync_set`, it starts as the primary, closed to clients until
-    AdmitClients. Otherwise it starts as a standby of `upstream`, or without any source of WAL if
-    that is None. The guard is told first to stop the server at `deadline`."""
+    """Start PostgreSQL. If `sync_set` (the synchronous standbys) is given, it starts as the
+    primary, but refuses clients until the agent opens it to them. Otherwise it starts as a standby
+    of `upstream`, or without a source of WAL if that is None. Its parent process, the guard, stops
+    it at `deadline` unless that time is extended."""
 
     term: int
     sync_set: SyncSet | None
@@ -57,13 +58,15 @@ class Follow:
 
 @dataclass(frozen=True, slots=True)
 class Seal:
-    """Stop receiving WAL: clear primary_conninfo and restore_command, reload, and answer (Sealed)
-    only when the walreceiver has exited and the end of WAL is known."""
+    """Make this standby stop receiving WAL, so that its end of WAL is final, as a vote in an
+    election requires. Clear primary_conninfo and restore_command, wait for the walreceiver to exit,
+    and report the end of WAL in a Sealed result."""
 
     round: int
     read_archive: bool = False
-    """First take all WAL that the upstream cluster has archived: a standby cluster is about to be
-    promoted. The answer's `newest_history` then also counts the archive's timelines."""
+    """Whether to fetch all WAL from the upstream cluster's archive first, because this standby
+    cluster is about to be promoted. The newest timeline in the result then includes the archive's
+    timelines."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +85,8 @@ class CatchUp:
 
 @dataclass(frozen=True, slots=True)
 class ReadWalEnd:
-    """Find the end of this stopped server's WAL, without starting it. Answer: Sealed."""
+    """Read this stopped server's WAL files to find where its WAL ends, for example to vote in an
+    election without starting PostgreSQL. The position is reported in a Sealed result."""
 
     round: int
 
@@ -99,9 +103,9 @@ class CompleteWal:
 
 @dataclass(frozen=True, slots=True)
 class RepairWal:
-    """Overwrite this standby's damaged WAL at `start` with that of `source`, and keep the damaged
-    file. `until` has the timeline of `source`, and the LSN up to which it has replayed the same
-    WAL. The end of WAL does not change."""
+    """Overwrite this standby's damaged WAL, from the LSN `start` on, with the intact copy on the
+    member `source`, and save the damaged file. `until` is the position on `source` up to which that
+    copy may be used. This standby's end of WAL does not change."""
 
     source: Incarnation
     start: int
@@ -110,10 +114,10 @@ class RepairWal:
 
 @dataclass(frozen=True, slots=True)
 class Promote:
-    """Finish replay and promote; the timeline has to become `term`. Answer: Promoted. A standby's
-    synchronous_standby_names stay in force, so that nothing is acknowledged before the core has
-    checked the timeline and applied a sync set. Even after a failure, the server may still complete
-    the promotion. `standbys`: the members that the first commit waits for."""
+    """Finish WAL replay, and promote this standby onto timeline number `term`. Commits stay blocked
+    until the agent has checked the timeline and set synchronous_standby_names; the first commit
+    will wait for `standbys`. The server may complete the promotion even after a failure was
+    reported. Result: Promoted."""
 
     term: int
     standbys: tuple[str, ...]
@@ -147,7 +151,7 @@ class Barrier:
 
 @dataclass(frozen=True, slots=True)
 class Checkpoint:
-    """CHECKPOINT, so that the shutdown that follows is short."""
+    """Run CHECKPOINT before a planned shutdown, so that the shutdown has little left to write."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,10 +171,9 @@ class Rewind:
 
 @dataclass(frozen=True, slots=True)
 class PrepareClone:
-    """Take a base backup that can follow `source`, next to the data directory. The member's server
-    may run meanwhile, and other effects continue; only another PrepareClone replaces this one.
-    Answer: Done or Failed, without an observation. A complete base backup survives a restart of the
-    agent, and with it a Clone takes milliseconds."""
+    """Take a base backup into a directory next to the data directory, to rebuild this member as a
+    standby of `source` later. PostgreSQL and other actions may run meanwhile. A complete backup
+    survives a restart of the agent. Answer: Done or Failed."""
 
     source: Incarnation
     term: int
@@ -182,8 +185,9 @@ class PrepareClone:
 
 @dataclass(frozen=True, slots=True)
 class Clone:
-    """Set the stopped server's data directory aside, and replace it by a base backup that can
-    follow `source`. If PrepareClone has left none, take one of `donor` first."""
+    """Rebuild this stopped member as a standby of `source`: move its data directory aside, and put
+    a base backup in its place. If no backup was prepared in advance, first take one from `donor`
+    (None: from `source`)."""
 
     source: Incarnation
     term: int
@@ -191,14 +195,15 @@ class Clone:
     basebackup: bool = False
     """Whether to use pg_basebackup even if create_replica_methods names other methods."""
     backup_of: str = ""
-    """If set, `source` is down: restore a backup of the cluster with this system identifier."""
+    """If set, the member to copy from is down, so a stored backup is restored instead. The value is
+    the system identifier that the backup must have."""
 
 
 @dataclass(frozen=True, slots=True)
 class SetAside:
-    """After a restore of the cluster, rename this stopped server's old data directory, and keep it
-    permanently. With `install`, the restored directory takes its place. This effect cancels a
-    running PrepareClone, and can be repeated after an interruption."""
+    """When the cluster switches to data restored from a backup, rename this stopped server's old
+    data directory, and keep it permanently. With `install`, the restored directory takes its place.
+    This action cancels a running base backup, and can be repeated after an interruption."""
 
     restore: Restore
     install: bool
@@ -207,32 +212,38 @@ class SetAside:
 
 @dataclass(frozen=True, slots=True)
 class UpgradeStep:
-    """A step of a major upgrade. It runs beside other effects, and only another step replaces it.
-    Answer: UpgradeEnded."""
+    """The base class for the steps of a major PostgreSQL upgrade. A step runs concurrently with the
+    agent's other actions, and is cancelled only by a request for another step. Answer:
+    UpgradeEnded."""
 
     upgrade: Upgrade
 
 
 @dataclass(frozen=True, slots=True)
 class PrepareUpgrade(UpgradeStep):
-    """Create the new version's empty cluster, next to the running primary's."""
+    """At the start of a major upgrade, create an empty data directory of the new PostgreSQL version
+    on the primary, which keeps running."""
 
 
 @dataclass(frozen=True, slots=True)
 class DrainConsumers(UpgradeStep):
-    """If there are logical slots, close the primary to clients until ApplySyncSet and AdmitClients,
-    and wait until the consumers have confirmed its last commit."""
+    """Before the primary stops for a major upgrade, close it to clients, and wait until the
+    consumers of its logical slots have confirmed its last commit. Does nothing without logical
+    slots. The primary stays closed until the agent sets its synchronous standbys again and reopens
+    it."""
 
 
 @dataclass(frozen=True, slots=True)
 class RunUpgrade(UpgradeStep):
-    """Run pg_upgrade on the stopped primary, and offer the new catalogs to the standbys. The old
-    cluster cannot be started before RevertUpgrade. Result: Upgraded."""
+    """Run pg_upgrade on the stopped primary, and offer the new system catalogs for the standbys to
+    copy. Afterwards the old version cannot start unless the upgrade is reverted. Result:
+    Upgraded."""
 
 
 @dataclass(frozen=True, slots=True)
 class CopyUpgrade(UpgradeStep):
-    """Build the new cluster from the catalogs of `source` and this running standby's own files."""
+    """During a major upgrade, build this running standby's data directory for the new version, from
+    its own data files and the upgraded system catalogs of the primary, `source`."""
 
     source: Incarnation
 
@@ -247,18 +258,20 @@ class InstallUpgrade(UpgradeStep):
 
 @dataclass(frozen=True, slots=True)
 class ConcludeUpgrade(UpgradeStep):
-    """On the running primary, gather statistics, and prepare the archive for the new version."""
+    """After a major upgrade, gather planner statistics on the running primary, and prepare the WAL
+    archive for the new version."""
 
 
 @dataclass(frozen=True, slots=True)
 class RemoveOldVersion(UpgradeStep):
-    """Remove the old cluster's directories."""
+    """When a major upgrade is finished, delete this member's directories of the old PostgreSQL
+    version."""
 
 
 @dataclass(frozen=True, slots=True)
 class RevertUpgrade:
-    """Stop the programs of a cancelled upgrade, remove its files, and make the old cluster usable.
-    Runs like an UpgradeStep."""
+    """Undo a cancelled major upgrade on this member: stop its programs, remove its files, and make
+    the old version's data directory usable again. Answer: UpgradeEnded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -270,8 +283,8 @@ class Slots:
     downstreams: tuple[str, ...] = ()
     """The members that stream from this standby."""
     cascading: tuple[tuple[str, int], ...] = ()
-    """The members that may stream from a cascading upstream, with their replay LSNs: their idle
-    slots keep the WAL from there on."""
+    """The name and replay LSN of each member that is configured to stream from another standby.
+    Such a member's unused slot on this server retains WAL only from that LSN on."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,14 +299,15 @@ class RunScript:
 
 @dataclass(frozen=True, slots=True)
 class KillScript:
-    """Kill the running script. There is no answer."""
+    """Kill the operator's running pre_promote or before_stop script. No event reports the
+    result."""
 
 
 @dataclass(frozen=True, slots=True)
 class FindLosses:
-    """Look for what an automatic failback to `candidate` would destroy: running backups on this
-    primary or on `candidate` and, if `unlogged` is set, rows in unlogged tables. `at` is the time
-    of the request. Answer: LossesFound."""
+    """Before an automatic switchover back to the preferred member, `candidate`, look for what it
+    would destroy: running backups on this primary or on `candidate` and, if `unlogged` is set, rows
+    in unlogged tables. `at` is the time of the request. Answer: LossesFound."""
 
     candidate: str
     unlogged: bool
@@ -302,15 +316,16 @@ class FindLosses:
 
 @dataclass(frozen=True, slots=True)
 class Probe:
-    """Make a new connection to a peer's PostgreSQL. Answer: Probed."""
+    """Test whether PostgreSQL on the member `name` responds to a new connection. Answer: Probed."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class Deadline:
-    """Have the guard suspend PostgreSQL at `at` (None: never), and let it run until then. The guard
-    kills it `grace` seconds after that, or when this agent ends."""
+    """Tell the guard, PostgreSQL's parent process, to suspend the server at time `at` (None:
+    never), when its lease to serve as the primary ends. The guard kills the suspended server after
+    `grace` more seconds, or when this agent ends."""
 
     at: float | None
     grace: float = 0.0
@@ -318,9 +333,10 @@ class Deadline:
 
 @dataclass(frozen=True, slots=True)
 class Suspend:
-    """Have the guard suspend PostgreSQL from `at` on (None: never), and let it run until then.
-    Answer: SuspendConfirmed, unless the guard is of an older release. `number` distinguishes it
-    from an earlier effect with the same time."""
+    """Tell the guard, PostgreSQL's parent process, to let the server run until time `at` (None:
+    without limit), and then suspend it, as an asynchronous primary has promised its standbys.
+    `number` identifies this request. Answer: SuspendConfirmed, except from guards of older
+    releases."""
 
     at: float | None
     number: int
@@ -328,7 +344,8 @@ class Suspend:
 
 @dataclass(frozen=True, slots=True)
 class Publish:
-    """Send the record to every entry point, and to every peer but those in `skipped`."""
+    """Send this member's heartbeat, `record`, to every entry point (client proxy), and to all other
+    members except those in `skipped`."""
 
     record: Record
     skipped: frozenset[str] = frozenset()
@@ -336,7 +353,7 @@ class Publish:
 
 @dataclass(frozen=True, slots=True)
 class PutMember:
-    """Put the record in the DCS as this member's key. Answer: MemberPut."""
+    """Write this member's heartbeat, `record`, to its own key in the DCS. Answer: MemberPut."""
 
     record: Record
     if_absent: bool = False
@@ -354,7 +371,7 @@ class RemoveMember:
 
 @dataclass(frozen=True, slots=True)
 class Announce:
-    """An event for people: what happened and why."""
+    """Log an event for operators. `event` names what happened, and `why` explains it."""
 
     event: str
     why: str
@@ -366,12 +383,13 @@ class Announce:
 
 @dataclass(frozen=True, slots=True)
 class Exit:
-    """Stop the guard (nothing runs any more) and end the agent."""
+    """End the agent and the guard, PostgreSQL's parent process. PostgreSQL has already stopped."""
 
 
 @dataclass(frozen=True, slots=True)
 class Detach:
-    """End the agent; guard and PostgreSQL go on until the next agent takes them over."""
+    """End only the agent, so that it can be restarted. PostgreSQL and its parent process, the
+    guard, keep running for the next agent to take over."""
 
 
 PostgresEffect = (

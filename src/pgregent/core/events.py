@@ -19,12 +19,14 @@ from pgregent.core.types.register import Position, Register
 
 @dataclass(frozen=True, slots=True)
 class Tick:
-    """Time has passed."""
+    """A timer event, which lets the core check timeouts and send heartbeats when nothing else
+    happens."""
 
 
 @dataclass(frozen=True, slots=True)
 class RegisterRead:
-    """A linearizable read, begun at `asked_at`, showed `register` (None: there is none)."""
+    """The result of a linearizable read of the DCS that began at `asked_at`: the cluster's shared
+    state (`register`; None if the DCS has none), and the members' stored heartbeats."""
 
     register: Register | None
     asked_at: float
@@ -55,8 +57,9 @@ class MemberPut:
 
 @dataclass(frozen=True, slots=True)
 class CasAnswer:
-    """How a WriteRegister ended. `done`: True: stored; False: not stored; None: unknown, and the
-    write may still take effect."""
+    """The result of a compare-and-swap of the cluster's state in the DCS. `done` is True if the
+    value was stored, False if it was not, and None if that is unknown and the write may still take
+    effect."""
 
     effect: WriteRegister
     done: bool | None
@@ -66,7 +69,7 @@ class CasAnswer:
 
 @dataclass(frozen=True, slots=True)
 class PeerHeard:
-    """A peer's record arrived over the channel."""
+    """Another member's heartbeat arrived directly from its agent, rather than through the DCS."""
 
     record: Record
 
@@ -83,15 +86,16 @@ class PeerClosed:
 
 @dataclass(frozen=True, slots=True)
 class PoolerHeard:
-    """The report of a pooler's watcher arrived over the channel."""
+    """A status report arrived from a watcher, the process that pauses and resumes a connection
+    pooler."""
 
     report: PoolerReport
 
 
 @dataclass(frozen=True, slots=True)
 class CheckPoolers:
-    """`pgregent doctor` asks the watchers whether their poolers serve clients. Their answers carry
-    `number`."""
+    """`pgregent doctor` wants each connection pooler's watcher process to test whether its pooler
+    serves clients. The answers repeat `number`, which identifies this request."""
 
     number: int
 
@@ -106,7 +110,8 @@ class ResetDamping:
 
 @dataclass(frozen=True, slots=True)
 class ScriptEnded:
-    """Answer to RunScript. `failure` is empty if the script's exit code was 0."""
+    """The operator's pre_promote or before_stop script has ended. `failure` is empty if its exit
+    code was 0."""
 
     effect: RunScript
     failure: str
@@ -114,8 +119,9 @@ class ScriptEnded:
 
 @dataclass(frozen=True, slots=True)
 class LossesFound:
-    """The result of FindLosses, the check before a failback. `backup` names the member and process
-    of a running backup, if any. `failure` says why a server could not be checked."""
+    """The result of checking what an automatic switchover back to the preferred member would
+    destroy. `backup` names the member and process of a running backup, if any. `failure` says why a
+    server could not be checked."""
 
     effect: FindLosses
     backup: str = ""
@@ -137,7 +143,8 @@ class Probed:
 
 @dataclass(frozen=True, slots=True)
 class DeadlineConfirmed:
-    """The guard confirms that it stops the server at `at` (None: never); sent at `asked_at`."""
+    """The guard, PostgreSQL's parent process, confirms that it lets the server run only until time
+    `at` (None: without limit). The agent sent that request at `asked_at`."""
 
     at: float | None
     asked_at: float
@@ -145,15 +152,17 @@ class DeadlineConfirmed:
 
 @dataclass(frozen=True, slots=True)
 class SuspendConfirmed:
-    """The guard has confirmed the suspension time that `effect` asked for."""
+    """The guard, PostgreSQL's parent process, has accepted the request `effect`, which sets or
+    clears the time at which to suspend the server."""
 
     effect: Suspend
 
 
 @dataclass(frozen=True, slots=True)
 class SuspensionChanged:
-    """The guard has suspended the server, or that has ended. `resumed_after` is the length of the
-    suspension if the server runs again, and otherwise 0."""
+    """The guard, PostgreSQL's parent process, has suspended the server because a lease ran out, or
+    that suspension has ended. `resumed_after` is its length in seconds if the server runs again,
+    and otherwise 0."""
 
     is_suspended: bool
     resumed_after: float = 0.0
@@ -171,7 +180,7 @@ class Observed:
 
 @dataclass(frozen=True, slots=True)
 class PostgresExited:
-    """The guard saw the postmaster end (or found it gone)."""
+    """The local postmaster has exited, as reported by its parent process, the guard."""
 
     why: str
     data_at_fault: bool = True
@@ -188,12 +197,13 @@ class Sealed:
     position: Position
     newest_history: int
     is_record_end: bool = False
-    """Whether a record certainly ends at `position`."""
+    """Whether `position` is known to be the end of a complete WAL record."""
 
 
 @dataclass(frozen=True, slots=True)
 class Promoted:
-    """Answer to Promote: the timeline it runs now and where it forked from its parent."""
+    """The result of a promotion: the server now writes `timeline`, which forked from the timeline
+    `parent` at the LSN `start`."""
 
     timeline: int
     parent: int
@@ -209,7 +219,8 @@ class Created:
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """A PostgreSQL effect was done; `result` where it has one, and a fresh observation."""
+    """The requested action on PostgreSQL, `effect`, has succeeded. `result` is its return value, if
+    any, and `postgres` is the server's state afterwards, if that was observed."""
 
     effect: PostgresEffect | PrepareClone | Barrier
     result: Sealed | Promoted | Created | None = None
@@ -218,7 +229,8 @@ class Done:
 
 @dataclass(frozen=True, slots=True)
 class Failed:
-    """An effect failed, or its outcome is unknown; `postgres` is a fresh observation, if any."""
+    """The requested action on PostgreSQL, `effect`, has failed, or its outcome is unknown.
+    `postgres` is the server's state afterwards, if that was observed."""
 
     effect: PostgresEffect | PrepareClone | Barrier
     reason: str
@@ -227,7 +239,8 @@ class Failed:
 
 @dataclass(frozen=True, slots=True)
 class Upgraded:
-    """Result of RunUpgrade: the new cluster's system identifier and shutdown checkpoint."""
+    """The result of pg_upgrade on the primary: the upgraded data directory's system identifier, and
+    the LSN of its shutdown checkpoint."""
 
     system_id: str
     checkpoint_lsn: int
@@ -235,7 +248,8 @@ class Upgraded:
 
 @dataclass(frozen=True, slots=True)
 class Installed:
-    """Result of InstallUpgrade. Not `usable`: the data directory is still the old cluster's."""
+    """This member has switched to the new binaries in a major upgrade. `usable` is False if its
+    data directory is still that of the old version."""
 
     usable: bool
 
@@ -253,7 +267,9 @@ class UpgradeEnded:
 
 @dataclass(frozen=True, slots=True)
 class StartUpgrade:
-    """The operator wants a major upgrade of the cluster whose register has this `seq`."""
+    """The operator requests an upgrade to PostgreSQL version `major`, with the binaries in
+    `bin_dir`. The request applies only if the cluster's state in the DCS still has the version
+    `seq`."""
 
     seq: int
     bin_dir: str
@@ -276,21 +292,24 @@ class RollBackUpgrade:
 
 @dataclass(frozen=True, slots=True)
 class AbortUpgrade:
-    """The operator wants this upgrade cancelled, unless it is committed."""
+    """The operator wants the major upgrade `id` cancelled. That is possible only until the cluster
+    has committed to the new version."""
 
     id: int
 
 
 @dataclass(frozen=True, slots=True)
 class FinishUpgrade:
-    """The operator wants the old cluster's directories removed."""
+    """The operator declares the major upgrade `id` final, so that the members delete the old
+    version's directories."""
 
     id: int
 
 
 @dataclass(frozen=True, slots=True)
 class Leave:
-    """Shut this member down. `cluster`: all members stop, so there is no switchover."""
+    """A request to shut this member down. If `cluster` is set, all members are stopping, so a
+    primary does not switch over to a standby first."""
 
     cluster: bool
 
@@ -347,8 +366,9 @@ class RestoreDcs:
 
 @dataclass(frozen=True, slots=True)
 class AcceptLoss:
-    """The operator wants this member to become the primary though it may lack commits, and vouches
-    that the `missing` members are stopped. `seq` is that of the register that the operator saw."""
+    """The operator wants this member to become the primary although it may lack commits, and
+    vouches that the `missing` members are stopped. `seq` is the version of the cluster's state that
+    the operator saw."""
 
     seq: int
     missing: tuple[str, ...]
@@ -356,8 +376,8 @@ class AcceptLoss:
 
 @dataclass(frozen=True, slots=True)
 class CutOver:
-    """The operator wants the cluster's data replaced by the restored directory that this member has
-    prepared. `after` is the id of the last restore that the operator saw, or 0."""
+    """The operator wants the cluster's data replaced by a backup that this member has restored into
+    a separate directory. `after` is the id of the last such restore that the operator saw, or 0."""
 
     after: int
     system_id: str

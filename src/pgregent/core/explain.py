@@ -14,7 +14,7 @@ from pgregent.core.types.register import Incarnation, Register, SyncSet
 
 
 def all_records(state: State, own: Record) -> dict[str, Record]:
-    """Every member's latest record, one's own included."""
+    """The latest heartbeat of each member by name, including this member's heartbeat, `own`."""
     found = {n: p.record for n, p in state.peers.items() if p.record is not None}
     found[own.incarnation.name] = own
     return found

@@ -98,7 +98,9 @@ def why_unfit(state: State) -> str:
 
 
 def is_eligible(state: State) -> bool:
-    """Whether this member offers to take over."""
+    """Whether this member may become the primary. It may not if it is tagged nofailover, is kept on
+    the old version after an upgrade, has paused replay, has a fault, or has just failed
+    pre_promote."""
     withheld = state.settings.nofailover or state.is_kept or pre_promote_failure(state)
     return not (withheld or state.postgres.replay_paused or why_unfit(state))
 

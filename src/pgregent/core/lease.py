@@ -111,16 +111,16 @@ def granted_at(
 
 
 def has_lease(state: State) -> bool:
-    """Whether this primary may serve right now."""
+    """Whether this primary's lease, its time-limited permission to serve, is still valid or not
+    needed."""
     until = lease_end(state)
     return until is None or state.now < until
 
 
 def is_deadline_confirmed(state: State, sync_set: SyncSet) -> bool:
-    """Whether the guard has confirmed a deadline that is safe once `sync_set` is the register's
-    only set. An asynchronous set needs a deadline within its own lease, which may be shorter than
-    the previous lease. A synchronous set needs any deadline, and a primary without standbys
-    none."""
+    """Whether the guard process has confirmed a time for suspending this primary that is safe once
+    the standbys of `sync_set` alone can replace it. In asynchronous mode, that time must lie within
+    the set's lease. In synchronous mode any time will do, and without standbys none is needed."""
     kept = state.server.confirmed_deadline
     if sync_set.asynchronous:
         return kept is not None and kept <= state.now + sync_set.lease

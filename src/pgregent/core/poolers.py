@@ -25,7 +25,8 @@ MAX_ATTEMPTS = 3
 
 
 def handle_pooler_report(state: State, report: PoolerReport) -> None:
-    """Store a watcher's report."""
+    """Store a connection pooler's latest status, and note if another process now reports under its
+    name."""
     if report.name not in state.poolers.reports and state.is_primary:
         state.announce("pooler", f"pooler {report.name} will be paused for planned changes")
     if (last := _recent_report(state, report.name)) and last.process != report.process:
@@ -44,7 +45,8 @@ def forget_silent_poolers(state: State) -> None:
 
 
 def pause_request(state: State) -> PauseRequest | None:
-    """What this member's heartbeat asks of the poolers."""
+    """The request to pause the connection poolers that this member's heartbeat carries around a
+    planned shutdown; None if no pause is wanted."""
     for operation in state.operations.shutdowns:
         if is_pausing(state, operation):
             return PauseRequest(operation.pause.number, operation.pause_limit)
@@ -60,7 +62,8 @@ def is_pausing(state: State, operation: Shutdown) -> bool:
 
 
 def pause_refusal(state: State, operation: Shutdown) -> str:
-    """Why the poolers could not be paused; empty until `ensure_paused` has given up."""
+    """Why a planned shutdown is refused because the poolers could not be paused. Empty while
+    attempts continue, after success, and for an operation that goes ahead regardless."""
     return "" if _cannot_be_refused(operation) else operation.pause.refusal
 
 
@@ -122,7 +125,9 @@ def _begin_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
 
 
 def _check_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
-    """Complete the pause, or end the attempt once it has taken too long."""
+    """Check whether all poolers have paused for a planned shutdown. If that takes too long, resume
+    them and retry later; after the last attempt, refuse the operation, or go ahead if it is
+    forced."""
     names = [name for name in _known_poolers(state) if name not in pause.skipped]
     why = "; ".join(filter(None, (_obstacle(state, pause, name) for name in names)))
     if not is_pausing(state, operation):
@@ -146,7 +151,8 @@ def _check_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
 
 
 def _obstacle(state: State, pause: Pause, name: str) -> str:
-    """Why this pooler does not count as drained; empty if it does."""
+    """Why the pooler `name` is not known to be paused with no transaction running; empty if it
+    is."""
     report = _recent_report(state, name)
     if state.now - state.poolers.replaced_at.get(name, float("-inf")) < REPORT_MISSED:
         return f"pooler {name} could not be paused: two watchers have that name; use --name"

@@ -11,7 +11,9 @@ from pgregent.core.types.register import Incarnation, Register
 
 
 def can_wait_for_better(state: State, register: Register) -> bool:
-    """Whether the election still waits for a better candidate."""
+    """Whether the election is recent enough to keep waiting for a preferred candidate, although
+    another standby could win already. The limit is FAILOVER_TIME plus any lease of the old
+    primary."""
     return state.now - state.dcs.register_seen_at < FAILOVER_TIME + register.longest_lease
 
 

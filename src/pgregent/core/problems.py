@@ -15,7 +15,8 @@ from pgregent.core.types.problem_kinds import FAILOVER_LAG, MEMBER_UNFIT, STANDB
 
 
 def problems(state: State) -> tuple[Problem, ...]:
-    """The problems that the adapters report, and those that the core sees itself."""
+    """This member's problems to show to the operator: those observed on PostgreSQL, plus at most
+    one derived here, such as a lasting fault, stuck replication, or too much lag for a failover."""
     if (fault := lasting_fault(state)) is not None:
         return (*state.postgres.problems, Problem(MEMBER_UNFIT, fault.text))
     if state.postgres.control_error and not _is_changing_files(state):
@@ -52,7 +53,8 @@ def _should_accept_logins(state: State, name: str) -> bool:
 
 
 def note_problems(state: State) -> None:
-    """Apply a new observation: time the lag and blocked commits, and announce new problems."""
+    """After each observation of PostgreSQL, track how long replication has been stuck or lagging
+    and how long commits have been blocked, and log any new problems."""
     server, postgres = state.server, state.postgres
     end = max(postgres.replay_lsn, postgres.position.lsn if postgres.position else 0)
     # PostgreSQL reconnects only after it has replayed its local WAL.

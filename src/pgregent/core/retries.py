@@ -112,7 +112,7 @@ def note_success(state: State, effect: Work) -> None:
 
 
 def reset_pauses(state: State) -> None:
-    """Begin again with the shortest pauses, because the cause of the failures may be gone."""
+    """Reset the retry delays of all failed work to their minimum, because the cause may be gone."""
     for retry in state.retries.failed.values():
         retry.failures = 0
         _schedule(state, retry, retry.earliest)
@@ -123,7 +123,8 @@ def _schedule(state: State, retry: Retry, due: float) -> None:
 
 
 def review_retries(state: State) -> None:
-    """Before each decision: reset the pauses at an election, and forget work that has ended."""
+    """Reset the retry delays of failed work if there is a new election or primary, and forget the
+    failures of work that has long been unneeded."""
     register = state.register
     election = (register.term, register.round, register.primary) if register else None
     if election != state.retries.election:

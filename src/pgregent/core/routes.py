@@ -15,7 +15,7 @@ Address = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class TimedRecord:
-    """A member's latest record and when it came."""
+    """A member's latest heartbeat, and the time at which it arrived."""
 
     record: Record
     at: float
@@ -49,7 +49,8 @@ class Routes:
 
     @property
     def lag_note(self) -> str:
-        """What an entry point adds to its log line about these routes."""
+        """A suffix for the proxy's log line, which names the standbys that get no new read-only
+        sessions because of replay lag; empty if there are none."""
         if not self.lagging:
             return ""
         left_out = ", ".join(f"{host}:{port}" for host, port in sorted(self.lagging))

@@ -20,7 +20,8 @@ PRE_PROMOTE, BEFORE_STOP = "pre_promote", "before_stop"
 
 
 def ensure_pre_promote(state: State, register: Register) -> bool:
-    """Run pre_promote once in this term. True if the promotion may begin."""
+    """Run the operator's script pre_promote once before this promotion. Returns True when the
+    promotion may begin: the script has succeeded, or none is configured."""
     command = state.settings.pre_promote
     if not command or state.durable.promoting == register.term:
         return True
@@ -37,7 +38,9 @@ def pre_promote_failure(state: State) -> str:
 
 
 def ensure_before_stop(state: State) -> bool:
-    """Run before_stop once for this clean shutdown. True if the shutdown may begin."""
+    """Run the operator's script before_stop once before a clean shutdown, except during a failover.
+    Returns True when the shutdown may begin: the script has ended, even with an error, or is not
+    needed."""
     command = state.settings.before_stop
     if not command or not state.running or isinstance(state.pg, Stop) or _is_failing_over(state):
         return True

@@ -48,8 +48,9 @@ from pgregent.core.types.register import Incarnation, Register
 
 
 def renew_short_lease(state: State, register: Register) -> None:
-    """Promise the short lease to responsive standbys, revoke the promises to all other standbys,
-    and tell the guard when to suspend PostgreSQL so that every remaining promise is kept."""
+    """Renew this asynchronous primary's promise to each responsive standby, that PostgreSQL is
+    suspended soon after that standby stops confirming heartbeats. Revoke the promises to other
+    standbys, and give the guard process a suspension time that keeps all remaining promises."""
     lease = state.server.short_lease
     if lease.suspend_at is None:
         lease.seconds = short_lease_seconds(state.settings)
@@ -67,8 +68,9 @@ def renew_short_lease(state: State, register: Register) -> None:
 
 
 def _responsive_standbys(state: State, register: Register, lease: ShortLease) -> list[Incarnation]:
-    """The standbys to which this primary promises the short lease now. Revoking a promise costs a
-    DCS write, so a standby that lost its promise must first respond steadily for PUT_EVERY
+    """The standbys to which this asynchronous primary now promises to suspend itself if it loses
+    contact: those that could take over and have confirmed a recent heartbeat. Revoking a promise
+    costs a DCS write, so a standby that lost its promise must first respond steadily for PUT_EVERY
     seconds."""
     settings = state.settings
     if len(register.rules) != 1 or not register.sync_set.asynchronous or register.electing:
@@ -107,7 +109,8 @@ def _forget_void_promises(state: State, register: Register, lease: ShortLease) -
 
 
 def promise_validity(register: Register) -> float:
-    """For how many seconds a standby may rely on the primary's promise of a short lease."""
+    """For how many seconds a standby may rely on an asynchronous primary's promise to suspend
+    itself soon after losing contact with that standby."""
     return register.sync_set.lease + VALID_BEYOND_LEASE
 
 
@@ -171,8 +174,8 @@ def promised_suspension(state: State, register: Register) -> float:
 
 
 def promised_seconds(state: State, register: Register) -> float:
-    """The seconds of the primary's short lease on which this standby could rely if an election
-    began now; 0 if the standby has no valid promise."""
+    """Within how many seconds of losing contact with this standby the asynchronous primary has
+    promised to suspend itself; 0 if no promise would be valid for an election that began now."""
     promise = state.peer(register.primary.name).promise
     valid = promise is not None and promise.seq == register.seq and state.now <= promise.until
     return promise.seconds if promise is not None and valid else 0.0

@@ -79,7 +79,8 @@ def plan_standby_cluster(state: State, role: Standby, register: Register) -> Non
 
 
 def _switch_leader(state: State, register: Register, asked: Switchover) -> None:
-    """Switch the leader to the requested member with the most WAL."""
+    """Carry out a switchover in a standby cluster. Among the members that the request allows, the
+    one with the most WAL becomes the leader, which streams from the upstream cluster."""
     ends = leader_candidates(state)
     able = (n for n in sorted(ends) if n != state.me.name and is_requested(state, asked, n))
     target = max(able, key=lambda n: ends[n], default="")
@@ -105,7 +106,9 @@ def _update_leader_identity(state: State, register: Register) -> None:
 
 
 def _try_promote(state: State, register: Register) -> bool:
-    """Make this leader the primary of a new term; False if it must stay a standby for now."""
+    """Take the next step in promoting a standby cluster: make its leader, this member, the primary,
+    or pass the leadership to a member with more WAL or logical slots. Returns False if the
+    promotion cannot begin yet."""
     if state.postgres.state is not PgState.STANDBY or state.durable.stage is not Stage.NONE:
         return False
     if state.now - max(state.dcs.seq_seen_at, state.started_at) < DCS_FRESH:

@@ -147,7 +147,9 @@ def _reports_fault(state: State, member: Incarnation) -> bool:
 
 
 def streaming_members(state: State) -> frozenset[Incarnation]:
-    """Members that stream this term's timeline from this primary, as both sides say."""
+    """The standbys that this primary can use in its synchronous standby set: both sides report that
+    they stream the current timeline, and they are not stalled, shutting down or excluded by a
+    tag."""
     register = state.register
     assert register is not None
     labels = {w.application_name.lower() for w in state.postgres.walsenders if w.streaming}
@@ -177,7 +179,8 @@ def may_count(state: State, record: Record) -> bool:
 
 
 def is_known_down(state: State, member: Incarnation) -> bool:
-    """Whether there is positive evidence that this member flushes nothing any more."""
+    """Whether there is evidence, beyond silence, that this standby will confirm no more WAL: it is
+    stopped or shutting down, or its data has been replaced."""
     peer = state.peers.get(member.name)
     if peer is None or peer.record is None:
         return False

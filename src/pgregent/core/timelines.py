@@ -72,7 +72,7 @@ def _may_be_only_copy(register: Register, timeline: int) -> bool:
 
 
 def loss_accepted_after(register: Register, timeline: int) -> bool:
-    """Whether the operator has accepted a loss since that timeline began."""
+    """Whether the operator has accepted a loss of commits since `timeline` began."""
     return any(is_accepted_loss(t) and t.term > timeline for t in register.terms)
 
 
@@ -83,8 +83,8 @@ def accepted_loss(term: int, start: int, why: str, at: float) -> Term:
 
 
 def is_accepted_loss(term: Term) -> bool:
-    """Whether the term marks an accepted loss. Terms that were skipped for other reasons have no
-    writer either, but their `start` is 0."""
+    """Whether this entry in the history of primaries records that the operator accepted a loss of
+    commits. Such an entry has no primary (`writer`), and a nonzero `start` LSN."""
     return term.writer == NOBODY and term.start > 0
 
 

@@ -69,7 +69,8 @@ def note_own_vote(state: State) -> None:
 
 
 def raise_high_water(state: State, identity: str, position: Position) -> None:
-    """Record that the incarnation with this id has reached `position`."""
+    """Raise the highest WAL position known for one copy of a member's data, `identity`, to
+    `position`. If that copy's WAL later ends earlier, it has lost WAL."""
     known = state.wal.high_water.get(identity)
     if known is None or (known is not position and known < position):
         state.wal.high_water[identity] = position
@@ -82,7 +83,8 @@ def has_lost_wal(state: State, member: Incarnation, end: Position) -> bool:
 
 
 def reset_if_wal_lost(state: State, end: Position) -> bool:
-    """Give this member a new incarnation if it has lost WAL; returns whether it has."""
+    """If this member's WAL, which ends at `end`, was once longer, give the member a new identity,
+    so that no election relies on it for earlier commits. Returns whether WAL was lost."""
     if not has_lost_wal(state, state.me, end):
         return False
     state.announce(
