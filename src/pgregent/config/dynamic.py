@@ -200,8 +200,9 @@ class Dcs(Section):
     ignore_slots: Ignored = Field(
         default=(),
         description="slots that agents do not manage, matched by `name`, `type`, `database` and "
-        "`plugin`. Such a logical slot does not survive a failover. Agents drop other unused "
-        "physical slots that belong to no member, on a standby after `member_slots_ttl`",
+        "`plugin`. Such a logical slot does not survive a failover. Agents drop an unused "
+        "physical slot unless it is a member's, in `slots`, or matched here; standbys first wait "
+        "`member_slots_ttl`",
     )
     standby_cluster: StandbyCluster = StandbyCluster()
     pause: Flag = Field(

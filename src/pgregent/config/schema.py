@@ -340,8 +340,9 @@ class Tags(Section):
     )
     replicatefrom: Text | None = Field(
         default=None,
-        description="cascading replication: stream from the named standby while that one is "
-        "streaming; this member is then not a synchronous standby",
+        description="cascading replication: stream asynchronously from the named standby. The "
+        "member uses the primary instead while that standby sends no WAL, or commits lack a "
+        "synchronous standby",
     )
     custom: Mapping[str, Annotated[Scalar, SCALAR]] = Field(
         default={},

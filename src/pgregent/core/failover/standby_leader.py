@@ -46,8 +46,8 @@ def led_by(leader: Incarnation, seq: int, election: int, system_id: str, why: st
 def replace_leader(state: State, role: Standby, register: Register) -> None:
     """Make this member the standby cluster's leader, which replicates from the upstream cluster, if
     the leader has failed and this member is the candidate with the most WAL. Without candidates,
-    the first name wins. Does nothing while the cluster is paused or this member is shutting
-    down."""
+    the alphabetically first of the remaining members takes over. Does nothing while the cluster is
+    paused or this member is shutting down."""
     name = register.primary.name
     record, silent = state.recent_record_or_dcs(name), state.silent_for(name)
     if record is not None and record.state is PgState.STANDBY and not record.leaving:

@@ -1,8 +1,8 @@
 """The state of one agent's core: everything that decisions are made from.
 
 The state is divided into parts by lifetime. For example, `server` is replaced for each run of
-PostgreSQL, and `role` when the member's role changes. Each core module's docstring ends with a list
-of the parts that the module changes directly.
+PostgreSQL, and `role` when the member's role changes. A core module that changes the state directly
+lists the changed parts at the end of its docstring.
 """
 
 from dataclasses import dataclass, field, replace
