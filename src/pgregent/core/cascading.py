@@ -26,9 +26,10 @@ from pgregent.core.upstream import root_upstream
 
 
 def application_name(state: State, register: Register) -> str:
-    """The application_name that this standby streams under. It is the member's name, as with
-    Patroni. If commits wait for this standby, the name also identifies its copy of the data
-    (incarnation), so that no other client is mistaken for it."""
+    """The application_name that this standby streams under. It identifies the member and its
+    copy of the data (incarnation), so that no other client is mistaken for it. It is only the
+    member's name, as with Patroni, in a standby cluster, or if the primary reports asynchronous
+    mode and no commit waits for this standby."""
     record = state.last_record(register.primary.name)
     plain = record is not None and record.plain_names
     counts = any(sync_set.waits_for(state.me) for sync_set in register.rules)

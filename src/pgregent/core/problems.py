@@ -42,7 +42,8 @@ def problems(state: State) -> tuple[Problem, ...]:
 
 
 def _is_changing_files(state: State) -> bool:
-    """Whether the agent's own work may have left the data directory incomplete."""
+    """Whether any action on PostgreSQL, upgrade step, clone or rewind is unfinished, and so may
+    have left the data directory incomplete."""
     works = state.pg is not None or state.operations.upgrade_work.effect is not None
     return works or state.durable.stage in (Stage.CLONE, Stage.REWIND)
 
