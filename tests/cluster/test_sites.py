@@ -66,6 +66,7 @@ def test_commands_show_the_sites(cluster: Cluster) -> None:
         assert cluster.cli("switchover", *arguments, "--force").code == 2
 
 
+@pytest.mark.timing
 def test_the_primary_stays_in_its_site_until_that_fails(cluster: Cluster) -> None:
     first = move_to(cluster, "a")
     with psycopg.connect(cluster.dsn, autocommit=True) as conn:
