@@ -8,6 +8,8 @@ import pytest
 
 from tests.cluster.configured import ConfiguredCluster
 from tests.cluster.plain import own
+from tests.cluster.upgrades import DIGEST, UpgradeCluster
+from tests.suites.postgresql import reachable
 from tests.waiting import until
 
 
@@ -54,3 +56,21 @@ def test_a_crash_a_rewind_and_a_switchover(bin_dir: Path) -> None:
         assert {file.stat().st_size for file in files} == {4 << 20}
         numbers = {int(file.name[16:], 16) for file in files}
         assert numbers == set(range(min(numbers), int(last[16:], 16) + 1))
+
+
+class SmallUpgrade(SmallSegments, UpgradeCluster):
+    pass
+
+
+@pytest.mark.postgresql(16)
+@pytest.mark.slow
+def test_a_major_upgrade_keeps_the_size(bin_dir: Path) -> None:
+    with SmallUpgrade(bin_dir) as cluster:
+        digest = cluster.fill()
+        done = cluster.cli("upgrade", "--to", str(reachable(18)), "--force", timeout=300)
+        assert done.code == 0, done.message
+        cluster.wait_healthy()
+        assert cluster.versions() == {18}
+        for name in cluster.names:
+            assert cluster.sql(name, "SHOW wal_segment_size") == [("4MB",)]
+            assert cluster.sql(name, DIGEST) == digest

@@ -62,12 +62,12 @@ class Upgrades:
             cluster.insist("upgrade", "--to", str(copy))
 
     def major(self, keep: str = "") -> None:
-        if (rows := self._attempt(lambda: None, keep)) is not None:
+        if (rows := self._attempt(None, keep)) is not None:
             self._after_upgrade(rows)
 
     def roll_back(self, keep: str) -> None:
         """Upgrade with a kept member, commit with the new version, and go back."""
-        if (rows := self._attempt(lambda: None, keep)) is None:
+        if (rows := self._attempt(None, keep)) is None:
             return
         system, cluster = self._system, self._system.active
         system.wait_replayed(*system.running(cluster))
@@ -117,7 +117,7 @@ class Upgrades:
         left = [path for path in left if not _is_set_aside(cluster, path)]
         assert not left, f"--finish has left {', '.join(map(str, left))}"
 
-    def _attempt(self, strike: Callable[[], None], keep: str = "") -> set[int] | None:
+    def _attempt(self, strike: Callable[[], None] | None, keep: str = "") -> set[int] | None:
         """Return the rows from before the upgrade, or None if there was none."""
         if not self._versions:
             say("    no newer version is left")
@@ -133,7 +133,8 @@ class Upgrades:
             words += ["--keep", keep] if keep else []
             command = subprocess.Popen(words, env=clean_environment(), stdout=log, stderr=log)
             self._command = command
-            strike()
+            if strike:
+                strike()
             code = command.wait(4 * WITHIN_S)
             log.seek(begin)
             said = log.read()
@@ -141,7 +142,7 @@ class Upgrades:
         outcome = wait_through_errors("the end of the upgrade", self._outcome)
         say(f"    {outcome['phase']} {outcome['why']}")
         if outcome["phase"] != "upgraded":
-            assert not keep, said
+            assert strike, f"an undisturbed upgrade was cancelled: {said}"
             return None
         assert not outcome["why"] and "physical replication to" in said, said
         system.kept = {keep} if keep else set()

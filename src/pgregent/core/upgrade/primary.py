@@ -46,6 +46,7 @@ from pgregent.core.upgrade.member import mark, work
 from pgregent.core.upgrade.rollback import keep_refusal
 
 CONCLUDE_ATTEMPTS = 3
+_FORGOTTEN = "the primary's agent has restarted, or lost the DCS while it began the upgrade"
 
 
 def upgrade_refusal(state: State, kept: str = "") -> str:
@@ -130,7 +131,7 @@ def plan_pending(state: State, register: Register, upgrade: Upgrade) -> bool:
     operation = state.operations.upgrade
     if operation is not None:
         _note_cut_off(state, operation)
-    why = _why_cancelled(state, operation) if operation else "the primary's agent has restarted"
+    why = _why_cancelled(state, operation) if operation else _FORGOTTEN
     if operation is None or why:
         _write(state, register, replace(upgrade, phase=CANCELLED, why=why), "was cancelled")
         # The commit may have been sent, so the old server must not start before this is stored.
