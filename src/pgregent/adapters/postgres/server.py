@@ -47,11 +47,11 @@ from pgregent.adapters.postgres.slots import logical, physical
 from pgregent.adapters.postgres.slots.manager import MemberSlots
 from pgregent.adapters.postgres.standby import catch_up_from_peer, wal_repair
 from pgregent.adapters.postgres.standby.seal import wait_until_sealed
-from pgregent.adapters.postgres.standby.walreceiver_tuning import WalreceiverTuning
 from pgregent.adapters.postgres.supervisor import Supervisor
 from pgregent.adapters.postgres.upgrade.upgrader import Upgrader
 from pgregent.adapters.postgres.wal.records import is_record_end
 from pgregent.adapters.postgres.wal.timelines import correct_fork, newest_history
+from pgregent.adapters.postgres.walreceiver_tuning import WalreceiverTuning
 from pgregent.core.divergence import diverged_at
 from pgregent.core.effects import FindLosses
 from pgregent.core.errors import Refused, Unavailable

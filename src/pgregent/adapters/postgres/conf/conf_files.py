@@ -75,7 +75,7 @@ class RoleSettings:
     """The members that must have a commit before logical consumers get it; none on a standby."""
     retries_slowly: bool = False
     sparse_segments: bool = False
-    """Both apply only to a standby that streams: see standby.walreceiver_tuning."""
+    """Both apply only to a standby that streams: see walreceiver_tuning.py."""
 
 
 def prepare_start(config: ServerConfig, role: RoleSettings, standby: bool) -> bool:
