@@ -6,9 +6,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from pgregent.adapters.entry.haproxy_runtime import Runtime
+from pgregent.adapters.entry.haproxy_old_workers import OldWorkers
+from pgregent.adapters.entry.haproxy_runtime import Runtime, ServerState
 from pgregent.core.errors import Unavailable
-from tests.conformance.test_haproxy import STOPPING, Cluster, cluster, connect, end, folder
+from tests.conformance.test_haproxy import STOPPING, Cluster, cluster, connect, end, folder, spawn
 from tests.waiting import eventually
 
 __all__ = ["cluster", "folder"]
@@ -93,6 +94,24 @@ async def test_a_removed_member_loses_its_old_sessions(running, monkeypatch):
     running.start_watch()
     await reader.ended()
     assert writer.open()
+
+
+async def test_the_watcher_of_another_haproxy_closes_nothing(running, caplog):
+    session = await connect(running.entry.port)
+    await reload(running)
+    config, runtime = running.folder / "other.cfg", running.folder / "other.sock"
+    config.write_text(f"global\n stats socket {runtime}\nlisten x\n bind {runtime}.x\n")
+    other = spawn(["haproxy", "-db", "-f", str(config)], running.folder / "other.log")
+    await eventually("the other HAProxy runs", runtime.exists)
+    workers = OldWorkers(f"{running.folder}/master.sock", str(runtime))
+    workers.set_states({"primary/other": ServerState.UP})
+    task = asyncio.create_task(workers.run())
+    try:
+        await eventually("it decides", lambda: "--socket" in caplog.text or not session.open())
+        assert session.open()
+    finally:
+        task.cancel()
+        end(other)
 
 
 async def test_the_watcher_warns_without_a_master(cluster):

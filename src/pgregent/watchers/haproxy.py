@@ -32,7 +32,7 @@ def run_watch(
     `site`. `master` is the address of the master CLI, if that is not in the default place."""
     configure_log()
     folder = Path(runtime).parent if runtime.startswith("/") else Path("/run/haproxy")
-    old_workers = OldWorkers(master or str(folder / "master.sock"))
+    old_workers = OldWorkers(master or str(folder / "master.sock"), runtime)
     uvloop.run(_run(tuple(nodes), key, runtime, tls, site, old_workers=old_workers))
 
 

@@ -23,14 +23,16 @@ _COMMANDS_PER_LINE = 100
 """A line must fit into HAProxy's buffer."""
 _NO_MEMBER = ("", "<none>")
 """What a session that is being held has in place of a member's name."""
+_WORKER = re.compile(r"(?m)^(\d+) +worker ")
 _SESSION = re.compile(rf"(0x[0-9a-f]+): .* be=({PRIMARY}|{REPLICA}) srv=(\S+)")
 
 
 class OldWorkers:
-    """Applies the servers' states to the old workers of the master at `socket`."""
+    """Applies the servers' states to the old workers of the master at `socket`, if that is the
+    master of the HAProxy whose runtime API is at `runtime`."""
 
-    def __init__(self, socket: str) -> None:
-        self._master = Runtime(socket, "--master-socket")
+    def __init__(self, socket: str, runtime: str) -> None:
+        self._master, self._runtime = Runtime(socket, "--master-socket"), Runtime(runtime)
         self._states: Mapping[str, ServerState] = {}
         self._changed = asyncio.Event()
 
@@ -65,9 +67,13 @@ class OldWorkers:
 
     async def _check_workers(self) -> None:
         processes = "\n".join(await self._ask("show proc"))
+        # Another cluster's HAProxy has the same listeners, and all its members would look removed.
+        own = {f"Pid: {pid}" for pid in _WORKER.findall(processes)}
+        if own.isdisjoint(await self._runtime.run(["show info"])):
+            raise Unavailable("haproxy", "--master-socket and --socket lead to different HAProxies")
         old = processes.partition("# old workers")[2]
         failure = None
-        for pid in re.findall(r"(?m)^(\d+) +worker ", old):
+        for pid in _WORKER.findall(old):
             try:
                 await self._close_lost_sessions(pid)
             except Unavailable as error:
