@@ -1,4 +1,4 @@
-"""Run the benchmarks of docs/benchmarks.md, and print their tables as Markdown."""
+"""Measure write downtime and idle members' resource use, and print the tables as Markdown."""
 
 import argparse
 import math
@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
-from bench import failover, idle, soak, throughput, two_members, workloads
+from bench import idle, workloads
 from bench.hosts.network import why_unavailable
 from bench.tables import describe_machine
 from bench.targets import overview, plan, results, table
@@ -17,8 +17,7 @@ from bench.targets.run import Run
 from tests.cluster import servers
 from tests.page import PAGE, fill
 
-PARTS = ("targets", "other_faults", "two_members", "throughput", "idle", "soak")
-_OTHER_FAULTS = {"c", "e", "f", "f2"}
+PARTS = ("targets", "idle")
 _ROUNDS = 10
 _SCALE = 10
 
@@ -53,11 +52,10 @@ def _rounds(given: str) -> dict[str, int]:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
     add = parser.add_argument
-    add("--parts", type=_any_of(PARTS), default="targets,throughput,idle",
+    add("--parts", type=_any_of(PARTS), default="targets,idle",
         help=f"any of {','.join(PARTS)} (default: %(default)s)")  # fmt: skip
     add("--rounds", type=_rounds, default=str(_ROUNDS),
         help="rounds per fault, such as 10 or 10,bulk-load=5")  # fmt: skip
-    add("--soak-minutes", type=float, default=soak.MINUTES)
     add("--bin-dir", type=Path, default=servers.preferred())
     add = parser.add_argument_group(
         "the part `targets`", "Without --workloads and --cases, it measures what the manual shows."
@@ -88,28 +86,15 @@ def main() -> None:
         return
     # Exit as on Ctrl-C, so that every cluster is stopped.
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
-    bin_dir, rounds, wanted = options.bin_dir, options.rounds[""], options.parts
+    bin_dir, wanted = options.bin_dir, options.parts
     command = " ".join(["python -m bench", *sys.argv[1:]])
     emit(f"# Benchmarks\n\nMade by `{command}` on: {describe_machine(bin_dir)}.\n")
     if "targets" in wanted:
         emit("## Write downtime\n")
         emit(table.text(_measure_targets(options)))
-    if "other_faults" in wanted:
-        emit("## Other faults\n")
-        emit(failover.report(failover.run(bin_dir, rounds, _OTHER_FAULTS)))
-    if "two_members" in wanted:
-        emit("## Two members on ZooKeeper\n")
-        faults = {fault.name for fault in two_members.FAULTS}
-        emit(two_members.report(two_members.run(bin_dir, rounds, faults)))
-    if "throughput" in wanted:
-        emit("## Throughput\n")
-        emit(throughput.report(throughput.run(bin_dir, 10, 10, 256, 3)))
     if "idle" in wanted:
         emit("## Resource use\n")
         emit(idle.report(idle.run(bin_dir, 20.0)))
-    if "soak" in wanted:
-        emit("## Under load\n")
-        emit(soak.report(soak.run(bin_dir, options.soak_minutes)))
 
 
 def _measure_targets(options: argparse.Namespace) -> results.Results:

@@ -5,12 +5,10 @@ from tests.cluster.nodes import Nodes
 
 NO_DAMPING = {"failover_damping_period": 0}
 """For the dynamic configuration."""
-STOP_DAMPING = ("edit-config", "--set", "failover_damping_period=0", "--force", "-q")
-"""The same as a command."""
 
 
 def stop_damping(cluster: Nodes) -> None:
     """Change a running cluster's configuration. Raises RuntimeError."""
-    done = cluster.cli(*STOP_DAMPING)
+    done = cluster.cli("edit-config", "--set", "failover_damping_period=0", "--force", "-q")
     if done.code:
         raise RuntimeError(f"could not turn damping off: {done.message}")

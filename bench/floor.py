@@ -29,7 +29,7 @@ from bench.measurement import (
 )
 from bench.tables import print_progress
 from bench.wal_position import position_for_fault, position_of_fork
-from bench.workloads import EMPTY, Application, Workload, create_archive, value
+from bench.workloads import Application, Workload, create_archive, value
 from pgregent.adapters.faults import kill_at_once
 from pgregent.drill.writers import Pace
 from tests.cluster.plain import PlainCluster, PlainServer, names
@@ -47,7 +47,6 @@ _PARAMETERS = {
 }
 """As under `pgregent up`."""
 _NO_RETRY = Pace(query_timeout=TIMEOUT_S, pause_when_refused=TIMEOUT_S)
-_NO_LOAD = Workload(EMPTY)
 _POLL_S = 0.002
 _POSITIONS = "SELECT pg_last_wal_receive_lsn() - '0/0', pg_last_wal_replay_lsn() - '0/0'"
 
@@ -115,19 +114,13 @@ def _kill(primary: PlainServer) -> float:
 
 
 class Floor:
-    """A plain cluster with the tables and parameters of a workload. Use as a context manager."""
+    """Three plain servers with a workload's tables and parameters. Use as a context manager."""
 
-    def __init__(
-        self,
-        bin_dir: Path,
-        nodes: int = 3,
-        data: Workload = _NO_LOAD,
-        network: Network | None = None,
-    ) -> None:
+    def __init__(self, bin_dir: Path, data: Workload, network: Network | None) -> None:
         self._bin_dir, self._data, self._network = bin_dir, data, network
         hosts = network.hosts if network else ()
         self._cluster = PlainCluster(
-            bin_dir, nodes, _PARAMETERS | data.parameters, hosts, data.segment_mb
+            bin_dir, 3, _PARAMETERS | data.parameters, hosts, data.segment_mb
         )
         self._primary = self._cluster.servers[0]
         create_archive(self._primary.data_dir)
@@ -151,7 +144,7 @@ class Floor:
     def _standbys(self) -> list[PlainServer]:
         return [server for server in self._cluster.servers if server != self._primary]
 
-    def measure(self, script: Script, workload: Workload = _NO_LOAD) -> Measurement:
+    def measure(self, script: Script, workload: Workload) -> Measurement:
         """Replace the primary once. The cluster is idle afterwards; `restore` completes it."""
         self.restore()
         self._prepare(script.synchronous)
@@ -204,10 +197,8 @@ class Floor:
         empty_table(self._primary.conninfo)
         with ExitStack() as stack:
             sessions = {s: stack.enter_context(s.connect()) for s in self._cluster.servers}
-            for server, conn in sessions.items():
-                # A promoted server waits for a standby only if one is left.
-                waits = synchronous and (server == self._primary or len(sessions) > 2)
-                setting = names(self._cluster.servers) if waits else ""
+            for conn in sessions.values():
+                setting = names(self._cluster.servers) if synchronous else ""
                 conn.execute(f"ALTER SYSTEM SET synchronous_standby_names = '{setting}'".encode())
                 conn.execute("SELECT pg_reload_conf()")
                 conn.execute("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")

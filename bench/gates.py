@@ -14,6 +14,7 @@ import sys
 import time
 from collections.abc import Generator, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
 from multiprocessing.synchronize import Event
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -21,20 +22,28 @@ from urllib.parse import urlsplit
 import uvloop
 
 from bench.damping import stop_damping
-from bench.failover import FAULTS, Round, measure
 from bench.tables import Figures, markdown, print_progress, show_logs_on_failure
 from pgregent.adapters.entry.sockets import raise_descriptor_limit
 from pgregent.api.route_stream import MAX_GATES
 from pgregent.core.route_reports import PATH
+from pgregent.drill.verdict import LOST
 from tests.cluster import servers
 from tests.cluster.cluster import Cluster
-from tests.cluster.faults import some
+from tests.cluster.faults import kill_postgres, some
 from tests.cluster.local_gate import local_gate
 from tests.cluster.processes import read_process
 from tests.cluster.trial import Trials
 from tests.waiting import LIMIT_S
 
-_CRASH = next(fault for fault in FAULTS if fault.name == "a")
+_COMMITS_AFTER_CRASH = 100
+
+
+@dataclass(frozen=True, slots=True)
+class _Crash:
+    """The write downtime of one crash, and the number of acknowledged rows that it lost."""
+
+    outage_ms: float
+    lost: int
 
 
 class _Discard(asyncio.Protocol):
@@ -93,9 +102,22 @@ def _idle_percent(agents: Sequence[int], seconds: float) -> float:
     return 100 * (used() - before) / seconds
 
 
+def _crash(trials: Trials[Cluster]) -> _Crash:
+    """Kill the primary's PostgreSQL, wait for a healthy cluster, and check its rows."""
+    with trials.trial() as trial:
+        killed = kill_postgres(trial.cluster, trial.primary)
+        trial.wait_writes(killed, _COMMITS_AFTER_CRASH)
+        outage = trial.outage(killed)
+        trial.cluster.wait_healthy(timeout=120)
+    for violation in trial.violations:
+        print_progress(violation)
+    lost = {text.partition(": ")[2] for text in trial.violations if LOST in text}
+    return _Crash(outage.gap * 1000, len(lost))
+
+
 def run(bin_dir: Path, gates: int, rounds: int, idle_seconds: float) -> str:
     """Kill the primary's PostgreSQL with and without the gates in turn; return the table."""
-    crashes: dict[int, list[Round]] = {0: [], gates: []}
+    crashes: dict[int, list[_Crash]] = {0: [], gates: []}
     idle: dict[int, list[float]] = {0: [], gates: []}
     with Cluster(bin_dir) as cluster, show_logs_on_failure(cluster):
         stop_damping(cluster)
@@ -112,7 +134,7 @@ def run(bin_dir: Path, gates: int, rounds: int, idle_seconds: float) -> str:
                     gate.wait_logged("the primary is")
                     cluster.dsn = cluster.with_password(port=gate.port)
                     idle[count].append(_idle_percent(agents, idle_seconds))
-                    results.append(found := measure(trials, _CRASH))
+                    results.append(found := _crash(trials))
                 print_progress(f"{number}/{rounds} {count} further gates: {found.outage_ms:.0f} ms")
     header = ("further gates", "rounds", "median ms", "95th ms", "worst ms", "rows lost")
     rows = [
