@@ -2,7 +2,6 @@
 
 import re
 import shutil
-import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -11,7 +10,6 @@ import psycopg
 import yaml
 
 from pgregent.ports.time_limits import time_limit
-from pgregent.up.cluster_dir import ClusterDir, Node, Server, save_cluster, write_file
 from tests import preloaded
 from tests.cluster.command import COMMAND, clean_environment, run_cli
 from tests.cluster.configured import HOST, ConfiguredCluster, Dcs
@@ -20,7 +18,6 @@ from tests.cluster.plain import own
 from tests.ports import free_ports
 from tests.waiting import until
 
-GATE = "gate"
 _FOLDER = Path(__file__).resolve().parents[1] / "lab_report"
 _FILES = {
     "postgresql0": ("postgres0.yml", "pg-master"),
@@ -38,15 +35,14 @@ def _replaced(text: str, changes: Mapping[str, str]) -> str:
 
 class Pair(ConfiguredCluster):
     """Both members run when the `with` block begins. Clients come through HAProxy, with our
-    configuration and watch; with `gate`, also through the built-in gate."""
+    configuration and watch."""
 
     scope = "my_cluster"
     password = "postgres"
 
-    def __init__(self, bin_dir: Path, *, dcs: Dcs = "zookeeper", gate: bool = False) -> None:
+    def __init__(self, bin_dir: Path, *, dcs: Dcs = "zookeeper") -> None:
         super().__init__(bin_dir, tuple(_FILES), dcs=dcs)
         self._haproxy_ports = free_ports(4)
-        self._gate_ports = free_ports(2) if gate else []
 
     def _document(self, name: str, place: Path) -> dict[str, Any]:
         file, host = _FILES[name]
@@ -80,14 +76,11 @@ class Pair(ConfiguredCluster):
         self.follow_events()
         self.start()
         self._start_haproxy()
-        if self._gate_ports:
-            self._start_gate()
-        for dsn in (self.dsn, *self.other_entries().values()):
-            until(
-                "a write through each entry point",
-                lambda dsn=dsn: execute(dsn, "SELECT pg_current_xact_id()"),
-                ignoring=psycopg.Error,
-            )
+        until(
+            "a write through HAProxy",
+            lambda: execute(self.dsn, "SELECT pg_current_xact_id()"),
+            ignoring=psycopg.Error,
+        )
 
     def _spawn(self, name: str, command: Sequence[str]) -> None:
         """Start a process whose arguments are relative, so that it belongs to no member."""
@@ -112,24 +105,6 @@ class Pair(ConfiguredCluster):
         self._spawn("haproxy", [binary, "-db", "-f", config.name])
         self._spawn("watch", [*COMMAND, "haproxy", "watch", *files, "--socket", socket])
         self.dsn = self._conninfo(int(entry))
-
-    def _start_gate(self) -> None:
-        """The gate runs from a cluster's directory only; this is as much of one as it reads."""
-        folder = self.base / "gate"
-        (folder / "secrets").mkdir(parents=True)
-        roles = yaml.safe_load(self.file(self.names[0]).read_text())["postgresql"]["authentication"]
-        write_file(folder / "secrets" / "replication", roles["replication"]["password"])
-        nodes = tuple(Node(name, self.ports[name], self.rest[name]) for name in self.names)
-        server = Server("explicit", str(self.bin_dir), "15", str(self.bin_dir))
-        port, ro_port = self._gate_ports
-        save_cluster(
-            ClusterDir(folder, self.scope, nodes, port, ro_port, server, 15.0, time.time())
-        )
-        self._spawn(GATE, [*COMMAND, "gate", "gate"])
-
-    def other_entries(self) -> dict[str, str]:
-        """Return the gate, where it runs."""
-        return {GATE: self._conninfo(self._gate_ports[0])} if self._gate_ports else {}
 
     def unhealthy(self) -> str:
         """Return why the cluster is not healthy, or ""; it must be able to fail over."""

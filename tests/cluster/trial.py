@@ -72,9 +72,9 @@ class Trial(Generic[C]):
             error.add_note(f"last attempt: {[a for a in self.history if a.path == ENTRY][-1:]}")
             raise
 
-    def outage(self, fault: float, path: str = ENTRY) -> Downtime:
+    def outage(self, fault: float) -> Downtime:
         """Return the silence at the entry point around the fault."""
-        return measure_downtime(self.history, path, fault, time.monotonic())
+        return measure_downtime(self.history, ENTRY, fault, time.monotonic())
 
     def not_acknowledged(self, path: str = ENTRY) -> list[Attempt]:
         """Return the attempts on a path that were refused or are in doubt."""
