@@ -19,6 +19,7 @@ from pgregent.adapters.postgres.process import liveness
 from pgregent.adapters.postgres.process.guard_client import Guard, Started
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server import LocalServer
+from pgregent.core import responsiveness
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState
 from pgregent.ports.postgres import Answer
@@ -33,7 +34,7 @@ NOT_THE_AGENT = ("host all shop all scram-sha-256", "host replication all all sc
 @pytest.fixture(autouse=True)
 def soon(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make login checks frequent enough for a test."""
-    monkeypatch.setattr(observer, "LOGIN_EVERY", 0.2)
+    monkeypatch.setattr(responsiveness, "LOGIN_EVERY", 0.2)
 
 
 async def primary(members: Members, **parameters: str) -> LocalServer:
@@ -196,8 +197,8 @@ async def test_busy_monitoring_connection_is_not_a_failure(
 ) -> None:
     """A seal or a promotion has the session for as long as replay takes."""
     server = await primary(members)
-    monkeypatch.setattr(observer, "LOGIN_EVERY", 60.0)
-    monkeypatch.setattr(observer, "UNKNOWN_AFTER", 0.5)
+    monkeypatch.setattr(responsiveness, "LOGIN_EVERY", 60.0)
+    monkeypatch.setattr(responsiveness, "UNKNOWN_AFTER", 0.5)
     monkeypatch.setattr(observer.liveness, "machine_is_busy", lambda: False)
     monkeypatch.setattr(status_queries, "is_walreceiver_gone", lambda conn: asyncio.sleep(0, False))
     sealing = asyncio.create_task(server.seal(1, ""))
@@ -288,7 +289,7 @@ async def test_monitoring_adds_almost_nothing_to_the_server_log(
     for _ in range(100):
         await server.observe()
     added = server.config.log_file.read_text().splitlines()[len(lines) :]
-    logins = 1 + (time.monotonic() - began) // observer.LOGIN_EVERY
+    logins = 1 + (time.monotonic() - began) // responsiveness.LOGIN_EVERY
     assert len(added) <= 3 * logins, added
     assert not [line for line in added if "pg_is_in_recovery" in line]
 

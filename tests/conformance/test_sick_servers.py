@@ -22,6 +22,7 @@ from pgregent.adapters.postgres.monitor import (
 from pgregent.adapters.postgres.monitor.probe import fault_in
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.slots import logical
+from pgregent.core import responsiveness
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState
@@ -237,7 +238,7 @@ async def test_a_busy_machine_does_not_excuse_queries_that_always_hang(
 ) -> None:
     server = await primary(members)
     monkeypatch.setattr(observer.liveness, "machine_is_busy", lambda: True)
-    monkeypatch.setattr(observer, "BUSY_LIMIT", 1.5)
+    monkeypatch.setattr(responsiveness, "BUSY_LIMIT", 1.5)
 
     async def hang(conn: sql.Connection, timeout: float) -> None:
         await sql.fetch(conn, "SELECT pg_sleep(3600)", timeout=3600)
@@ -253,7 +254,7 @@ async def test_logins_that_hang_are_a_fault(
     members: Members, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server = await primary(members)
-    monkeypatch.setattr(observer, "LOGIN_HANGS_AFTER", 1.0)
+    monkeypatch.setattr(responsiveness, "LOGIN_HANGS_AFTER", 1.0)
     await run(server, "ALTER SYSTEM SET pre_auth_delay = 60")
     await run(server, "SELECT pg_reload_conf()")
     await has_fault(server, "every new session fails (no response)")

@@ -12,6 +12,7 @@ from pgregent.core.divergence import diverged_at
 from pgregent.core.effects import FindLosses
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import LossesFound, Promoted, Sealed
+from pgregent.core.responsiveness import is_state_unknown
 from pgregent.core.types.observation import (
     NEEDS_CLONE,
     Divergence,
@@ -31,7 +32,6 @@ if TYPE_CHECKING:
 
 POLL = 0.005
 FRESH_EVERY = 1.0
-SILENT_AFTER = 4.0
 UNOPENED_AFTER = 1.5
 """Seconds that the agent needs to find the end of WAL of a standby that accepts no connections."""
 COMPARE_EVERY = 1.0
@@ -80,7 +80,7 @@ class Port:
             seen = Postgres(PgState.STARTING, end, answered_at=self._answered_at)
             return self._compared(server, replace(seen, starts_as_standby=node.disk.standby))
         if node.clock() - self._made_at >= FRESH_EVERY:
-            silent = node.clock() - self._answered_at >= SILENT_AFTER
+            silent = is_state_unknown(self._answered_at, node.clock())
             if not server.answers and silent:
                 return Postgres(PgState.UNKNOWN, answered_at=self._answered_at)
             if server.answers:

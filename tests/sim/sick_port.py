@@ -7,8 +7,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.responsiveness import SessionError, login_interval, session_fault
 from pgregent.core.synchronous_standbys import placeholder_names
-from pgregent.core.types.observation import Fault, PgState, Postgres, Problem, Stuck
+from pgregent.core.types.observation import PgState, Postgres, Problem, Stuck
 from pgregent.core.types.problem_kinds import (
     CATALOG_LOCKED,
     CPU_THROTTLED,
@@ -22,9 +23,6 @@ from tests.sim.world import Work
 if TYPE_CHECKING:
     from tests.sim.node import Node
 
-LOGIN_EVERY = 3.0
-LOGIN_AGAIN_AFTER = 1.0
-"""Seconds between login checks, and after one that has failed."""
 LOGIN_TIMEOUT = 10.0
 """Seconds for which a step waits for its login."""
 NOTICED_AFTER = {CPU_THROTTLED: 2.0, LOCALE_MISSING: 5.0, TABLESPACE_STALLED: 40.0}
@@ -103,8 +101,8 @@ class SickPort(Port):
                 problems=problems,
             )
         if error == CANNOT_FORK:
-            fault = Fault(f"every new session fails ({error})", now - self._fails_since, False)
-            seen = replace(seen, fault=fault, login_error=error)
+            failure = SessionError(error, self._fails_since, after_authentication=False)
+            seen = replace(seen, fault=session_fault(failure, now), login_error=error)
         return replace(seen, wal_received_at=server.wal_received_at)
 
     def _check_login(self, server: Server) -> None:
@@ -113,7 +111,7 @@ class SickPort(Port):
             error = CANNOT_FORK if not server.can_fork else LOCKED if server.is_locked else ""
             if error != self._login_error:
                 self._login_error, self._fails_since = error, now
-            self._login_due = now + (LOGIN_AGAIN_AFTER if error else LOGIN_EVERY)
+            self._login_due = now + login_interval(in_doubt=bool(error))
 
     def _problems(self) -> list[Problem]:
         node = self.node

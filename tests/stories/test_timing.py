@@ -28,6 +28,7 @@ LONGER = {
         t.SUSPEND_STEP + t.HEARTBEAT,
     ),
     "a watcher is not missed after one lost report": (t.REPORT_MISSED, 2 * t.READ_EVERY),
+    "standbys try a login before their primary gives up": (t.give_up_fault_after(0), t.LOGIN_EVERY),
     "damaged WAL gets a second repair": (t.GIVE_WAY_AFTER, t.RETRY_AFTER),
     "a stuck standby is restarted before it is cloned": (t.RECLONING.first, t.STEP_TIMEOUT),
     "poolers stay paused while a primary tries to hand over": (t.RECOVERY_LIMIT, t.STEP_TIMEOUT),

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.asyncio_tasks import Job, now
-from pgregent.adapters.postgres.monitor.observer import BUSY_LIMIT, Observer
+from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.process import liveness
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal.intact_records import intact_record
@@ -22,6 +22,7 @@ from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.adapters.postgres.wal.timelines import wal_timeline_at
 from pgregent.core.damaged_wal import damage_problem
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.timing import BUSY_LIMIT
 from pgregent.core.types.large_value import updated
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT, STANDBY_STUCK
