@@ -87,7 +87,7 @@ async def test_the_leader_of_a_standby_cluster(tmp_path: Path, watch: Watch) -> 
     scripts, state = Scripts(tmp_path), primary()
     one = watch(state, scripts)
     for calls, leader in enumerate((N1, N2, N1), 1):
-        await observe(one, with_register(state, primary=leader, follows=True), STANDBY)
+        await observe(one, with_register(state, primary=leader, is_standby_cluster=True), STANDBY)
         await scripts.wait_for_calls(calls)
     await observe(one, with_register(state), STANDBY)  # The cluster is promoted.
     assert one._role == "standby_leader"

@@ -2,6 +2,7 @@
 code writes. Members of both releases run side by side during an upgrade."""
 
 import dataclasses
+import inspect
 import json
 import shutil
 import types
@@ -45,7 +46,7 @@ def test_an_old_register_is_read() -> None:
     content = (FORMAT_1 / "register.json").read_bytes()
     found = decode(Register, content, "the file")
     assert (found.seq, found.term, found.primary) == (6, 1, N2)
-    assert found.rules == (SyncSet(N2, 1, (N1, N3)),)
+    assert found.sync_sets == (SyncSet(N2, 1, (N1, N3)),)
     assert round_trips(found, content)
 
 
@@ -133,11 +134,11 @@ def misread(value: Any, theirs: Any, known: Mapping[str, list[str]], at: str) ->
     """Yield the fields that an older release knows, but read differently."""
     if dataclasses.is_dataclass(value):
         name = type(value).__name__
-        for field in known[OLD_CLASS_NAMES.get(name, name)]:
-            ours = getattr(value, field)
-            default = next(f.default for f in dataclasses.fields(value) if f.name == field)
-            if field in theirs or ours != default:
-                yield from misread(ours, theirs.get(field), known, f"{at}.{field}")
+        fields = {f.metadata.get("key", f.name): f for f in dataclasses.fields(value)}
+        for key in known[OLD_CLASS_NAMES.get(name, name)]:
+            ours = getattr(value, fields[key].name)
+            if key in theirs or ours != fields[key].default:
+                yield from misread(ours, theirs.get(key), known, f"{at}.{key}")
     elif isinstance(value, tuple) and isinstance(theirs, list) and len(value) == len(theirs):
         for ours, item in zip(value, theirs, strict=True):
             yield from misread(ours, item, known, at)
@@ -215,3 +216,33 @@ def test_the_first_release_reads_cluster_json(old: Path, tmp_path: Path) -> None
         f"print(open_cluster(Path({str(tmp_path)!r})).nodes[0].rest_port)"
     )
     assert run_with(old, program) == b"8008\n"
+
+
+@pytest.mark.parametrize("kind", [Register, Record, Durable])
+@pytest.mark.needs("git")
+def test_no_key_of_the_previous_release_is_renamed(kind: type, tmp_path: Path) -> None:
+    """Most optional fields are newer than the first release, which thus cannot check their keys."""
+    program = f"""
+import dataclasses, sys, types, typing
+from collections.abc import Mapping
+from enum import Enum
+from typing import Any, cast
+from pgregent.core.codec import encode
+from {kind.__module__} import {kind.__name__}
+{inspect.getsource(sample)}
+for number in (0, 1):
+    print(encode(sample({kind.__name__}, number)).decode())
+"""
+    first, second = run_with(source_of("f8e04bb4", tmp_path), program).splitlines()
+    for theirs in (first, second):
+        assert json.loads(encode(without_others(decode(kind, theirs, "it")))) == json.loads(theirs)
+
+
+def without_others(value: Any) -> Any:
+    """Drop the unknown keys, which the codec would write back as if it had understood them."""
+    if isinstance(value, tuple):
+        return tuple(map(without_others, value))
+    if not dataclasses.is_dataclass(value):
+        return value
+    names = [f.name for f in dataclasses.fields(value) if f.name != "others"]
+    return type(value)(**{name: without_others(getattr(value, name)) for name in names})

@@ -16,7 +16,7 @@ FIRST = record(N1, PRIMARY, serving=True, heard={"n2": 1}, why="two,\nlines")
 RECORDS = (
     FIRST,
     replace(FIRST, beat=6, answered_ago=0.5),
-    replace(FIRST, beat=7, position=Position(3, 9), proved={"a": Position(3, 8)}),
+    replace(FIRST, beat=7, position=Position(3, 9), high_water_marks={"a": Position(3, 8)}),
     replace(FIRST, beat=8, serving=False),
     replace(FIRST, beat=9, serving=False, register=replace(REGISTER, others={"colour": 1})),
     Record(N1, 10, PgState.ABSENT),

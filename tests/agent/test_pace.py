@@ -84,7 +84,7 @@ def test_an_unchanged_heartbeat_neither_causes_nor_delays_a_decision(settled: St
 
 
 def test_reports_that_are_waiting_share_one_decision(settled: State) -> None:
-    news = PeerHeard(record(N1, PRIMARY, down=True))
+    news = PeerHeard(record(N1, PRIMARY, requests_failover=True))
     routine = PeerHeard(record(N3, STANDBY))
     step(settled, news, NOW + 0.01, following=routine)
     assert settled.suspicion is None
@@ -93,7 +93,7 @@ def test_reports_that_are_waiting_share_one_decision(settled: State) -> None:
 
 
 def test_a_report_is_acted_on_before_any_other_event(settled: State) -> None:
-    news = PeerHeard(record(N1, PRIMARY, down=True))
+    news = PeerHeard(record(N1, PRIMARY, requests_failover=True))
     step(settled, news, NOW + 0.01, following=PostgresExited("killed"))
     assert settled.suspicion is not None
 
@@ -107,7 +107,7 @@ def recipients(effects: list[Effect]) -> list[set[str]]:
     [
         ({"slow_beats": True}, 2),
         ({}, 6),
-        ({"slow_beats": True, "relay": "n2"}, 6),
+        ({"slow_beats": True, "replicate_from": "n2"}, 6),
         ({"slow_beats": True, "dcs_lost": True}, 6),
     ],
     ids=["standby", "earlier release", "downstream", "restoring the DCS"],
@@ -124,7 +124,7 @@ def test_all_get_a_suspicion_at_once_but_not_a_register_from_elsewhere(settled: 
     settled.peers["n3"].record = record(N3, STANDBY, slow_beats=True)
     newer = replace(REGISTER, seq=REGISTER.seq + 1)
     assert recipients(step(settled, RegisterChanged(newer), NOW + 0.01)) == [{"n1"}]
-    assert recipients(hear_primary(settled, 0.02, down=True)) == [{"n1", "n3"}]
+    assert recipients(hear_primary(settled, 0.02, requests_failover=True)) == [{"n1", "n3"}]
 
 
 async def test_only_the_newest_heartbeat_of_each_connection_reaches_the_core() -> None:

@@ -49,7 +49,7 @@ from tests.waiting import LIMIT_S, eventually
 
 BASE = "/service/demo"
 KEYS = Keys(f"{BASE}/pgregent")
-NEXT_TERM = replace(REGISTER, seq=8, term=4, primary=N2, rules=(SyncSet(N2, 1, (N1,)),))
+NEXT_TERM = replace(REGISTER, seq=8, term=4, primary=N2, sync_sets=(SyncSet(N2, 1, (N1,)),))
 
 
 @dataclass
@@ -188,9 +188,9 @@ async def test_what_a_standby_writes(world: World) -> None:
 
 def test_the_quorum_in_the_sync_key() -> None:
     sync_set = SyncSet(N1, 1, (N2, N3))
-    document = documents.sync(node(with_register(primary(), rules=(sync_set,))))
+    document = documents.sync(node(with_register(primary(), sync_sets=(sync_set,))))
     assert document == {"leader": "n1", "sync_standby": "n2,n3", "quorum": 1}
-    alone = documents.sync(node(with_register(primary(), rules=(SyncSet(N1, 0, ()),))))
+    alone = documents.sync(node(with_register(primary(), sync_sets=(SyncSet(N1, 0, ()),))))
     assert alone == {"leader": "n1", "sync_standby": None, "quorum": 0}
 
 

@@ -21,7 +21,7 @@ class Entry:
 
     def hears(self, name: str, seq: int, *terms: Term, ago: float = 0.0) -> str | None:
         """Return where clients go after a record of the last term's primary."""
-        me = terms[-1].writer
+        me = terms[-1].primary
         register = Register(seq, 0, terms[-1].term, me, (SyncSet(me, 0, ()),), False, "1", terms)
         record = Record(me, seq, PgState.PRIMARY, register=register, serving=True, host=name)
         self._feed.on_peer(PeerMessage(name, encode(record), time.monotonic() - ago))

@@ -290,7 +290,7 @@ def test_metrics_of_a_standby() -> None:
 
 
 def test_a_lone_primary_has_an_unlimited_lease() -> None:
-    made = with_register(primary(), rules=(SyncSet(N1, 0, ()),))
+    made = with_register(primary(), sync_sets=(SyncSet(N1, 0, ()),))
     found = parse_metrics(metrics.render(node(made)))
     assert found["pgregent_authority_seconds"] == float("inf")
 

@@ -35,7 +35,7 @@ pytestmark = pytest.mark.slow
 NEXT = replace(REGISTER, seq=9, term=4, primary=N2)
 STRANGER = Incarnation("n1", "other")
 FOREIGN = replace(
-    REGISTER, seq=99, primary=STRANGER, rules=(), terms=(Term(3, STRANGER, 0, 0, at=EPOCH),)
+    REGISTER, seq=99, primary=STRANGER, sync_sets=(), terms=(Term(3, STRANGER, 0, 0, at=EPOCH),)
 )
 
 
@@ -129,7 +129,7 @@ async def test_a_restarted_gate_remembers_that_a_primary_was_deposed() -> None:
 
 
 async def test_a_standby_cluster_is_not_taken_for_its_upstream() -> None:
-    async with agent(replace(REGISTER, terms=(), rules=())) as own, agent(FOREIGN) as upstream:
+    async with agent(replace(REGISTER, terms=(), sync_sets=())) as own, agent(FOREIGN) as upstream:
         upstream.node.state.peers.clear()
         own.lists(n2=upstream.url)
         async with following(own) as (routes, _):

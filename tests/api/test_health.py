@@ -96,7 +96,7 @@ SITUATIONS: dict[str, tuple[Callable[[], Node], set[str]]] = {
     ),
     "primary: the agent's loop has stopped": (lambda: node(primary(), late=4.0), set()),
     "elected, not promoted yet": (
-        lambda: node(with_register(standby(), term=4, primary=N2, rules=())),
+        lambda: node(with_register(standby(), term=4, primary=N2, sync_sets=())),
         ASYNC,
     ),
     "synchronous standby, quorum": (lambda: node(standby()), IN_QUORUM),
@@ -143,11 +143,13 @@ SITUATIONS: dict[str, tuple[Callable[[], Node], set[str]]] = {
         UP,
     ),
     "standby is being stopped": (
-        lambda: node(changed(standby(), pg=Stop(immediate=False))),
+        lambda: node(changed(standby(), running_effect=Stop(immediate=False))),
         {"/liveness"},
     ),
     "standby is being cloned": (
-        lambda: node(changed(standby(), pg=Clone(N1, 3), postgres=Postgres(PgState.ABSENT))),
+        lambda: node(
+            changed(standby(), running_effect=Clone(N1, 3), postgres=Postgres(PgState.ABSENT))
+        ),
         {"/liveness"},
     ),
     "standby: the agent's loop has stopped": (lambda: node(standby(), late=4.0), set()),

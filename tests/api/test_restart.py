@@ -227,7 +227,7 @@ def waits(state: State) -> None:
 
 
 def copies(state: State) -> None:
-    state.operations.reinit, state.pg = None, Clone(N1, 3)
+    state.operations.reinit, state.running_effect = None, Clone(N1, 3)
     state.postgres = Postgres()
 
 
@@ -236,7 +236,7 @@ async def test_reinitialize_responds_once_the_clone_has_started() -> None:
         body = {"force": True, "from_leader": True}
         assert await asked.ask("/reinitialize", body) == (200, "reinitialize started")
         assert asked.events == [Reinitialize(from_leader=True)]
-        assert asked.state.pg == Clone(N1, 3)
+        assert asked.state.running_effect == Clone(N1, 3)
 
 
 async def test_an_aborted_reinitialize_reports_the_reason() -> None:

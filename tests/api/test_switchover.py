@@ -110,8 +110,8 @@ class Agent:
 
 def takes_over(state: State, event: Event) -> None:
     """n2 is elected and accepts writes."""
-    register = replace(REGISTER, term=4, primary=N2, rules=(SyncSet(N2, 1, (N1,)),))
-    with_register(state, **{f: getattr(register, f) for f in ("term", "primary", "rules")})
+    register = replace(REGISTER, term=4, primary=N2, sync_sets=(SyncSet(N2, 1, (N1,)),))
+    with_register(state, **{f: getattr(register, f) for f in ("term", "primary", "sync_sets")})
     state.peers["n2"].record = record(N2, STANDBY, serving=True)
     state.operations.switchover = None
 
@@ -180,7 +180,7 @@ async def test_switchover_and_failover_succeed(
 
 
 async def test_response_names_a_primary_other_than_the_candidate() -> None:
-    state = with_register(ready_for_switchover(), rules=(SyncSet(N1, 1, (N2, N3)),))
+    state = with_register(ready_for_switchover(), sync_sets=(SyncSet(N1, 1, (N2, N3)),))
     async with agent(state, takes_over) as asked:
         answer = await asked.ask("/switchover", {"leader": "n1", "candidate": "n3"})
         assert answer == (200, 'Switched over to "n2" instead of "n3"')
@@ -307,7 +307,7 @@ async def test_a_standby_forwards_the_request_to_the_primary() -> None:
 
         async def begin(api_url: str, asked: Switchover) -> None:
             await forward.switchover(api_url, asked)
-            with_register(state, term=4, primary=N2, rules=(SyncSet(N2, 1, (N1,)),))
+            with_register(state, term=4, primary=N2, sync_sets=(SyncSet(N2, 1, (N1,)),))
             state.postgres = replace(state.postgres, state=PgState.PRIMARY)
             state.server.opened, state.server.closed_to_clients = True, False
 

@@ -141,7 +141,13 @@ async def test_release_needs_a_killed_agent_to_stop_its_server(host: Host) -> No
         lambda: host.value("members/a") is None and host.value("leader") is None,
     )
     released = replace(
-        register, seq=register.seq + 1, term=0, primary=NOBODY, rules=(), terms=(), released=True
+        register,
+        seq=register.seq + 1,
+        term=0,
+        primary=NOBODY,
+        sync_sets=(),
+        terms=(),
+        released=True,
     )
     host.put(pgregent__register=encode(released).decode())
     assert is_guard_running(host.state_dir)

@@ -63,7 +63,7 @@ def kinds(leader: State, facts: Facts | None = None, **of_n2: Any) -> set[tuple[
 def test_redundancy() -> None:
     assert not kinds(primary())
     assert ("no_primary", "n1") in kinds(with_register(primary(), electing=True))
-    strict = with_register(primary(), rules=(SyncSet(N1, 0, (), strict=True),))
+    strict = with_register(primary(), sync_sets=(SyncSet(N1, 0, (), strict=True),))
     assert {("commits_blocked", "n1"), ("no_candidate", None)} <= kinds(strict)
     state = primary()
     state.peers["n2"].record = record(N2, replace(STANDBY, state=PgState.STOPPED, streaming=False))

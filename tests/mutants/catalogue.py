@@ -125,8 +125,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="older sync set dropped at the CAS",
         file="core/synchronous_standbys.py",
-        old="rules=with_sync_set(mixed, sync_set), why=why)",
-        new="rules=(sync_set,), why=why)",
+        old="sync_sets=with_sync_set(mixed, sync_set), why=why",
+        new="sync_sets=(sync_set,), why=why",
         why="Until the new names take effect, commits are acknowledged under the old sync set.",
         caught_by=SYNC_SETS + "test_the_old_sync_set_holds_until_the_standby_names_change",
         says="S1: ",
@@ -135,7 +135,7 @@ MUTANTS: tuple[Mutant, ...] = (
         name="older sync sets dropped before the barrier",
         file="core/primary/serving.py",
         old="elif state.server.confirmed != sync_set and sync_set.strict:",
-        new="elif state.server.confirmed != sync_set and len(register.rules) > 1:",
+        new="elif state.server.confirmed != sync_set and len(register.sync_sets) > 1:",
         why="Commits acknowledged under the old sync set may be on no member of the new one.",
         caught_by=SYNC_SETS + "test_the_old_sync_set_holds_until_a_barrier_confirms_the_new_one",
         says="S1: ",
@@ -143,8 +143,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="older sync sets dropped at the election",
         file="core/failover/election.py",
-        old="rules=with_sync_set(retired, make_sync_set(state, winner, followers)),",
-        new="rules=(make_sync_set(state, winner, followers),),",
+        old="sync_sets=with_sync_set(retired, make_sync_set(state, winner, followers)),",
+        new="sync_sets=(make_sync_set(state, winner, followers),),",
         why="A member without the old term's commits can win an election before the barrier.",
         caught_by=SYNC_SETS + "test_the_elected_member_dies_and_only_a_lagging_standby_is_left",
         says="S1: ",
@@ -152,8 +152,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="older sync sets dropped at the switchover",
         file="core/operations/handover.py",
-        old="rules=with_sync_set(retired, make_sync_set(state, target, others)),",
-        new="rules=(make_sync_set(state, target, others),),",
+        old="sync_sets=with_sync_set(retired, make_sync_set(state, target, others)),",
+        new="sync_sets=(make_sync_set(state, target, others),),",
         why="After a switchover, a member without the old term's commits can win an election.",
         caught_by=SYNC_SETS
         + "test_the_switchover_candidate_dies_and_only_a_lagging_standby_is_left",
@@ -214,10 +214,10 @@ MUTANTS: tuple[Mutant, ...] = (
         file="core/synchronous_standbys.py",
         old="""\
 < state.settings.minimum_k:
-        return SyncSet(writer, 0, (), strict=True)""",
+        return SyncSet(primary, 0, (), strict=True)""",
         new="""\
 < 0:
-        return SyncSet(writer, 0, (), strict=True)""",
+        return SyncSet(primary, 0, (), strict=True)""",
         why="The primary acknowledges alone, although the operator requires a standby.",
         caught_by=SYNC_SETS + "test_a_new_primary_keeps_the_minimum_of_synchronous_standbys",
         says="n2 acknowledged a write",
@@ -225,7 +225,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="mix of sync sets not listed",
         file="core/synchronous_standbys.py",
-        old="return () if mixed in (*rules, sync_set) else (mixed,)",
+        old="return () if mixed in (*sync_sets, sync_set) else (mixed,)",
         new="return ()",
         why="While k changes, walsenders release commits that satisfy neither sync set.",
         caught_by=SYNC_SETS + "test_one_standby_may_release_a_commit_while_k_rises_to_two",
@@ -340,7 +340,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="lost register restored twice with one number",
         file="core/dcs_restore.py",
-        old="known = max(register.seq, register.round, state.durable.rewritten)",
+        old="known = max(register.seq, register.round, state.durable.dcs_restore_seq)",
         new="known = max(register.seq, register.round)",
         why="After the wall clock is set back, a restore reuses an earlier number.",
         caught_by=DCS_STORIES + "test_a_register_is_never_restored_with_an_earlier_number",
@@ -428,8 +428,8 @@ names = {h.name for h in holders}
     Mutant(
         name="recreated writer counted",
         file="core/types/register.py",
-        old="if self.writer in holders:",
-        new="if self.writer.name in {h.name for h in holders}:",
+        old="if self.primary in holders:",
+        new="if self.primary.name in {h.name for h in holders}:",
         why="A former primary restored from a backup lacks commits that it acknowledged.",
         caught_by=ELECTIONS + "test_a_member_recreated_from_a_backup_does_not_count",
         says="S1: n1 serves",
@@ -547,7 +547,7 @@ names = {h.name for h in holders}
     Mutant(
         name="elections canceled without limit",
         file="core/primary/during_election.py",
-        old="return role.reclaim_armed or role.reclaim_round == register.round",
+        old="return role.may_cancel_election or role.cancelled_round == register.round",
         new="return True",
         why="A primary that gets no acknowledgments is never replaced.",
         caught_by=ELECTIONS + "test_a_primary_cancels_one_election_per_acknowledged_barrier",
@@ -607,8 +607,8 @@ names = {h.name for h in holders}
     Mutant(
         name="lost register restored during a switchover",
         file="core/dcs_restore.py",
-        old="if state.durable.handing == register.seq:",
-        new="if state.durable.handing < 0:",
+        old="if state.durable.handover_seq == register.seq:",
+        new="if state.durable.handover_seq < 0:",
         why="The switchover may already have named the new primary.",
         caught_by=DCS_RESTORE + "test_no_restore_while_another_primary_may_have_been_elected",
         says="assert not [WriteRegister",
@@ -664,7 +664,7 @@ names = {h.name for h in holders}
         name="grants of an older sync set counted",
         file="core/lease.py",
         old="    sync_set = register.sync_set\n    if needed == 0",
-        new="    sync_set = register.rules[0]\n    if needed == 0",
+        new="    sync_set = register.sync_sets[0]\n    if needed == 0",
         why="That set may have been dropped without a reply, so the other members can elect.",
         caught_by=DCS_STORIES + "test_grants_of_a_sync_set_dropped_without_a_reply_do_not_count",
         says="S6: ",
@@ -739,7 +739,7 @@ state.dcs.read_at = state.now
     Mutant(
         name="older sync sets dropped before the guard has its deadline",
         file="core/primary/serving.py",
-        old="    elif len(register.rules) > 1 and not is_deadline_confirmed(state, sync_set):",
+        old="    elif len(register.sync_sets) > 1 and not is_deadline_confirmed(state, sync_set):",
         new="    elif False:",
         why="Another member can be elected, and nothing stops this server if its agent dies.",
         caught_by=LEASE + "test_older_sync_sets_are_dropped_when_the_guard_has_its_deadline",
@@ -897,8 +897,8 @@ state.dcs.read_at = state.now
     Mutant(
         name="protection judged by the last sync set",
         file="core/site_problems.py",
-        old="for sync_set in register.rules)",
-        new="for sync_set in register.rules[-1:])",
+        old="for sync_set in register.sync_sets)",
+        new="for sync_set in register.sync_sets[-1:])",
         why="Earlier commits reach the other site only with the barrier.",
         caught_by=SITES
         + "test_protection_is_reported_only_once_older_commits_are_in_the_other_site",
@@ -908,7 +908,7 @@ state.dcs.read_at = state.now
     Mutant(
         name="one site's majority replaces a silent primary",
         file="core/failover/pre_vote.py",
-        old="elif not positive and _may_be_cut_link(state, register, holders):",
+        old="elif not has_evidence and _may_be_cut_link(state, register, holders):",
         new="elif False:",
         why="A cut link moves a healthy primary.",
         caught_by=SITES + "test_a_cut_link_does_not_move_an_idle_primary",
@@ -1084,8 +1084,8 @@ state.dcs.read_at = state.now
     Mutant(
         name="only an agent's first switchover remembered",
         file="core/requests.py",
-        old="if state.durable.handing != replaced:",
-        new="if not state.durable.handing:",
+        old="if state.durable.handover_seq != replaced:",
+        new="if not state.durable.handover_seq:",
         why="A primary restores a lost register, although its second switchover succeeded.",
         caught_by=CORNERS + "test_a_second_switchover_write_may_also_succeed_without_a_reply",
         says="S2: ",
@@ -1146,7 +1146,7 @@ state.dcs.read_at = state.now
         name="any sync set may agree to a restore",
         file="core/dcs_restore.py",
         old="if not register.sync_set.can_elect(absent):",
-        new="if not all(sync_set.can_elect(absent) for sync_set in register.rules):",
+        new="if not all(sync_set.can_elect(absent) for sync_set in register.sync_sets):",
         why="The older sets may have been dropped without a reply.",
         caught_by=DCS_STORIES
         + "test_a_standby_may_have_been_removed_from_the_sync_set_without_a_reply",
@@ -1308,7 +1308,7 @@ state.dcs.read_at = state.now
     Mutant(
         name="only replayed WAL counts against a snapshot",
         file="core/wal_high_water.py",
-        old="record.flushed_lsn if current and not record.relayed else 0",
+        old="record.flushed_lsn if current and not record.has_cascaded_wal else 0",
         new="0",
         why="A restored primary starts behind a standby whose replay is held back.",
         caught_by=RESTORED + "test_wal_that_was_flushed_and_not_replayed_shows_a_restored_primary",
@@ -1467,7 +1467,7 @@ state.dcs.read_at = state.now
     Mutant(
         name="new cluster installed under a running server",
         file="core/upgrade/member.py",
-        old="elif not state.stopped or state.pg is not None",
+        old="elif not state.stopped or state.running_effect is not None",
         new="elif False",
         why="Servers of both versions write to the same files.",
         caught_by=UPGRADE + "test_all_members_come_along[3-settings2]",
@@ -1559,7 +1559,7 @@ state.dcs.read_at = state.now
     Mutant(
         name="damaged WAL given up without a primary",
         file="core/standby/when_to_clone.py",
-        old="    if not failed or not (spared or register.follows):",
+        old="    if not failed or not (spared or register.is_standby_cluster):",
         new="    if not failed:",
         why="A standby's vote no longer counts, so the intact copy cannot take over.",
         caught_by=DAMAGED_WAL + "test_the_failover_waits_for_the_standby_with_the_intact_copy",
@@ -1568,7 +1568,7 @@ state.dcs.read_at = state.now
     Mutant(
         name="own isolation taken for the primary's silence",
         file="core/failover/pre_vote.py",
-        old="    if not positive and explains_silence(state, register.primary.name):",
+        old="    if not has_evidence and may_be_own_isolation(state, register.primary.name):",
         new="    if False:",
         why="A healthy primary is replaced after a fault of the whole network.",
         caught_by=NETWORK + "test_sessions_survive_a_blackout[n1-5.0-on-3]",

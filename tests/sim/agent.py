@@ -190,8 +190,8 @@ class SimAgent:
             self.port.knows_suspension = False
             self.post(SuspensionChanged(False))
 
-    def peer_closed(self, name: str, positive: bool) -> None:
-        self.post(PeerClosed(name, positive))
+    def peer_closed(self, name: str, has_evidence: bool) -> None:
+        self.post(PeerClosed(name, has_evidence))
         self._look_soon()
 
     def thawed(self) -> None:
@@ -405,7 +405,7 @@ class SimAgent:
 
     def _upstream(self, member: Incarnation) -> str:
         if member == REMOTE:
-            if not self.state.settings.follows:
+            if not self.state.settings.is_standby_cluster:
                 raise Unavailable("postgres", "no other cluster is configured")
             return member.name
         peer = self.state.peers.get(member.name)
@@ -510,10 +510,10 @@ class SimAgent:
 
     def _settled(self) -> bool:
         state, register = self.state, self.state.register
-        if state.is_primary and register is not None and register.rules:
+        if state.is_primary and register is not None and register.sync_sets:
             heard = (state.peer(m.name).heard_at for m in register.sync_set.members)
             silent = any(self.node.clock() - at > SILENT_AFTER for at in heard)
-            return serving(state) and len(register.rules) == 1 and not silent
+            return serving(state) and len(register.sync_sets) == 1 and not silent
         if not state.postgres.streaming or register is None:
             return False
         if state.suspicion is None and wants_probe(state, register):

@@ -247,11 +247,11 @@ def lose_data(chaos: Chaos) -> bool:
 def lose_data_of(chaos: Chaos, node: Node) -> bool:
     """Only if the sync sets tolerate it: every other member that they name has its WAL."""
     register = chaos.cluster.checker.forgotten or chaos.register
-    if register is None or not register.rules or register.sync_set.k == 0:
+    if register is None or not register.sync_sets or register.sync_set.k == 0:
         return False
-    named = {m for r in register.rules for m in (r.writer, *r.members)}
+    named = {m for r in register.sync_sets for m in (r.primary, *r.members)}
     whole = {n.store.incarnation for n in chaos.nodes() if chaos.whole(n)}
-    if not named <= whole or len(register.rules) != 1:
+    if not named <= whole or len(register.sync_sets) != 1:
         return False
     voted = register.electing and chaos.cluster.checker.voted.get(node.name) == register.round
     voted = voted or node.store.sealed_seq == register.seq
@@ -290,7 +290,9 @@ def _restore(chaos: Chaos, node: Node, snapshot: Snapshot) -> None:
     marks = [state.wal.high_water.get(durable.incarnation.id, disk.position) for state in agents]
     known = len(agents) == len(others) and all(disk.position < mark for mark in marks)
     known = known and not any(map(chaos.has_shrunk, others))
-    told = (r.proved.get(durable.incarnation.id) for r in chaos.cluster.dcs.members.values())
+    told = (
+        r.high_water_marks.get(durable.incarnation.id) for r in chaos.cluster.dcs.members.values()
+    )
     shown = any(proved is not None and disk.position < proved for proved in told)
     same = durable.incarnation == node.store.incarnation and durable.stage is Stage.NONE
     if chaos.on and known and shown and same and chaos.whole(node) and chaos.holds_all(others):
@@ -353,7 +355,7 @@ def mute(chaos: Chaos) -> bool:
 def seem_dead(chaos: Chaos) -> bool:
     """Some standbys have all the evidence of a crash, while the primary goes on committing."""
     register = chaos.register
-    if register is None or not register.rules or not all(rule.k for rule in register.rules):
+    if register is None or not register.sync_sets or not all(rule.k for rule in register.sync_sets):
         return False
     ways = chaos.cluster[register.primary.name].seem_dead()
     chaos.block({way for way in sorted(ways) if chaos.random.random() < 0.9})

@@ -43,7 +43,7 @@ TOLD_WHY_AFTER = 5.0
 
 def _may_lack(register: Register) -> bool:
     """Whether the next primary may lack commits of this register's."""
-    return any(rule.asynchronous for rule in register.rules)
+    return any(rule.asynchronous for rule in register.sync_sets)
 
 
 def _accepts_a_loss(old: Register, new: Register) -> bool:
@@ -135,7 +135,7 @@ class Checker:
             self._waived.add(old.term)
             self._forget_lost(self.nodes[new.primary.name])
         self.ledger = self.ledger.with_register(new)
-        rules = "; ".join(f"{r.writer.name}: {r}" for r in new.rules)
+        rules = "; ".join(f"{r.primary.name}: {r}" for r in new.sync_sets)
         state = "electing" if new.electing else f"primary {new.primary.label}"
         self.world.say(
             "dcs", f"seq {new.seq} round {new.round} term {new.term} {state}: {rules} ({new.why})"
@@ -170,7 +170,11 @@ class Checker:
         later = min(new.seq - newest.seq, new.round - newest.round)
         # The same once more says nothing else, whoever saw it before. With other numbers it does no
         # harm either, as long as no election of the one can be taken for one of the other.
-        news = (new.term, new.primary, new.rules) != (newest.term, newest.primary, newest.rules)
+        news = (new.term, new.primary, new.sync_sets) != (
+            newest.term,
+            newest.primary,
+            newest.sync_sets,
+        )
         alike = new == newest or not (news or newest.electing or abs(later) < 2)
         if later < 2 and not alike and not created_again:
             self.broken(f"S7: register restored as {new}, though {newest} had been seen")
@@ -423,9 +427,9 @@ class Checker:
         if how == "rewind" and any(holds(log, len(log), r) for r in self.given_up):
             self.broken(f"S8: the rewind of {node.name} destroys commits of an accepted loss")
         before = self._before.get(node.name)
-        rules = self.register.rules[:-1] if self.register else ()
-        counted = [r for r in rules if before and before in (r.writer, *r.members)]
-        if self.register and any(r.writer != self.register.primary for r in counted):
+        rules = self.register.sync_sets[:-1] if self.register else ()
+        counted = [r for r in rules if before and before in (r.primary, *r.members)]
+        if self.register and any(r.primary != self.register.primary for r in counted):
             self.broken(f"S8: the {how} of {node.name} destroys WAL that {counted[0]} relies on")
         if mine:
             self.broken(f"S8: the {how} of {node.name} destroys the last copy of the writes {mine}")
@@ -468,7 +472,7 @@ class Checker:
     def settled(self) -> str:
         """Empty when there is a serving primary and everybody else streams from it; else why."""
         register = self.register
-        if register is None or register.electing or len(register.rules) != 1:
+        if register is None or register.electing or len(register.sync_sets) != 1:
             return "the register is not settled"
         if self.forgotten is not None:
             return "the register is lost"

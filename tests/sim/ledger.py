@@ -53,7 +53,7 @@ class Ledger:
 
     def with_register(self, register: Register) -> "Ledger":
         """The DCS has stored this register of the newest term."""
-        listed = [Permit(rule.writer, rule.k, rule.members) for rule in register.rules]
+        listed = [Permit(rule.primary, rule.k, rule.members) for rule in register.sync_sets]
         past = tuple(entry for entry in self.past if entry[0] in listed)
         ended = {permit for permit, _ in past} - self.current
         return replace(self, current=frozenset({*listed} - ended | {*listed[-1:]}), past=past)

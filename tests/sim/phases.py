@@ -67,9 +67,9 @@ def phases_of(cluster: Cluster) -> set[str]:
 
 
 def _of_member(state: State, register: Register, found: set[str]) -> None:
-    if isinstance(state.pg, Seal):
+    if isinstance(state.running_effect, Seal):
         found.add("seal")
-    elif isinstance(state.pg, Promote):
+    elif isinstance(state.running_effect, Promote):
         found.add("promotion")
     if state.server.barrier is not None:
         found.add("barrier")
@@ -107,4 +107,6 @@ def _of_write(old: Register, new: Register) -> str:
         return "appointment" if new.round > old.round or old.electing else "handover"
     if old.electing:
         return "taking back the office"
-    return "drop of older rules" if len(new.rules) < len(old.rules) else "change of the rule"
+    return (
+        "drop of older rules" if len(new.sync_sets) < len(old.sync_sets) else "change of the rule"
+    )

@@ -106,7 +106,7 @@ class Port:
     def _compared(self, server: Server, seen: Postgres) -> Postgres:
         """See adapters/postgres/standby/divergence.py."""
         node, remote = self.node, self.node.cluster_.remote
-        if remote is None or not node.settings.follows or server.upstream is None:
+        if remote is None or not node.settings.is_standby_cluster or server.upstream is None:
             return seen
         log, theirs, found = node.disk.log, remote.disk.log, 0
         source = node.cluster_.host(server.upstream)
@@ -453,7 +453,7 @@ class Port:
         reachable = self.world.net.both("sql", self.node.name, name)
         is_primary = server.state is PgState.PRIMARY
         register = self.node.store.register
-        fits = is_primary is not standby or (register is not None and register.follows)
+        fits = is_primary is not standby or (register is not None and register.is_standby_cluster)
         answers = server.answers if before else server.accepts_logins
         if not answers or not reachable or not fits:
             raise Refused("the upstream does not reply")

@@ -216,7 +216,7 @@ def _clones_back_off(cluster: Cluster) -> None:
         cluster.checker.broken(f"L8: {count} clones failed within {CLONES_FOR:.0f} s")
     for node in cluster.nodes.values():
         state = node.agent.state if node.agent and node.clones_fail else None
-        if state is not None and state.pg is None and CLONE_ERROR not in state.why:
+        if state is not None and state.running_effect is None and CLONE_ERROR not in state.why:
             cluster.checker.broken(f"L3: {node.name} names no cause: {state.why}")
 
 

@@ -35,22 +35,25 @@ class FollowerChecker(Checker):
 
     def registered(self, old: Register | None, new: Register) -> None:
         super().registered(old, new)
-        if old is None or old.follows or not new.follows:
+        if old is None or old.is_standby_cluster or not new.is_standby_cluster:
             return
         self.world.hit("a demotion takes effect")
         for expected in (self.newest_acked, self.read_records, self.opened_logs, self.opened_at):
             expected.clear()
 
     def acknowledged(self, node: Node, record: Wal) -> None:
-        if self.register is not None and self.register.follows:
+        if self.register is not None and self.register.is_standby_cluster:
             self.broken(f"S2: {node.name} acknowledged a commit in a standby cluster")
         super().acknowledged(node, record)
 
     def settled(self) -> str:
         register = self.register
-        if register is None or register.follows != self.nodes["n1"].settings.follows:
+        if (
+            register is None
+            or register.is_standby_cluster != self.nodes["n1"].settings.is_standby_cluster
+        ):
             return "the cluster is not what the operator wants it to be"
-        if not register.follows:
+        if not register.is_standby_cluster:
             return super().settled()
         leader = self.nodes[register.primary.name]
         remote = leader.cluster_.host(REMOTE.name)
@@ -79,7 +82,7 @@ class StandbyCluster(Cluster):
     checker_class = FollowerChecker
 
     def __init__(self, seed: int | str, nodes: int = 3, **settings: Any) -> None:
-        super().__init__(seed, nodes, follows=True, **settings)
+        super().__init__(seed, nodes, is_standby_cluster=True, **settings)
         remote = self.remote = Node(self, REMOTE.name, Settings(REMOTE.name))
         remote.checker = Unchecked(self.world)
         remote.disk = Disk(exists=True, system_id="77", standby=False, slots=set(self.nodes))
@@ -135,9 +138,9 @@ def _remove_wal(chaos: Chaos) -> bool:
 
 def _promote(chaos: Chaos) -> bool:
     # promote-cluster refuses a cluster that does not exist yet: it would be created by initdb.
-    if chaos.register is None or not chaos.nodes()[0].settings.follows:
+    if chaos.register is None or not chaos.nodes()[0].settings.is_standby_cluster:
         return False
-    change_settings(chaos, follows=False, promotes=True)
+    change_settings(chaos, is_standby_cluster=False, promotes=True)
     chaos.world.call(GIVES_UP_AFTER, None, _give_up, chaos)
     return True
 
@@ -145,14 +148,14 @@ def _promote(chaos: Chaos) -> bool:
 def _give_up(chaos: Chaos) -> None:
     """All members were being rewound or cloned: they need the upstream cluster to finish that."""
     runs = any(node.server is not None and node.server.answers for node in chaos.nodes())
-    if chaos.register is not None and chaos.register.follows and not runs:
+    if chaos.register is not None and chaos.register.is_standby_cluster and not runs:
         _demote(chaos)
 
 
 def _demote(chaos: Chaos) -> bool:
-    if chaos.nodes()[0].settings.follows:
+    if chaos.nodes()[0].settings.is_standby_cluster:
         return False
-    change_settings(chaos, follows=True, promotes=False)
+    change_settings(chaos, is_standby_cluster=True, promotes=False)
     return True
 
 

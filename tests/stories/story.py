@@ -98,7 +98,7 @@ class Story:
         assert not told, f"{name} acknowledged a write\n{self.transcript()}"
 
     def rule(self) -> str:
-        return "; ".join(str(rule) for rule in self.register.rules)
+        return "; ".join(str(rule) for rule in self.register.sync_sets)
 
     def well(self, within: float = 30.0) -> None:
         """All is well in time: one primary, all stream, every acknowledged write is there."""

@@ -50,8 +50,8 @@ def test_accepting_a_loss_makes_the_remaining_member_primary() -> None:
     assert not story.serves("n2"), "a loss is accepted only on request"
     assert ask(story, "n2") == ""
     heir: Any = story["n2"].agent
-    story.until("the promotion", lambda: isinstance(heir.state.pg, Promote), 8.0)
-    assert heir.state.pg.accepts_loss
+    story.until("the promotion", lambda: isinstance(heir.state.running_effect, Promote), 8.0)
+    assert heir.state.running_effect.accepts_loss
     story.primary_is("n2", within=8.0)
     story.acknowledges("n2")
     assert story.checker.given_up, "nothing was lost: the story shows nothing"
@@ -60,7 +60,7 @@ def test_accepting_a_loss_makes_the_remaining_member_primary() -> None:
     story.well()
     assert "clone" in story.checker.ways and "rewind" not in story.checker.ways
     story.expect("n2 failover", "n2 election", "n2 register", "n2 primary", "n1 rejoin")
-    assert [t.writer.name for t in story.register.terms] == ["n1", "", "n2"]
+    assert [t.primary.name for t in story.register.terms] == ["n1", "", "n2"]
 
 
 def test_a_primary_that_is_still_alive_cancels_the_election() -> None:

@@ -52,4 +52,4 @@ def test_clients_do_not_wait_for_the_write_that_drops_the_old_sync_sets() -> Non
     story.dcs.away = True
     story.until("the gate routes to n2", lambda: _routed_term(story) == 2, 1.0)
     story.acknowledges("n2")
-    assert len(story.register.rules) == 2
+    assert len(story.register.sync_sets) == 2

@@ -64,7 +64,7 @@ def given_back(register: Register = REGISTER) -> Register:
 def test_the_adopted_primarys_term_is_its_timeline() -> None:
     found = taken_over()
     assert (found.expected, found.register.term, found.register.primary) == (0, 3, A)
-    assert found.register.rules == (SyncSet(A, 0, ()),)
+    assert found.register.sync_sets == (SyncSet(A, 0, ()),)
     assert found.register.system_id == "7"
     assert (found.durable.incarnation, found.durable.promoted) == (A, 3)
     assert found.durable.register is None, "it is not there yet"
@@ -72,17 +72,19 @@ def test_the_adopted_primarys_term_is_its_timeline() -> None:
 
 def test_a_strict_primary_does_not_acknowledge_alone_after_adoption() -> None:
     found = adopt(Durable(A), PRIMARY, WORD, None, now=NOW, strict=True)
-    assert isinstance(found, TakeOver) and found.register.rules == (SyncSet(A, 0, (), strict=True),)
+    assert isinstance(found, TakeOver) and found.register.sync_sets == (
+        SyncSet(A, 0, (), strict=True),
+    )
 
 
 def test_patronis_timeline_history_is_kept() -> None:
-    terms = [(t.term, t.parent, t.start, t.writer.name, t.why) for t in REGISTER.terms]
+    terms = [(t.term, t.parent, t.start, t.primary.name, t.why) for t in REGISTER.terms]
     assert terms == [
         (1, 0, 0, "unknown", ""),
         (2, 1, 100, "b", "first"),
         (3, 2, 200, "a", "a was adopted from Patroni"),
     ]
-    assert all(t.writer not in (A, B) for t in REGISTER.terms[:-1]), "names, and no members"
+    assert all(t.primary not in (A, B) for t in REGISTER.terms[:-1]), "names, and no members"
 
 
 @pytest.mark.parametrize(
@@ -102,10 +104,10 @@ def test_wal_of_an_earlier_timeline_is_distinguished_from_diverged_wal(
 
 
 def test_a_standby_that_was_left_on_an_earlier_timeline_may_vote_but_not_win() -> None:
-    electing = replace(REGISTER, rules=(SyncSet(A, 1, (B,)),), electing=True)
+    electing = replace(REGISTER, sync_sets=(SyncSet(A, 1, (B,)),), electing=True)
     ahead, behind = (Vote(electing.round, Position(t, 200), t, True) for t in (3, 2))
     assert choose_winner(electing, {A: ahead, B: behind}) == A
-    assert choose_winner(replace(electing, rules=(SyncSet(A, 0, ()),)), {B: ahead}) is None
+    assert choose_winner(replace(electing, sync_sets=(SyncSet(A, 0, ()),)), {B: ahead}) is None
 
 
 def test_seq_and_round_exceed_those_before_an_earlier_release() -> None:
@@ -190,7 +192,7 @@ def test_a_standby_of_another_timeline_of_the_same_number_is_refused() -> None:
     assert isinstance(adopt(Durable(B), unknown, WORD, REGISTER, now=NOW), Join), "as in a backup"
     # Where the term's promotion is not recorded yet, its start is a bound.
     rules = (SyncSet(A, 0, ()), SyncSet(B, 0, ()))
-    promoting = replace(HELD, primary=B, rules=rules)
+    promoting = replace(HELD, primary=B, sync_sets=rules)
     joins = adopt(Durable(Incarnation("c", "3")), other, WORD, promoting, now=NOW)
     assert isinstance(joins, Join)
 
@@ -250,7 +252,7 @@ def test_a_standalone_server_becomes_the_first_member() -> None:
     assert isinstance(found, TakeOver)
     register = found.register
     assert (found.expected, register.term, register.primary, register.system_id) == (0, 3, A, "7")
-    assert (found.durable.promoted, register.rules) == (3, (SyncSet(A, 0, ()),))
+    assert (found.durable.promoted, register.sync_sets) == (3, (SyncSet(A, 0, ()),))
     assert register.why == "a was adopted as a standalone server"
     again = first_member(found.durable, ALONE, NO_WORD, register, now=NOW + 1)
     assert again == replace(found, expected=register.seq), "interrupted before it was on disk"
@@ -405,7 +407,11 @@ def test_agents_that_reconnect_to_a_released_cluster_exit_without_writing() -> N
 def test_the_first_host_of_a_standby_cluster_leads() -> None:
     led = adopt_standby(Durable(B), STANDBY, WORD, given_back(), now=NOW)
     assert isinstance(led, TakeOver) and led.expected == given_back().seq
-    assert led.register.follows and led.register.primary == B and led.register.seq > led.expected
+    assert (
+        led.register.is_standby_cluster
+        and led.register.primary == B
+        and led.register.seq > led.expected
+    )
     word = replace(WORD, history=())  # `adopt` empties this key.
     again = adopt_standby(Durable(B), STANDBY, word, led.register, now=NOW)
     assert again == TakeOver(Durable(B), led.register.seq, led.register)

@@ -164,7 +164,7 @@ def test_a_starting_standby_is_cloned_once_its_wal_is_known_to_be_gone() -> None
     state.durable = replace(state.durable, stage=Stage.REWOUND, rewound=story.register.term)
     gone = Divergence(NEEDS_CLONE, 2, float("inf"))
     story.observes("n2", state=PgState.STARTING, position=None, divergence=gone)
-    story.until("the clone", lambda: isinstance(state.pg, Clone), 5.0)
+    story.until("the clone", lambda: isinstance(state.running_effect, Clone), 5.0)
     story.well()
 
 
@@ -296,8 +296,10 @@ def test_a_standby_is_cloned_only_if_the_damage_returns_after_a_restart() -> Non
 
 
 def rewinds(story: Story, name: str) -> Rewind:
-    story.until("the rewind", lambda: isinstance(state_of(story, name).pg, Rewind), 20.0)
-    return state_of(story, name).pg
+    story.until(
+        "the rewind", lambda: isinstance(state_of(story, name).running_effect, Rewind), 20.0
+    )
+    return state_of(story, name).running_effect
 
 
 def test_a_rewind_saves_wal_that_a_vote_has_reported() -> None:

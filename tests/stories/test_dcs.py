@@ -80,11 +80,11 @@ def test_grants_of_a_sync_set_dropped_without_a_reply_do_not_count() -> None:
     n2.start_agent()
 
     def appended() -> bool:
-        return agent.state.register is not None and len(agent.state.register.rules) == 2
+        return agent.state.register is not None and len(agent.state.register.sync_sets) == 2
 
     story.until("n1 knows both sync sets", appended, 5.0)
     net.blocked |= {("dcs", "dcs", "n1")}
-    story.until("the drop has landed", lambda: len(story.register.rules) == 1, 2.0)
+    story.until("the drop has landed", lambda: len(story.register.sync_sets) == 1, 2.0)
     assert story.rule() == "ANY 1 (n3)"
     net.blocked |= {("peers", a, "n3") for a in ("n1", "n2")}
     net.blocked |= {("peers", "n3", a) for a in ("n1", "n2")}
@@ -135,7 +135,7 @@ def test_emptied_dcs_is_restored() -> None:
     story.dcs.forget()
     story.acknowledges("n1")
     story.until("the register is back", lambda: story.dcs.register is not None, 5.0)
-    assert (story.register.term, story.register.rules) == (1, before.rules)
+    assert (story.register.term, story.register.sync_sets) == (1, before.sync_sets)
     assert story.register.seq > before.seq + 1
     assert story.register.round > before.round + 1
     story.well()
@@ -249,7 +249,7 @@ def test_older_sync_sets_may_have_been_dropped_without_a_reply() -> None:
     story["n2"].kill()
     story.until("n1 is alone", lambda: story.rule() == "the primary alone", 20.0)
     story.run(1.0)
-    hit = _kill_at(story, "n1", lambda r: len(r.rules) == 1 and r.sync_set.k == 1)
+    hit = _kill_at(story, "n1", lambda r: len(r.sync_sets) == 1 and r.sync_set.k == 1)
     story["n2"].start_agent()
     story.until("the drop landed", lambda: bool(hit), 20.0)
     story.primary_is("n2", within=10.0)
@@ -264,7 +264,7 @@ def test_older_sync_sets_may_have_been_dropped_without_a_reply() -> None:
 
 def test_a_standby_may_have_been_removed_from_the_sync_set_without_a_reply() -> None:
     story = Story(standby_grace=1.0)
-    hit = _kill_at(story, "n1", lambda r: len(r.rules) == 1 and len(r.sync_set.members) == 1)
+    hit = _kill_at(story, "n1", lambda r: len(r.sync_sets) == 1 and len(r.sync_set.members) == 1)
     story["n2"].kill()
     story.until("the drop landed", lambda: bool(hit), 20.0)
     story.primary_is("n3", within=10.0)
@@ -321,7 +321,7 @@ def test_operator_never_skips_the_same_terms_twice() -> None:
         agent.post(RestoreDcs(state.register.seq))
         story.until("it is back", lambda: story.dcs.register is not None, 3.0)
         story.run(0.5)
-    skipped = [t.term for t in story.register.terms if t.writer == NOBODY]
+    skipped = [t.term for t in story.register.terms if t.primary == NOBODY]
     assert len(set(skipped)) == 2
 
 

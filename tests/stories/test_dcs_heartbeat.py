@@ -108,7 +108,9 @@ def test_wal_high_water_marks_stay_recent_when_the_primary_loses_the_dcs(
             story.block("dcs", "n1", "dcs")
         story.run(0.1)
         reached.append(agent.state.wal.high_water[identity])
-        stored = max(r.proved.get(identity, Position(0, 0)) for r in story.dcs.members.values())
+        stored = max(
+            r.high_water_marks.get(identity, Position(0, 0)) for r in story.dcs.members.values()
+        )
         assert len(reached) < 53 or stored >= reached[0]
 
 

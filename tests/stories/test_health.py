@@ -109,7 +109,7 @@ def test_a_standby_with_a_full_disk_is_not_elected() -> None:
     promised = failover_candidates(agent.state, record_of(agent.state), frozenset())
     story["n1"].kill()
     replaced(story, 15.0)
-    assert [term.writer.name for term in story.register.terms] == ["n1", "n3"], "n2 was elected"
+    assert [term.primary.name for term in story.register.terms] == ["n1", "n3"], "n2 was elected"
     assert promised == ["n3"]
 
 

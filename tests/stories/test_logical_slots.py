@@ -72,9 +72,9 @@ def test_a_promotion_receives_the_old_primarys_sent_lsn() -> None:
     end = reported.state.heartbeats.published.position.lsn
     story["n1"].kill()
     heir: Any = story["n2"].agent
-    story.until("a promotion", lambda: isinstance(heir.state.pg, Promote), 10.0)
-    assert heir.state.pg.sent_lsn >= end > story["n2"].disk.end
-    assert not heir.state.pg.accepts_loss
+    story.until("a promotion", lambda: isinstance(heir.state.running_effect, Promote), 10.0)
+    assert heir.state.running_effect.sent_lsn >= end > story["n2"].disk.end
+    assert not heir.state.running_effect.accepts_loss
 
 
 def test_a_standby_that_does_not_stream_maintains_its_slots() -> None:

@@ -187,5 +187,5 @@ def test_the_recorded_end_covers_only_retired_sets_of_its_own_term() -> None:
     by_older_release = replace(register, term=3, terms=(term, Term(3, a, 2, 200)))
     assert not satisfies_all(by_older_release, {c: end})
     # While the walsenders reload, b alone can acknowledge a commit: the first set is in use again.
-    in_transition = replace(register, rules=(*rules, SyncSet(a, 2, (b, c, d))))
+    in_transition = replace(register, sync_sets=(*rules, SyncSet(a, 2, (b, c, d))))
     assert not satisfies_all(in_transition, {c: end, d: end})

@@ -53,7 +53,7 @@ def test_a_second_switchover_write_may_also_succeed_without_a_reply() -> None:
     _hand_over_to_n2(story)
     story.until("n1 stops", lambda: story["n1"].server is None, 8.0)
     story.isolate("n1", "dcs")
-    story.until("n1 tries it", lambda: state.durable.handing > 0, 2.0)
+    story.until("n1 tries it", lambda: state.durable.handover_seq > 0, 2.0)
     story["n2"].kill()
     story.until("it is given up", lambda: state.operations.switchover is None, 3.0)
     # Not before: what is under way would still land.

@@ -21,7 +21,7 @@ REGISTER = Register(9, 4, 1, ME, (RULE,), False, "42", (Term(1, ME, 0, 0),))
 
 def _lost(register: Register = REGISTER, *, handing: int = 0) -> State:
     """The primary n1 has found the DCS empty at 10 s, and has reported that to the others."""
-    durable = Durable(ME, register, promoted=1, handing=handing)
+    durable = Durable(ME, register, promoted=1, handover_seq=handing)
     state = State(Settings("n1"), durable, started_at=0.0, now=9.9)
     state.postgres = Postgres(PgState.PRIMARY, Position(1, 20), answered_at=9.9)
     step(state, Tick(), 9.95)
@@ -50,7 +50,7 @@ def test_no_restore_while_another_primary_may_have_been_elected() -> None:
     state = _lost(electing)
     for member in (N2, N3):
         assert not _agrees(state, member, electing, state.heartbeats.beat)
-    handing = _lost(handing=REGISTER.seq)
+    handing = _lost(handover_seq=REGISTER.seq)
     for member in (N2, N3):
         assert not _agrees(handing, member, REGISTER, handing.heartbeats.beat)
 
@@ -68,6 +68,6 @@ def test_a_heartbeat_from_before_the_loss_does_not_agree_to_the_restore() -> Non
 @pytest.mark.parametrize(("who", "enough"), [(N2, False), (N3, True)])
 def test_the_last_sync_set_decides_the_restore(who: Incarnation, enough: bool) -> None:
     """The older set may have been dropped without a reply: then n3 alone could elect."""
-    register = replace(REGISTER, rules=(SyncSet(ME, 1, (N2,)), SyncSet(ME, 1, (N3,))))
+    register = replace(REGISTER, sync_sets=(SyncSet(ME, 1, (N2,)), SyncSet(ME, 1, (N3,))))
     state = _lost(register)
     assert bool(_agrees(state, who, register, state.heartbeats.beat)) == enough

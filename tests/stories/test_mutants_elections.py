@@ -99,7 +99,7 @@ def test_a_manually_promoted_member_is_cloned_only_after_the_barrier() -> None:
     story["n2"].start_agent()
     story.until("n2 is found out", lambda: story["n2"].store.stage is Stage.CLONE, 10.0)
     story.run(5.0)
-    assert len(story.register.rules) > 1 and "clone" not in story.checker.ways
+    assert len(story.register.sync_sets) > 1 and "clone" not in story.checker.ways
     story.heal()
     story["n1"].start_agent()
     story.well(60)

@@ -86,14 +86,14 @@ def test_older_sync_sets_are_dropped_when_the_guard_has_its_deadline() -> None:
     """From then on another member can be elected, and this server may outlive its agent."""
     state = _primary()
     assert state.register is not None
-    rules = (SyncSet(N2, 1, (ME, N3)), *state.register.rules)
-    state.durable = replace(state.durable, register=replace(state.register, rules=rules))
+    rules = (SyncSet(N2, 1, (ME, N3)), *state.register.sync_sets)
+    state.durable = replace(state.durable, register=replace(state.register, sync_sets=rules))
     state.postgres = Postgres(PgState.PRIMARY, Position(2, 20))
     state.server.applied = state.server.confirmed = rules[-1]
     step(state, _answer(state, N2), 10.1)
     assert state.dcs.cas is None
     step(state, DeadlineConfirmed(15.0, 10.1), 10.2)
-    assert state.dcs.cas is not None and state.dcs.cas.register.rules == rules[-1:]
+    assert state.dcs.cas is not None and state.dcs.cas.register.sync_sets == rules[-1:]
 
 
 def test_a_sealed_member_grants_no_lease() -> None:

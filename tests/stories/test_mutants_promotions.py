@@ -134,7 +134,7 @@ def test_a_primary_whose_timeline_is_not_its_term_acknowledges_nothing(seed: int
     number, which is not the term's."""
     story = Story(nodes=2, seed=seed)
     register = story.register
-    burned = replace(register.terms[-1], term=5, writer=NOBODY, parent=0)
+    burned = replace(register.terms[-1], term=5, primary=NOBODY, parent=0)
     skipped = replace(register, seq=register.seq + 1, terms=(*register.terms, burned))
     assert story.dcs.apply(WriteRegister(register.seq, skipped))
     story.run(1.0)
@@ -171,7 +171,7 @@ def test_a_diverged_primary_is_rewound_only_after_the_barrier_and_as_a_new_incar
     story.checker.ways.clear()
     story["n1"].start_agent()
     story.run(5.0)
-    assert len(story.register.rules) > 1 and "rewind" not in story.checker.ways
+    assert len(story.register.sync_sets) > 1 and "rewind" not in story.checker.ways
     story.heal()
     story.well(60)
     assert "rewind" in story.checker.ways

@@ -136,7 +136,7 @@ def _two_are_wanted(seed: int, patch: pytest.MonkeyPatch) -> Story:
     for link in server.senders:
         link.slowest = 2.0
     story["n3"].start_agent()
-    story.until("two are wanted", lambda: len(story.register.rules) > 1, 10.0)
+    story.until("two are wanted", lambda: len(story.register.sync_sets) > 1, 10.0)
     return story
 
 
@@ -163,7 +163,7 @@ def test_one_standby_may_release_a_commit_while_k_rises_to_two(
     """n2's walsender still requires one standby, and n3's already counts n3 as a member."""
     story = _two_are_wanted(seed, monkeypatch)
     story.acknowledges("n1", within=5.0)
-    if len(story.register.rules) == 1:
+    if len(story.register.sync_sets) == 1:
         return
     for name in ("n1", "n3"):
         story[name].kill()

@@ -59,7 +59,7 @@ def test_the_exit_of_a_primary_is_published_without_a_sync() -> None:
     state = copy_of_state("n1")
     saved = state.durable
     step(state, PostgresExited("killed"), state.now)
-    assert state.is_down
+    assert state.requests_failover
     assert state.durable is saved
 
 
@@ -73,7 +73,7 @@ def test_further_slots_and_the_old_primary_wait_while_clients_reconnect() -> Non
     assert new is not None
     assert new.state.role.slots.at < new.state.dcs.register_seen_at
     story.run(0.15)
-    assert old.state.pg is None
+    assert old.state.running_effect is None
     assert story["n1"].server is None
     story.well()
 

@@ -265,7 +265,7 @@ def test_a_new_primary_waits_for_a_standby_that_is_slow_to_connect() -> None:
     story.block("sql", "n2", "n3")
     story["n1"].kill()
     story.run(3.5)
-    assert all(sync_set.k for sync_set in story.register.rules)
+    assert all(sync_set.k for sync_set in story.register.sync_sets)
     story.heal()
     failover_time(story)
     assert story.register.sync_set.k == 1

@@ -262,7 +262,7 @@ def test_a_guard_that_dies_while_it_stops_the_server(monkeypatch: pytest.MonkeyP
         patch.setattr(Port, "stop", stop)
         agent.post(Restart())
         story.until("n1 stops", lambda: story["n1"].server is None, 8.0)
-        story.until("the stop fails", lambda: not isinstance(agent.state.pg, Stop), 0.2)
+        story.until("the stop fails", lambda: not isinstance(agent.state.running_effect, Stop), 0.2)
         assert not agent.state.server.opened, "what was done to the server before counts no more"
     story.primary_is("n1", within=8.0)
     story.well()

@@ -117,7 +117,7 @@ def test_a_standby_that_has_just_begun_to_stream_is_not_restarted() -> None:
     story.until("one look finds it streaming", lambda: state.postgres.streaming, 0.5)
     state.server.stuck_since -= 2.0
     step(state, Tick(), standby.clock())
-    assert state.pg is None
+    assert state.running_effect is None
     story.run(3.0)
     assert standby.server is before
 

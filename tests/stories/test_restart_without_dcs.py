@@ -36,14 +36,14 @@ def test_the_primary_keeps_serving(names: str, synchronous: bool) -> None:
 def test_the_dcs_has_failed_during_a_change_of_the_sync_set(synchronous: bool) -> None:
     story = Story(clients=False, synchronous=synchronous)
     story["n3"].kill()
-    story.until("n1 drops n3", lambda: len(story.register.rules) > 1, 60.0)
+    story.until("n1 drops n3", lambda: len(story.register.sync_sets) > 1, 60.0)
     story.until("n1 has the reply", lambda: story["n1"].store.register == story.register, 1.0)
     story.dcs.away = True
     story.run(1.0)
-    assert story.serves("n1") and len(story.register.rules) > 1
+    assert story.serves("n1") and len(story.register.sync_sets) > 1
     keeps_serving_after_restart(story, "n1")
     story.dcs.away = False
-    story.until("the change is complete", lambda: len(story.register.rules) == 1, 5.0)
+    story.until("the change is complete", lambda: len(story.register.sync_sets) == 1, 5.0)
 
 
 def test_the_slot_of_a_member_that_is_down_is_kept() -> None:

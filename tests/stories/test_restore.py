@@ -187,7 +187,10 @@ def test_refusals() -> None:
     assert code_of(cut_over_refusal(own, replace(asked, timeline=1))) == "state_changed"
     assert code_of(cut_over_refusal(own, replace(asked, after=1))) == "state_changed"
     assert code_of(cut_over_refusal(own, replace(asked, stopped=("n1",)))) == "still_running"
-    for change, word in (({"paused": True}, "paused"), ({"follows": True}, "standby cluster")):
+    for change, word in (
+        ({"paused": True}, "paused"),
+        ({"is_standby_cluster": True}, "standby cluster"),
+    ):
         assert word in cut_over_refusal(
             replace(own, settings=replace(own.settings, **change)), asked
         )

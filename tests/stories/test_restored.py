@@ -170,7 +170,7 @@ def test_a_vote_within_a_record_does_not_mark_the_former_primary_as_restored(
     story.heal()
     story["n1"].start_agent()
     story.until("one serves", lambda: story.serves("n1") or story.serves(other), 20.0)
-    assert story["n1"].store.incarnation.id == story.register.terms[0].writer.id
+    assert story["n1"].store.incarnation.id == story.register.terms[0].primary.id
 
 
 def recover_slowly(monkeypatch: pytest.MonkeyPatch, seconds: float) -> None:

@@ -60,7 +60,7 @@ def test_a_failing_clone_backs_off_and_is_reported(monkeypatch: pytest.MonkeyPat
     agent = story["n3"].agent
     assert agent is not None
     agent.post(Reinitialize())
-    story.until("the request ends the pause", lambda: state.pg is not None, 0.5)
+    story.until("the request ends the pause", lambda: state.running_effect is not None, 0.5)
     story.run(0.15)
     assert state.why.count(ERROR) == 1
     story.well()

@@ -16,14 +16,14 @@ from tests.stories.test_busy_and_refusing import N1, N2, OFFICE, PRIMARY
 def test_a_standby_that_takes_over_in_a_switchover_suspects_nobody() -> None:
     """With a suspicion, a member never settles, and writes to the DCS twice a second."""
     state = State.at_start(Settings("n2"), Durable(N2, OFFICE), 100.0, 1e9)
-    step(state, PeerHeard(replace(PRIMARY, serving=False, down=True)), 100.1)
+    step(state, PeerHeard(replace(PRIMARY, serving=False, requests_failover=True)), 100.1)
     assert record_of(state).suspicion is not None
     switched = replace(
         OFFICE,
         seq=OFFICE.seq + 1,
         term=2,
         primary=N2,
-        rules=(*OFFICE.rules, SyncSet(N2, 1, (N1,))),
+        sync_sets=(*OFFICE.rules, SyncSet(N2, 1, (N1,))),
         terms=(*OFFICE.terms, Term(2, N2, 1, 9000)),
     )
     effects = step(state, RegisterRead(switched, 100.2), 100.2)

@@ -38,7 +38,7 @@ def test_a_failed_pre_promote_gives_way(command: tuple[str, str]) -> None:
     set_pre_promote(story, "n2", *command)
     story["n1"].kill()
     story.primary_is("n3", within=11.0)
-    assert [term.writer.name for term in story.register.terms] == ["n1", "n2", "n3"]
+    assert [term.primary.name for term in story.register.terms] == ["n1", "n2", "n3"]
     story.acknowledges("n3", within=5.0)
 
 

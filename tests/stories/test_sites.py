@@ -449,8 +449,10 @@ def test_a_member_is_cloned_from_its_own_site(layout: str, tags: Any, donor: str
     story["n4"].kill()
     story["n4"].lose_data(state_too=True)
     story["n4"].start_agent()
-    story.until("n4 is cloned", lambda: isinstance(state_of(story, "n4").pg, Clone), 10.0)
-    clone: Any = state_of(story, "n4").pg
+    story.until(
+        "n4 is cloned", lambda: isinstance(state_of(story, "n4").running_effect, Clone), 10.0
+    )
+    clone: Any = state_of(story, "n4").running_effect
     assert clone.donor.name == donor
 
 

@@ -39,8 +39,8 @@ def suspected_after(
         seen = replace(seen, answered_at=now, wal_received_at=100.0 + min(late, wal_until))
         if late <= polls_until:
             step(state, Observed(seen, state.process.effects_done), now)
-        if isinstance(state.pg, Follow):
-            step(state, Done(state.pg), now)
+        if isinstance(state.running_effect, Follow):
+            step(state, Done(state.running_effect), now)
         if state.suspicion is not None:
             return late
     return NEVER

@@ -35,7 +35,9 @@ NOW = 1000.0
 
 def member(register: Register, stage: Stage = Stage.NONE) -> State:
     """The state of A, whose server last started long ago."""
-    state = State.at_start(Settings("a", follows=True), Durable(A, register, stage=stage), 0.0, 0.0)
+    state = State.at_start(
+        Settings("a", is_standby_cluster=True), Durable(A, register, stage=stage), 0.0, 0.0
+    )
     state.now, state.dcs.reads, state.dcs.seq_seen_at = NOW, True, NOW - 100
     return state
 
@@ -80,7 +82,7 @@ def test_a_rewound_server_that_never_accepts_connections_is_cloned(leader: PgSta
     hear(state, B, leader)
     serves = leader is PgState.STANDBY
     assert [type(effect) for effect in plan(state)] == [Stop] * serves
-    state.pg = None
+    state.running_effect = None
     state.postgres = Postgres(PgState.STOPPED, disk_timeline=1)
     assert [type(effect) for effect in plan(state)] == [Clone if serves else Start]
 
@@ -96,7 +98,7 @@ def test_a_member_streams_from_the_standby_that_the_operator_names() -> None:
         record = state.peer("c").record
         assert record is not None
         state.peer("c").record = replace(record, streaming=streams)
-        state.pg, state.postgres = None, replace(state.postgres, streaming=streams)
+        state.running_effect, state.postgres = None, replace(state.postgres, streaming=streams)
         plan(state)
         sources += [effect.upstream for effect in state.out if isinstance(effect, Follow)]
     assert sources == [C, B]
@@ -107,14 +109,16 @@ def test_a_lost_site_comes_back_without_taking_writes(stage: Stage) -> None:
     """Its configuration says already that it follows another cluster."""
     terms = (Term(3, A, 2, 50, "a was the primary", 0.0),)
     state = member(led_by(A, 5, 1, "7", ""), stage)
-    register = replace(led_by(A, 5, 1, "7", ""), term=3, terms=terms, follows=False)
-    register = replace(register, rules=(make_sync_set(state, A, ()),), released=False)
+    register = replace(led_by(A, 5, 1, "7", ""), term=3, terms=terms, is_standby_cluster=False)
+    register = replace(register, sync_sets=(make_sync_set(state, A, ()),), released=False)
     state.durable = replace(state.durable, register=register, promoted=3)
     state.postgres = Postgres(PgState.STOPPED, disk_timeline=3)
     state.dcs.read_at = state.now
     assert plan_demotion(state, register) == (stage is Stage.NONE)
     written = [effect.register for effect in state.out if isinstance(effect, WriteRegister)]
-    assert [(r.follows, r.primary, r.term) for r in written] == [(True, A, 0)] * len(written)
+    assert [(r.is_standby_cluster, r.primary, r.term) for r in written] == [(True, A, 0)] * len(
+        written
+    )
     assert len(written) == (stage is Stage.NONE)
 
 
@@ -127,7 +131,7 @@ def test_a_promotion_takes_a_term_that_no_site_has_used(
     state = member(led_by(A, 5, 1, "7", ""))
     register = as_standby_cluster(state, replace(led_by(A, 5, 1, "7", ""), term=used), "demoted")
     state.durable = replace(state.durable, register=register)
-    state.settings = replace(state.settings, follows=False, promotes=True)
+    state.settings = replace(state.settings, is_standby_cluster=False, promotes=True)
     end = Position(timeline, 100)
     state.postgres = Postgres(PgState.STANDBY, end)
     state.server.vote = Vote(1, end, timeline, True)
@@ -171,7 +175,7 @@ def test_a_server_runs_until_its_clone_is_complete(leader: Incarnation, reinit: 
 @pytest.mark.parametrize("lacks_slots", [False, True])
 def test_a_leader_without_logical_slots_lets_an_equal_member_be_promoted(lacks_slots: bool) -> None:
     state = member(led_by(A, 5, 1, "7", ""))
-    state.settings = replace(state.settings, follows=False, promotes=True)
+    state.settings = replace(state.settings, is_standby_cluster=False, promotes=True)
     end = Position(1, 100)
     state.postgres = Postgres(PgState.STANDBY, end, lacks_slots=lacks_slots)
     hear(state, B)

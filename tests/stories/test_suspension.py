@@ -26,7 +26,7 @@ def test_an_asynchronous_primary_keeps_its_sessions_after_a_freeze_within_the_to
     story = Story(clients=False, synchronous=False, standby_grace=1.0, **timers)
     server = story["n1"].server
     story["n3"].freeze()
-    story.until("n1 drops n3", lambda: len(story.register.rules) > 1, 5.0)
+    story.until("n1 drops n3", lambda: len(story.register.sync_sets) > 1, 5.0)
     story["n1"].freeze()
     story.dcs.away = True
     story.run(12.0)
@@ -55,7 +55,7 @@ def test_an_asynchronous_primary_that_restarts_during_its_failover_runs_as_a_sta
     story.until("n2 begins an election", lambda: story.dcs.in_flight > 0, 3.0)
     story["n1"].start_agent()
     state = state_of(story, "n1")
-    story.until("n1 starts as a standby", lambda: isinstance(state.pg, Start), 1.0)
+    story.until("n1 starts as a standby", lambda: isinstance(state.running_effect, Start), 1.0)
     story.isolate("n1", "dcs")  # A write of n1 would prevent the election.
     story.until("the election", lambda: story.register.electing, 1.0)
     story.heal()

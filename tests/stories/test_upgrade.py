@@ -48,7 +48,7 @@ def does(story: Story, step: type, name: str = "n1") -> bool:
 PHASES: dict[str, Callable[[Story], bool]] = {
     "preparing": lambda story: does(story, PrepareUpgrade),
     "draining": lambda story: does(story, DrainConsumers),
-    "stopping": lambda story: isinstance(state(story).pg, Stop),
+    "stopping": lambda story: isinstance(state(story).running_effect, Stop),
     "old server runs privately": lambda story: story["n1"].disk.has_private_server,
     "pg_control disabled": lambda story: story["n1"].disk.disabled,
     "standbys link": lambda story: story["n1"].files.complete,
@@ -111,7 +111,7 @@ def test_all_members_come_along(nodes: int, settings: dict[str, Any]) -> None:
     before, sync_set = story.register.system_id, story.register.sync_set
     begin(story, "committed")
     ends_with(story, NEW)
-    assert story.register.system_id != before and story.register.rules == (sync_set,)
+    assert story.register.system_id != before and story.register.sync_sets == (sync_set,)
     story.silent("rule", "election", "rejoin", "refused", "failed")
     assert stored(story).phase == UPGRADED and story["n1"].files.has_old
     ask(story, FinishUpgrade(stored(story).id))

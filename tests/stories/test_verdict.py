@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from pgregent.core.heartbeat import record_of
-from pgregent.core.operations.accepted_loss import why_no_loss
+from pgregent.core.operations.accepted_loss import why_loss_cannot_be_accepted
 from pgregent.core.reasons import code_of
 from pgregent.core.verdict import Verdict, verdict
 from tests.sim.truth import agents_to_stop
@@ -46,10 +46,10 @@ def test_the_remedy_names_a_member_that_prevents_an_accepted_loss() -> None:
     story["n3"].disk.usable = False
     story["n3"].kill_server()
     power_off(story, "n1")
-    assert code_of(why_no_loss(state_of(story, "n2"))) == "better_candidate"
+    assert code_of(why_loss_cannot_be_accepted(state_of(story, "n2"))) == "better_candidate"
     assert agents_to_stop(verdict_of(story, "n2")) == ["n3"]
     power_off(story, "n3")
-    assert not why_no_loss(state_of(story, "n2"))
+    assert not why_loss_cannot_be_accepted(state_of(story, "n2"))
 
 
 def test_a_primary_without_data_names_the_standbys_that_are_needed() -> None:

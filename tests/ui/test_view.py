@@ -41,7 +41,7 @@ def test_who_is_the_primary_and_what_commits_wait_for() -> None:
 
 def test_asynchronous_replication_has_no_synchronous_standby() -> None:
     sync_set = SyncSet(N1, 0, (N2, N3), lease=5.0)
-    found = shown(with_register(standby(), rules=(sync_set,)))
+    found = shown(with_register(standby(), sync_sets=(sync_set,)))
     assert found["commits"]["asynchronous"]
     assert not any(member["waited_for"] for member in found["members"])
 

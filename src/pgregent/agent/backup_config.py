@@ -45,7 +45,7 @@ class BackupConfig:
         """Update the copy in the data directory, if that is in use. Otherwise a start does."""
         state = self.state
         runs = state.running or state.postgres.state is PgState.STARTING
-        if (runs or isinstance(state.pg, Start)) and not state.has_foreign_data:
+        if (runs or isinstance(state.running_effect, Start)) and not state.has_foreign_data:
             text = json.dumps(self.dynamic.document, indent=1) + "\n"
             try:
                 await asyncio.to_thread(dynamic_copy.save, self.server.config, text)

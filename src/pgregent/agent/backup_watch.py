@@ -41,7 +41,7 @@ class BackupWatch:
         (archives, archived), found = await asyncio.gather(
             self._ask_archiver(), self._ask_repository(max_age)
         )
-        needs_backups = not (self._is_playground or self._node.state.settings.follows)
+        needs_backups = not (self._is_playground or self._node.state.settings.is_standby_cluster)
         if archives is False and needs_backups and not found.uses_pgbackrest:
             found = replace(found, last_backup=0.0)
         self._node.backups = replace(found, at=time.time(), last_archived=archived)

@@ -107,7 +107,11 @@ def _role(state: State) -> str | None:
 def _awaits_promotion(state: State) -> bool:
     """True if the register names this standby as the primary."""
     register = state.register
-    if register is None or register.follows or state.postgres.state is not PgState.STANDBY:
+    if (
+        register is None
+        or register.is_standby_cluster
+        or state.postgres.state is not PgState.STANDBY
+    ):
         return False
     return register.primary.name == state.me.name
 

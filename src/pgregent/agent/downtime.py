@@ -61,7 +61,7 @@ def _completed_phases(state: State, register: Register) -> Iterator[str]:
         is_promoted = promotion is not None and promotion.timeline == register.term
         if is_promoted and state.postgres.state is PgState.PRIMARY:
             yield "promoted"
-        if state.server.confirmed in register.rules[-1:]:
+        if state.server.confirmed in register.sync_sets[-1:]:
             yield "committed"
 
 

@@ -93,15 +93,15 @@ class ServerPoller:
             and upgrade.checkpoint_lsn
         ):
             return True  # Nothing changes while pg_upgrade runs, which needs the CPUs.
-        if state.is_primary and register is not None and register.rules:
+        if state.is_primary and register is not None and register.sync_sets:
             received = (state.peer(m.name).heard_at for m in register.sync_set.members)
             silent = any(self._clock.now() - at > SILENT_AFTER for at in received)
-            return serving(state) and len(register.rules) == 1 and not silent
+            return serving(state) and len(register.sync_sets) == 1 and not silent
         if state.reads_archive:
             return True
         if not state.postgres.streaming or register is None:
             return False
-        if register.follows:
+        if register.is_standby_cluster:
             return True
         if state.suspicion is None and wants_probe(state, register):
             return False  # WAL that still arrives shows that a silent primary is only busy.

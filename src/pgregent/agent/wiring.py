@@ -301,7 +301,7 @@ def _set_server_callbacks(server: LocalServer, agent: Agent) -> None:
 
 
 def _awaits_promotion(state: State) -> bool:
-    if (register := state.register) is None or register.follows:
+    if (register := state.register) is None or register.is_standby_cluster:
         return False
     elected = state.recent_record(register.primary.name)
     return elected is not None and elected.state is PgState.STANDBY

@@ -6,7 +6,7 @@ from pgregent.core.operations.accepted_loss import (
     Missing,
     missing_members,
     unsatisfied_sync_sets,
-    why_no_loss,
+    why_loss_cannot_be_accepted,
 )
 from pgregent.core.reasons import code_of
 from pgregent.core.state import State
@@ -21,14 +21,14 @@ def estimate_loss(state: State) -> LossStatus | None:
         return None
     return {
         "is_needed": _is_needed(state, register),
-        "refusal": (refusal := why_no_loss(state)),
+        "refusal": (refusal := why_loss_cannot_be_accepted(state)),
         "refusal_code": code_of(refusal),
         "under_way": state.operations.accepted_loss is not None,
         "given_up": state.operations.last.accepted_loss_failure,
         "given_up_code": code_of(state.operations.last.accepted_loss_failure),
         **_position(own),
         "replayed_at": state.postgres.replayed_at or None,
-        "rules": [f"{r.writer.name}: {r}" for r in unsatisfied_sync_sets(state, register)],
+        "rules": [f"{r.primary.name}: {r}" for r in unsatisfied_sync_sets(state, register)],
         "missing": [_missing(m, own) for m in missing_members(state, register)],
     }
 

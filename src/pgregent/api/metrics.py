@@ -176,9 +176,9 @@ def _own(node: Node) -> Iterator[Metric]:
     yield "pgregent_round", "gauge", "The number of the latest election.", register.round
     yield "pgregent_electing", "gauge", "1 if an election is in progress.", register.electing
     yield "pgregent_register_seq", "gauge", "Number of writes to the register.", register.seq
-    sync_sets = len(register.rules)
+    sync_sets = len(register.sync_sets)
     yield "pgregent_rules", "gauge", "Synchronous standby sets in effect (normally 1).", sync_sets
-    if register.rules:
+    if register.sync_sets:
         sync_set = register.sync_set
         yield "pgregent_rule_k", "gauge", "How many standbys a commit waits for.", sync_set.k
         help_text = "Size of the synchronous standby set; if pgregent_rule_k is 0, the candidates."

@@ -126,7 +126,7 @@ class Node:
         """PostgreSQL's state, as Patroni names it."""
         if not self.alive:
             return "unknown"
-        match self.state.pg:
+        match self.state.running_effect:
             case Initdb():
                 return "initializing new cluster"
             case Clone():
@@ -184,7 +184,7 @@ class Node:
     def sync_set(self) -> SyncSet | None:
         """The current synchronous standby set; None if there is none yet."""
         register = self.state.register
-        return register.sync_set if register is not None and register.rules else None
+        return register.sync_set if register is not None and register.sync_sets else None
 
     @property
     def replication_state(self) -> str | None:
@@ -200,7 +200,7 @@ class Node:
     def has_no_primary(self) -> bool:
         """True if there is no primary: an election is in progress, or there has never been one."""
         register = self.state.register
-        if register is not None and register.follows:
+        if register is not None and register.is_standby_cluster:
             return False
         return register is None or register.term == 0 or register.electing
 

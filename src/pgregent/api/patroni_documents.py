@@ -141,7 +141,7 @@ def _pgregent_fields(node: Node) -> dict[str, Any]:
         "term": register.term if register else 0,
         "round": register.round if register else 0,
         "electing": register.electing if register else False,
-        "rules": [str(sync_set) for sync_set in register.rules] if register else [],
+        "rules": [str(sync_set) for sync_set in register.sync_sets] if register else [],
     }
 
 
@@ -170,7 +170,7 @@ def cluster(node: Node, reported: Mapping[str, Mapping[str, Any]]) -> dict[str, 
 
 def _member(node: Node, record: Record, reported: Mapping[str, Any]) -> dict[str, Any]:
     leader, register = _is_leader(node, record), node.state.register
-    title = "standby_leader" if register is not None and register.follows else "leader"
+    title = "standby_leader" if register is not None and register.is_standby_cluster else "leader"
     fields: dict[str, Any] = {
         "name": record.incarnation.name,
         "role": title if leader else _standby_role(node, record),
@@ -219,7 +219,7 @@ def _tags(node: Node, record: Record) -> dict[str, object]:
     # Fallback for an agent that does not respond: its record shows the effects of these tags.
     flags = {
         "nofailover": not record.eligible,
-        "noloadbalance": not record.balanced,
+        "noloadbalance": not record.takes_reads,
         "nosync": not record.sync,
     }
     return {tag: True for tag, on in flags.items() if on}
@@ -254,7 +254,7 @@ def history(node: Node) -> list[list[Any]]:
     primary."""
     register = node.state.register
     return [
-        [t.parent, t.start, t.why, datetime.fromtimestamp(t.at, UTC).isoformat(), t.writer.name]
+        [t.parent, t.start, t.why, datetime.fromtimestamp(t.at, UTC).isoformat(), t.primary.name]
         for t in (register.terms if register is not None else ())
         if t.parent
     ]

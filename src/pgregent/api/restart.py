@@ -157,7 +157,7 @@ class RestartService:
             lambda: not state.operations.reinit or state.rejoining.clone_in_progress is not None,
             _BEGIN_S,
         )
-        if state.operations.reinit or isinstance(state.pg, Clone):
+        if state.operations.reinit or isinstance(state.running_effect, Clone):
             return text_response(200, "reinitialize started")
         return text_response(503, f"reinitialize failed: {state.why}", "operation_failed")
 

@@ -53,7 +53,9 @@ def status(node: Node, processes: Processes) -> Status:
         "name": state.me.name,
         "register": plain(register) if register else None,
         "primary": primary,
-        "standby_leader": register.primary.name if register and register.follows else None,
+        "standby_leader": register.primary.name
+        if register and register.is_standby_cluster
+        else None,
         "term": register.term if register else 0,
         **verdict_fields(node, own),
         "state_code": code_of(state.why),
@@ -71,7 +73,7 @@ def status(node: Node, processes: Processes) -> Status:
         "history": [
             {
                 "term": t.term,
-                "member": t.writer.name,
+                "member": t.primary.name,
                 "at": t.at,
                 "why": t.why,
                 "ended_timeline": t.parent,
@@ -93,7 +95,8 @@ def status(node: Node, processes: Processes) -> Status:
         "restart_failure": state.operations.last.restart_failure,
         "restart_failure_code": code_of(state.operations.last.restart_failure),
         "poolers": sorted(state.poolers.reports),
-        "reinitializing": state.operations.reinit is not None or isinstance(state.pg, Clone),
+        "reinitializing": state.operations.reinit is not None
+        or isinstance(state.running_effect, Clone),
         "clone_failure": state.rejoining.clone_failure,
         "reads_archive": state.reads_archive,
         "started_at": run_id(state),
@@ -129,9 +132,9 @@ def _work(state: State) -> WorkStatus:
     )
     return {
         "under_way": isinstance(
-            state.pg, Checkpoint | Stop | Start | ReadWalEnd | Promote | Rewind
+            state.running_effect, Checkpoint | Stop | Start | ReadWalEnd | Promote | Rewind
         ),
-        "rewinding": isinstance(state.pg, Rewind),
+        "rewinding": isinstance(state.running_effect, Rewind),
         "replayed": state.postgres.replay_lsn if is_local else 0,
     }
 
@@ -208,8 +211,8 @@ def _role(record: Record, register: Register | None) -> str:
     if register is None:
         return "replica"
     if register.primary == record.incarnation:
-        return "standby_leader" if register.follows else "leader"
-    is_sync = register.rules and register.sync_set.waits_for(record.incarnation)
+        return "standby_leader" if register.is_standby_cluster else "leader"
+    is_sync = register.sync_sets and register.sync_set.waits_for(record.incarnation)
     return "quorum_standby" if is_sync else "replica"
 
 

@@ -169,7 +169,9 @@ class SwitchoverService:
             serves = self._register_if_serving()
             if serves is None:
                 stopped = True
-            elif serves.term > before.term or (serves.follows and serves.primary != before.primary):
+            elif serves.term > before.term or (
+                serves.is_standby_cluster and serves.primary != before.primary
+            ):
                 return _success_response(wanted, serves.primary.name)
             elif stopped or state.operations.last.switchovers > ended:
                 why = (
@@ -186,7 +188,7 @@ class SwitchoverService:
         state, register = self.state, self.state.register
         if register is None or register.electing:
             return None
-        if register.follows:
+        if register.is_standby_cluster:
             return register
         if state.is_primary:
             return register if serving(state) else None
@@ -200,7 +202,7 @@ def _leader_mismatch(primary: str) -> Rejected:
 
 def _has_leader(register: Register) -> bool:
     """True if the register names a primary or a standby leader."""
-    return register.term > 0 or register.follows
+    return register.term > 0 or register.is_standby_cluster
 
 
 def _success_response(wanted: SwitchoverRequest, name: str) -> web.Response:

@@ -123,7 +123,7 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
     steps = Steps()
     restore_register(target, chosen, register["seq"], steps)
     restored = PrimarySearch(target, unreachable, steps).run().register
-    role = "the standby leader" if restored.follows else "the primary and accepts writes"
+    role = "the standby leader" if restored.is_standby_cluster else "the primary and accepts writes"
     click.echo(
         f"Successfully restored after {steps.seconds:.1f} s: {restored.primary.name} is {role}"
     )

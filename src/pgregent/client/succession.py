@@ -100,7 +100,7 @@ class Succession:
             return False
         # The verdict may be that of a standby, so the primary's own report has to agree.
         own = self.answers.get(name := self.register.primary.name)
-        if not (self.register.follows or self.members[name]["serving"]):
+        if not (self.register.is_standby_cluster or self.members[name]["serving"]):
             return False
         if own and (own["term"] != self.register.term or own["dcs"]["lost"]):
             return False

@@ -37,7 +37,7 @@ def may_be_suspended(state: State) -> bool:
     primary's last heartbeat reported a suspension, or its PostgreSQL responded after that
     heartbeat."""
     register = state.register
-    if register is None or not register.rules or register.electing or state.is_primary:
+    if register is None or not register.sync_sets or register.electing or state.is_primary:
         return False
     peer = state.peer(register.primary.name)
     in_use = register.sync_set.asynchronous and state.settings.short_lease
@@ -79,7 +79,7 @@ def _needs_time(state: State) -> bool:
     """Whether a restart of the agent needs a later deadline for PostgreSQL: this is a running
     primary that is not shutting down, and would be stopped when its lease ends."""
     register = state.register
-    if register is None or not register.rules or not state.is_primary or not state.running:
+    if register is None or not register.sync_sets or not state.is_primary or not state.running:
         return False
     if state.operations.leaving is not None:
         return False

@@ -17,19 +17,19 @@ def accepts_slow_beats(state: State) -> bool:
     return state.settings.suspect_after >= 3 * SLOW_HEARTBEAT
 
 
-def distant_peers(state: State) -> frozenset[str]:
+def slow_heartbeat_peers(state: State) -> frozenset[str]:
     """The other standbys to which this standby sends routine heartbeats less often. Both sides must
     accept the lower rate, and neither may be the other's upstream."""
     own, register = state.heartbeats.published, state.register
     if own is None or register is None or not _is_bystander(own):
         return frozenset()
-    near = (register.primary.name, own.relay, own.upstream)
+    near = (register.primary.name, own.replicate_from, own.upstream)
     return frozenset(
         name
         for name, peer in state.peers.items()
         if (record := peer.record) is not None
         and name not in near
-        and state.me.name not in (record.relay, record.upstream)
+        and state.me.name not in (record.replicate_from, record.upstream)
         and _is_bystander(record)
     )
 

@@ -80,7 +80,7 @@ def _claim_register(state: State) -> None:
         state.explain("unfit", f"not creating a cluster: {unfit}")
     elif first := _whose_turn(state, absent_since):
         state.explain("creating_cluster", f"waiting for {first} to create the cluster")
-    elif state.settings.follows:
+    elif state.settings.is_standby_cluster:
         why = f"{state.me.name} is creating the standby cluster as its leader"
         write_register(state, as_standby_cluster(state, None, why))
     else:
@@ -148,7 +148,7 @@ def _register_new_cluster(state: State, register: Register, term: int) -> None:
         register,
         seq=register.seq + 1,
         term=term,
-        rules=(SyncSet(state.me, 0, ()),),
+        sync_sets=(SyncSet(state.me, 0, ()),),
         system_id=state.postgres.system_id,
         terms=(Term(term, state.me, 0, 0, why, state.epoch),),
         why=why,

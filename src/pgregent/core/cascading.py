@@ -32,15 +32,17 @@ def application_name(state: State, register: Register) -> str:
     mode and no commit waits for this standby."""
     record = state.last_record(register.primary.name)
     plain = record is not None and record.plain_names
-    counts = any(sync_set.waits_for(state.me) for sync_set in register.rules)
-    return state.me.name if register.follows or (plain and not counts) else state.me.label
+    counts = any(sync_set.waits_for(state.me) for sync_set in register.sync_sets)
+    return (
+        state.me.name if register.is_standby_cluster or (plain and not counts) else state.me.label
+    )
 
 
 def choose_upstream(state: State, role: Standby, register: Register) -> Incarnation:
     """The member from which this standby should stream now: the standby that its tag replicatefrom
     names if that is usable, and otherwise the primary."""
     record = configured_upstream(state, register)
-    if register.follows:
+    if register.is_standby_cluster:
         if record is not None and _cascades_in_standby_cluster(state, record):
             return record.incarnation
         return root_upstream(state, register)
@@ -70,7 +72,7 @@ def _is_needed_as_sync(state: State, register: Register) -> bool:
     primary = register.primary.name
     names = (n for n in state.peers if n != primary and is_allowed(state, primary, n))
     others = map(state.recent_record_or_dcs, names)
-    direct = sum(r is not None and r.sync and not (r.relay or r.nostream) for r in others)
+    direct = sum(r is not None and r.sync and not (r.replicate_from or r.nostream) for r in others)
     return direct < state.settings.minimum_k
 
 
@@ -95,15 +97,15 @@ def ensure_timeline_verified(state: State, register: Register, source: Incarnati
     standby, its newest timeline must first be shown not to come from a manual promotion. For that
     check, this function stops the server from receiving WAL (seals it)."""
     durable, position = state.durable, state.postgres.position
-    same_upstream = (durable.relayed, durable.relayed_in) == (source, register.term)
-    if durable.relayed == NOBODY or same_upstream:
+    same_upstream = (durable.cascaded_from, durable.cascaded_in_term) == (source, register.term)
+    if durable.cascaded_from == NOBODY or same_upstream:
         return True
     reached = state.server.sealed_timeline
     if state.postgres.state is PgState.STARTING and position is not None:
         reached = position.timeline  # It was started without an upstream.
     state.explain(
         "checking_timeline",
-        f"checking the timeline received from the cascading upstream {durable.relayed.name}",
+        f"checking the timeline received from the cascading upstream {durable.cascaded_from.name}",
     )
     if reached:
         return verify_timeline(state, reached)
@@ -115,12 +117,16 @@ def verify_timeline(state: State, reached: int) -> bool:
     """After streaming from another standby, check that the newest timeline received, `reached`, did
     not come from a manual promotion. Returns False while that is unproven; if it stays so, the
     member is marked for a clone. Call this only while the server receives no WAL."""
-    cascade, since, register = state.durable.relayed, state.durable.relayed_in, state.register
+    cascade, since, register = (
+        state.durable.cascaded_from,
+        state.durable.cascaded_in_term,
+        state.register,
+    )
     if cascade == NOBODY or register is None:
         return True
     known = reached <= since or _was_written_by(register, reached, cascade)
     if known or _follows_timeline(state, cascade, reached):
-        state.durable = replace(state.durable, relayed=NOBODY, relayed_in=0)
+        state.durable = replace(state.durable, cascaded_from=NOBODY, cascaded_in_term=0)
         return True
     record = state.recent_record(cascade.name)
     other = record is not None and record.incarnation != cascade
@@ -131,13 +137,15 @@ def verify_timeline(state: State, reached: int) -> bool:
             f"received unknown timeline {reached} from {cascade.name}, which may have been "
             "promoted manually; this member will be recloned",
         )
-        state.durable = replace(state.durable, stage=Stage.CLONE, relayed=NOBODY, relayed_in=0)
+        state.durable = replace(
+            state.durable, stage=Stage.CLONE, cascaded_from=NOBODY, cascaded_in_term=0
+        )
         state.server.vote = None
     return False
 
 
 def _was_written_by(register: Register, timeline: int, member: Incarnation) -> bool:
-    return any(t.term == timeline and t.writer == member for t in register.terms)
+    return any(t.term == timeline and t.primary == member for t in register.terms)
 
 
 def _follows_timeline(state: State, cascade: Incarnation, timeline: int) -> bool:
@@ -159,7 +167,7 @@ def configured_upstream(state: State, register: Register) -> Record | None:
         if name in seen or (record := state.last_record(name)) is None:
             return None
         seen.add(name)
-        name = record.relay
+        name = record.replicate_from
     return first if first is not None and first.incarnation != register.primary else None
 
 

@@ -34,7 +34,7 @@ def accept_register(state: State, register: Register) -> None:
         return
     if is_foreign_register(known, register):
         return
-    created = known is not None and known.term == 0 and not known.follows
+    created = known is not None and known.term == 0 and not known.is_standby_cluster
     claimed = created and state.is_primary
     taken_over = not register.term and register.primary != state.me
     by_another = register.term and not _may_have_created(state, register)
@@ -67,7 +67,7 @@ def _may_have_created(state: State, register: Register) -> bool:
     history of primaries either lists the member or is so long that entries may have been
     dropped."""
     forgotten = len(register.terms) >= MAX_TERMS
-    listed = any(term.writer == state.me for term in register.terms)
+    listed = any(term.primary == state.me for term in register.terms)
     return state.durable.promoted > 0 and (listed or forgotten)
 
 
@@ -284,7 +284,7 @@ def handle_peer_record(state: State, record: Record) -> None:
         note_promise(state, peer, record, sent)
         if peer.granted_term != record.grant:
             peer.granted_at, peer.awaited_at = sent, float("-inf")
-        if record.awaits == record.grant:
+        if record.awaited_term == record.grant:
             peer.awaited_at = max(peer.awaited_at, sent)
         peer.granted_at, peer.granted_term = max(peer.granted_at, sent), record.grant
 
@@ -302,8 +302,8 @@ def _is_silence_harmless(state: State) -> bool:
 def handle_peer_evidence(state: State, event: PeerClosed | Probed) -> None:
     peer = state.peer(event.name)
     match event:
-        case PeerClosed(_, positive):
-            if positive:
+        case PeerClosed(_, has_evidence):
+            if has_evidence:
                 peer.closed, peer.closed_at = True, state.now
         case Probed(_, answered, refused, asked_at):
             peer.probing = False

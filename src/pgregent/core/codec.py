@@ -31,16 +31,15 @@ VERSION = 1
 
 BEAT_FIELDS = ("beat", "heard", "answered_ago")
 """The fields of a Record that change with every heartbeat."""
-WAL_FIELDS = ("position", "replay_lsn", "flushed_lsn", "proved", "told")
+WAL_FIELDS = ("position", "replay_lsn", "flushed_lsn", "high_water_marks", "reported_wal_ends")
 """The fields of a Record that change when WAL is written."""
 
 T = TypeVar("T")
+_Readers = Mapping[str, tuple[str, Callable[[Any], Any]]]
+"""For each JSON key of a dataclass, the field's name and the function that parses its value."""
 
 _SCALARS = frozenset({int, float, bool, str, type(None)})
 _MALFORMED = (ValueError, KeyError, TypeError, AttributeError)
-_OWN_NAMES = {field.name: field.name for field in dataclasses.fields(Record)}
-"""Maps each field name of Record to the class's own string object. Python matches keyword arguments
-several times faster with these objects than with equal strings parsed from JSON."""
 _NEXT_LINE = b",\n"
 _REGISTER_LINE = b'"register":'
 _to_json = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
@@ -78,9 +77,9 @@ class HeartbeatEncoder:
 
     def __init__(self) -> None:
         apart = (*BEAT_FIELDS, *WAL_FIELDS, "register")
-        rest = tuple(f.name for f in _known(Record) if f.name not in apart)
+        rest = tuple(name for name, _, _ in _fields(Record) if name not in apart)
         self._groups = [(names, attrgetter(*names)) for names in (BEAT_FIELDS, WAL_FIELDS, rest)]
-        self._defaults = dict(_defaults(Record))
+        self._fields = {name: (key, default) for name, key, default in _fields(Record)}
         self._last: dict[int, tuple[object, bytes]] = {}
         self._register: Register | None = None
         self._register_line = b""
@@ -94,8 +93,8 @@ class HeartbeatEncoder:
         for number, (names, values_of) in enumerate(self._groups):
             values, last = values_of(record), self._last.get(number)
             if last is None or last[0] != values:
-                items = zip(names, values, strict=True)
-                fields = {n: plain(v) for n, v in items if v != self._defaults[n]}
+                items = zip((self._fields[name] for name in names), values, strict=True)
+                fields = {key: plain(v) for (key, default), v in items if v != default}
                 last = self._last[number] = values, _to_json(fields)[1:-1].encode()
             if last[1]:
                 lines.append(last[1])
@@ -137,10 +136,10 @@ class HeartbeatDecoder:
 
 
 def _parse_line(line: bytes) -> dict[str, Any]:
-    found, readers = json.loads(f"{{{line.decode()}}}"), _field_readers(Record)
+    found = json.loads(f"{{{line.decode()}}}")
     if not found:
         raise ValueError("an empty line")
-    fields = {_OWN_NAMES[name]: readers[name](v) for name, v in found.items() if name in readers}
+    fields = _read_fields(found, _field_readers(Record))
     if "v" in found:
         fields["v"] = found["v"]
     return fields
@@ -160,10 +159,10 @@ def plain(value: Any) -> Any:
         return {key: plain(item) for key, item in value.items()}
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         found: dict[str, Any] = dict(value.others) if isinstance(value, Stored) else {}
-        for name, default in _defaults(type(value)):
+        for name, key, default in _fields(type(value)):
             item = getattr(value, name)
             if item != default:
-                found[name] = plain(item)
+                found[key] = plain(item)
         return found
     if isinstance(value, Enum):
         return value.value
@@ -174,19 +173,15 @@ def plain(value: Any) -> Any:
     return value
 
 
-_REQUIRED = object()
-
-
 @cache
-def _defaults(cls: type) -> tuple[tuple[str, object], ...]:
+def _fields(cls: type) -> tuple[tuple[str, str, object], ...]:
+    """The name, the JSON key and the default of each field of a dataclass, except for `others`,
+    which holds a newer release's fields."""
     return tuple(
-        (f.name, _REQUIRED if f.default is dataclasses.MISSING else f.default) for f in _known(cls)
+        (f.name, f.metadata.get("key", f.name), f.default)
+        for f in dataclasses.fields(cls)
+        if f.name != "others"
     )
-
-
-def _known(cls: type) -> list[dataclasses.Field[Any]]:
-    """The fields of the class, without `others`, which holds a newer release's fields."""
-    return [f for f in dataclasses.fields(cls) if f.name != "others"]
 
 
 @cache
@@ -229,16 +224,25 @@ def _scalar_reader(kind: type[object]) -> Callable[[Any], Any]:
 
 
 @cache
-def _field_readers(cls: type) -> Mapping[str, Callable[[Any], Any]]:
+def _field_readers(cls: type) -> _Readers:
     hints = typing.get_type_hints(cls)
-    return {f.name: _reader(hints[f.name]) for f in _known(cls)}
+    return {key: (name, _reader(hints[name])) for name, key, _ in _fields(cls)}
+
+
+def _read_fields(found: Mapping[str, Any], readers: _Readers) -> dict[str, Any]:
+    fields: dict[str, Any] = {}
+    for key, value in found.items():
+        if key in readers:
+            name, read = readers[key]
+            fields[name] = read(value)
+    return fields
 
 
 def _dataclass_reader(cls: type) -> Callable[[Any], Any]:
     readers, keeps = _field_readers(cls), issubclass(cls, Stored)
 
     def read(fields: Any) -> Any:
-        known = {name: readers[name](v) for name, v in fields.items() if name in readers}
+        known = _read_fields(fields, readers)
         if keeps and len(known) < len(fields):
             known["others"] = {name: v for name, v in fields.items() if name not in readers}
         return cls(**known)

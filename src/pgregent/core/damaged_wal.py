@@ -41,12 +41,12 @@ def repair_wal(state: State, register: Register) -> float:
     for which the damage has remained unrepaired, or 0 if there is nothing to repair."""
     postgres, server = state.postgres, state.server
     end = postgres.position
-    if end is None or not postgres.damaged_wal or isinstance(state.pg, Stop):
+    if end is None or not postgres.damaged_wal or isinstance(state.running_effect, Stop):
         return 0.0
     # After a restart its WAL seems to end at the damage, and has to count as lost then. `end` may
     # be too high for that mark: behind damage, a torn record is not always recognised.
     raise_high_water(state, state.me.id, Position(end.timeline, postgres.replay_lsn + 1))
-    if state.durable.promoting and state.pg is None:
+    if state.durable.promoting and state.running_effect is None:
         # PostgreSQL is asked to promote only after all replay, so there is no promotion to abort.
         state.durable = replace(state.durable, promoting=0)
     text = damage_problem(postgres.replay_lsn).text
@@ -86,7 +86,7 @@ def _intact_copies(state: State, register: Register, end: Position) -> list[Repa
     fork, start = fork_from(register, end.timeline), state.postgres.replay_lsn
     for name in sorted(state.peers):
         record = state.recent_record_or_dcs(name)
-        if record is None or record.position is None or record.relayed:
+        if record is None or record.position is None or record.has_cascaded_wal:
             continue
         # Any other primary may have been promoted manually.
         is_primary = record.state is PgState.PRIMARY and record.incarnation == register.primary
@@ -103,7 +103,7 @@ def give_up_damaged_wal(state: State) -> None:
     identity (incarnation), so that no election relies on it for the discarded commits."""
     text = damage_problem(state.postgres.replay_lsn).text
     state.explain("damaged_wal", f"{text}; restarting PostgreSQL without the WAL from there on")
-    if request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop)):
+    if request(state, Stop(immediate=False), preempt=not isinstance(state.running_effect, Stop)):
         state.announce("restart", state.why)
         renew_incarnation(state)
         state.rejoining.restarted_for_damage_at = state.postgres.replay_lsn

@@ -80,9 +80,9 @@ def restore_by_operator(state: State, seq: int) -> None:
 
 
 def _write(state: State, loss: RegisterLoss, register: Register, why: str) -> None:
-    known = max(register.seq, register.round, state.durable.rewritten)
+    known = max(register.seq, register.round, state.durable.dcs_restore_seq)
     fresh = max(known + SEQ_JUMP, int(state.epoch * 1000))
-    state.durable = replace(state.durable, rewritten=fresh)
+    state.durable = replace(state.durable, dcs_restore_seq=fresh)
     again = replace(register, seq=fresh, round=fresh, electing=False, why=why)
     state.dcs.cas = WriteRegister(loss.seq, again)
     state.out.append(state.dcs.cas)
@@ -95,7 +95,7 @@ def _restore_blocker(state: State, loss: RegisterLoss, register: Register) -> st
         return "" if primary == state.me else f"{primary.name} has to create the cluster"
     if state.in_election:
         return _ELECTION_UNKNOWN
-    if state.durable.handing == register.seq:
+    if state.durable.handover_seq == register.seq:
         return (
             "a switchover or an upgrade was in progress, and its result is unknown: run "
             "`pgregent dcs restore`"

@@ -1,6 +1,6 @@
 """Updates the state when an effect has succeeded or failed, and when the server has exited.
 
-Changes: durable, operations, pg, postgres, process, rejoining, retries, role, server.
+Changes: durable, operations, postgres, process, rejoining, retries, role, running_effect, server.
 """
 
 from dataclasses import replace
@@ -29,7 +29,7 @@ from pgregent.core.effects import (
 )
 from pgregent.core.events import Created, Done, Failed, Promoted, Sealed
 from pgregent.core.failover.election import vote_is_eligible
-from pgregent.core.health import is_silence_explained
+from pgregent.core.health import was_suspended_during
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.restore import note_set_aside
 from pgregent.core.retries import START, action_name, note_failure, note_success
@@ -48,22 +48,27 @@ from pgregent.core.types.register import Position, SyncSet
 def handle_server_exit(state: State, why: str, *, data_at_fault: bool = True) -> None:
     """Record that PostgreSQL has exited unexpectedly; an exit during or soon after a start counts
     as a failed start. Does nothing while the agent is stopping the server itself."""
-    if isinstance(state.pg, Stop):
+    if isinstance(state.running_effect, Stop):
         return
-    if state.running or state.pg is not None:
+    if state.running or state.running_effect is not None:
         state.announce("postgres_exited", why)
         end_restart(state, why)
-    if not state.stopped or isinstance(state.pg, Start):
+    if not state.stopped or isinstance(state.running_effect, Start):
         state.allow_start(False)
     state.process.exited_at = state.now
-    if isinstance(state.pg, Promote):
+    if isinstance(state.running_effect, Promote):
         _note_failed_promotion(state)
-    if isinstance(state.pg, Start) or state.now - state.process.started_at < RESTART_TIME:
+    if (
+        isinstance(state.running_effect, Start)
+        or state.now - state.process.started_at < RESTART_TIME
+    ):
         state.process.start_failures += data_at_fault
         note_failure(state, Start(0, None, None), why)
-        state.process.start_error = why if isinstance(state.pg, Start) or not data_at_fault else ""
-    if not isinstance(state.pg, Initdb | Rewind | Clone | SetAside):
-        state.pg = None
+        state.process.start_error = (
+            why if isinstance(state.running_effect, Start) or not data_at_fault else ""
+        )
+    if not isinstance(state.running_effect, Initdb | Rewind | Clone | SetAside):
+        state.running_effect = None
     state.postgres = Postgres(PgState.STOPPED, system_id=state.postgres.system_id)
     _forget_server(state)
 
@@ -100,16 +105,16 @@ def handle_done(state: State, answer: Done) -> None:
             if state.server.applied == effect.sync_set:
                 state.server.confirmed = effect.sync_set
                 if isinstance(state.role, Primary):
-                    state.role.reclaim_armed = True
+                    state.role.may_cancel_election = True
         return
     if isinstance(effect, PrepareClone):
         handle_clone_result(state, answer)
         return
-    if state.pg != effect:
+    if state.running_effect != effect:
         return
-    state.pg = None
+    state.running_effect = None
     state.process.effects_done += 1
-    if answer.postgres is not None and not is_silence_explained(state, answer.postgres):
+    if answer.postgres is not None and not was_suspended_during(state, answer.postgres):
         state.postgres = answer.postgres
     if not isinstance(effect, Start):
         note_success(state, effect)
@@ -261,11 +266,11 @@ def handle_failed(state: State, answer: Failed) -> None:
     if isinstance(answer.effect, PrepareClone):
         handle_clone_result(state, answer)
         return
-    if state.pg != answer.effect:
+    if state.running_effect != answer.effect:
         return
-    state.pg = None
+    state.running_effect = None
     state.process.effects_done += 1
-    if answer.postgres is not None and not is_silence_explained(state, answer.postgres):
+    if answer.postgres is not None and not was_suspended_during(state, answer.postgres):
         state.postgres = answer.postgres
     if isinstance(answer.effect, Checkpoint):
         _note_checkpoint(state)

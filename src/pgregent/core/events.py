@@ -76,12 +76,12 @@ class PeerHeard:
 
 @dataclass(frozen=True, slots=True)
 class PeerClosed:
-    """The connection to a peer's agent closed. `positive` means that there is evidence of the
+    """The connection to a peer's agent closed. `has_evidence` means that there is evidence of the
     agent's end, rather than a timeout: its kernel closed the connection, or it exited as
     announced."""
 
     name: str
-    positive: bool
+    has_evidence: bool
 
 
 @dataclass(frozen=True, slots=True)

@@ -79,7 +79,7 @@ def explain_failover(state: State, own: Record) -> str:
 
 
 def _without_primary(register: Register | None) -> str:
-    if register is not None and register.follows:
+    if register is not None and register.is_standby_cluster:
         return "a standby cluster has no primary"
     return "there is no primary yet"
 
@@ -94,7 +94,7 @@ def explain_silence(state: State, name: str) -> str:
             f"{why}; this member is the primary of term {register.term}, and no standby has taken "
             "over"
         )
-    named = any(name in (m.name for m in (r.writer, *r.members)) for r in register.rules)
+    named = any(name in (m.name for m in (r.primary, *r.members)) for r in register.sync_sets)
     return f"{why}; commits or a failover may need this member" if named else why
 
 

@@ -29,11 +29,11 @@ def instruct_guard(state: State) -> None:
         # the guard stopped it, it would no longer know how much WAL it has confirmed.
         server.may_be_promoted = bool(state.durable.promoting)
     is_promoted = register.term in (state.durable.promoting, state.durable.promoted)
-    if isinstance(state.pg, Start):
-        if state.is_primary and state.pg.sync_set is not None:
+    if isinstance(state.running_effect, Start):
+        if state.is_primary and state.running_effect.sync_set is not None:
             renew_deadline(state, register)
     elif server.is_standby and not server.may_be_promoted:
-        if running is not PgState.UNKNOWN and not isinstance(state.pg, Stop):
+        if running is not PgState.UNKNOWN and not isinstance(state.running_effect, Stop):
             send_suspend_at(state, None)
             send_deadline(state, None)
     elif state.is_primary and not state.stopped and (is_promoted or running is PgState.PRIMARY):

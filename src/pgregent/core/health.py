@@ -39,7 +39,7 @@ def is_only_suspended(state: State) -> bool:
     return lately and _has_responded(state)
 
 
-def is_silence_explained(state: State, seen: Postgres) -> bool:
+def was_suspended_during(state: State, seen: Postgres) -> bool:
     """Whether to ignore the observation `seen`, in which the local primary did not respond, because
     the guard had suspended it or the whole host was frozen. After a freeze, such an observation may
     arrive before the guard reports the suspension."""

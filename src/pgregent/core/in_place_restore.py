@@ -61,7 +61,7 @@ def serving_backup(state: State, register: Register) -> Register:
     return replace(
         register,
         term=term,
-        rules=(make_sync_set(state, state.me, ()),),
+        sync_sets=(make_sync_set(state, state.me, ()),),
         terms=(Term(term, state.me, 0, 0, why, state.epoch),),
         why=why,
     )

@@ -21,7 +21,7 @@ def note_contact(state: State) -> None:
     state.network.contact_at = state.now
 
 
-def explains_silence(state: State, name: str) -> bool:
+def may_be_own_isolation(state: State, name: str) -> bool:
     """Whether the silence of peer `name` may be due to this member's own isolation. The isolation
     must be current or just over, and cover at least half of the silence. If shorter gaps counted, a
     slow DCS would prevent any action."""

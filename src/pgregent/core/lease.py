@@ -38,7 +38,7 @@ def lease_end(state: State) -> float | None:
     if register.sync_set.k == 0 and not register.sync_set.asynchronous:
         return None
     # In asynchronous mode others rely on the lease, so a read that shows an election renews none.
-    relied_on = any(sync_set.asynchronous for sync_set in register.rules)
+    relied_on = any(sync_set.asynchronous for sync_set in register.sync_sets)
     read_at = state.dcs.confirmed_at if relied_on else state.dcs.read_at
     sync_set = register.sync_set
     needed = len(sync_set.members) if sync_set.asynchronous else sync_set.k
@@ -58,7 +58,7 @@ def lease_duration(state: State, register: Register) -> float:
     """For how many seconds a renewal of the lease lasts. Asynchronous sync sets state the duration
     in the register, since standbys rely on it. The shortest duration counts, because any of the
     sets may already have been dropped from the register."""
-    leases = [sync_set.lease for sync_set in register.rules if sync_set.lease]
+    leases = [sync_set.lease for sync_set in register.sync_sets if sync_set.lease]
     if not register.sync_set.lease:
         leases.append(state.settings.lease)
     return min(leases)
@@ -90,7 +90,7 @@ def _granted_at_least(
     """The latest time at which `needed` standbys of the newest sync set are known to have still
     accepted this primary; -inf if too few have confirmed a heartbeat."""
     sync_set = register.sync_set
-    if needed == 0 or sync_set.writer != state.me:
+    if needed == 0 or sync_set.primary != state.me:
         return float("-inf")
     times = (granted_at(state, register, m, awaited=awaited) for m in sync_set.members)
     granted = sorted(times, reverse=True)

@@ -44,7 +44,7 @@ def problems(state: State) -> tuple[Problem, ...]:
 def _is_changing_files(state: State) -> bool:
     """Whether any action on PostgreSQL, upgrade step, clone or rewind is unfinished, and so may
     have left the data directory incomplete."""
-    works = state.pg is not None or state.operations.upgrade_work.effect is not None
+    works = state.running_effect is not None or state.operations.upgrade_work.effect is not None
     return works or state.durable.stage in (Stage.CLONE, Stage.REWIND)
 
 
@@ -85,12 +85,12 @@ def note_problems(state: State) -> None:
 
 def _lacks_confirmations(state: State) -> bool:
     """Whether too few standbys confirm WAL for the sync set that PostgreSQL has loaded."""
-    postgres, rules = state.postgres, state.register.rules if state.register else ()
+    postgres, sync_sets = state.postgres, state.register.sync_sets if state.register else ()
     stuck = {n for n, (_, at) in state.server.unconfirmed.items() if state.now - at > RESPONSE_GAP}
     confirming = {w.application_name.lower() for w in postgres.walsenders if w.streaming} - stuck
     return any(
         sync_set.strict or sum(m.label.lower() in confirming for m in sync_set.members) < sync_set.k
-        for sync_set in rules
+        for sync_set in sync_sets
         if synchronous_standby_names(sync_set) == postgres.standby_names
     )
 
@@ -114,7 +114,7 @@ def _all_lag(state: State) -> bool:
     register, postgres = state.register, state.postgres
     if register is None or not state.is_primary or postgres.state is not PgState.PRIMARY:
         return False
-    if postgres.position is None or not register.rules or not register.sync_set.asynchronous:
+    if postgres.position is None or not register.sync_sets or not register.sync_set.asynchronous:
         return False
     names = {name.lower() for m in register.sync_set.members for name in (m.name, m.label)}
     flushed = [w.flush_lsn for w in postgres.walsenders if w.application_name.lower() in names]

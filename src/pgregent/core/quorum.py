@@ -35,7 +35,7 @@ def unsatisfied(register: Register, ends: WalEnds) -> tuple[SyncSet, ...]:
     """The register's synchronous standby sets for which the members in `ends` cannot prove that
     they have every acknowledged commit."""
     holders, proved = frozenset(ends), register.acknowledged_end
-    lacking = [r for r in register.rules if not r.satisfied_by(holders)]
+    lacking = [r for r in register.sync_sets if not r.satisfied_by(holders)]
     if proved is not None and _reaches(max(filter(None, ends.values()), default=None), proved):
         lacking = [r for r in lacking if not _is_retired(register, r)]
     return tuple(lacking)
@@ -50,9 +50,9 @@ def _is_retired(register: Register, sync_set: SyncSet) -> bool:
     """Whether `sync_set` is marked as no longer used for commits, and that mark can be trusted. It
     cannot while a re-elected primary changes its standbys: the primary may be reusing its old set
     as the `transitional_set`, and older releases do not clear the mark then."""
-    own = [r for r in register.rules if r.writer == register.primary]
+    own = [r for r in register.sync_sets if r.primary == register.primary]
     in_transition = sum(not r.retired for r in own) > 1 and any(r.k > 1 for r in own)
-    return sync_set.retired and not (in_transition and sync_set.writer == register.primary)
+    return sync_set.retired and not (in_transition and sync_set.primary == register.primary)
 
 
 def retire_sync_sets(
@@ -62,13 +62,13 @@ def retire_sync_sets(
     have. Returns the changed register, and the lowest of the voters' WAL positions that covers all
     acknowledged commits; or their highest position, if commits may be missing."""
     lacking = unsatisfied(register, ends)
-    rules = tuple(replace(r, retired=r not in lacking) for r in register.rules)
+    sync_sets = tuple(replace(r, retired=r not in lacking) for r in register.sync_sets)
     enough = (
         end
         for end in ends.values()
         if satisfies_all(register, {m: other for m, other in ends.items() if other <= end})
     )
-    return replace(register, rules=rules), min(enough, default=max(ends.values()))
+    return replace(register, sync_sets=sync_sets), min(enough, default=max(ends.values()))
 
 
 def satisfies_all(register: Register, ends: WalEnds) -> bool:
@@ -82,7 +82,7 @@ def missing_voters(register: Register, ends: WalEnds) -> Shortfall | None:
     short = [r for r in unsatisfied(register, ends) if not r.can_elect(frozenset(ends))]
     if not short:
         return None
-    names = {m.name for r in short for m in (r.writer, *r.members) if m not in ends}
+    names = {m.name for r in short for m in (r.primary, *r.members) if m not in ends}
     needs = ", and also ".join(dict.fromkeys(_describe_need(r, ends) for r in short))
     text = f"an election needs the vote of {needs}, which may have commits that the others lack"
     return Shortfall(tuple(sorted(names)), Reason("waiting_for_votes", text))
@@ -92,9 +92,9 @@ def _describe_need(sync_set: SyncSet, ends: WalEnds) -> str:
     absent = [m.name for m in sync_set.members if m not in ends]
     count = sync_set.electors - (len(sync_set.members) - len(absent))
     if count > len(absent):
-        return sync_set.writer.name
+        return sync_set.primary.name
     standbys = absent if count == 1 else [f"{count} of {', '.join(absent)}"]
-    return " or ".join([sync_set.writer.name, *standbys])
+    return " or ".join([sync_set.primary.name, *standbys])
 
 
 def can_elect(register: Register, ends: WalEnds) -> bool:

@@ -24,13 +24,17 @@ def measure_replay_lag(state: State) -> None:
     heard = (state.heartbeats.published, *(state.recent_record(name) for name in state.peers))
     records = {r.incarnation.name: r for r in heard if r is not None}
     primary = records.pop(register.primary.name, None)
-    if primary is not None and primary.position and (primary.serving or register.follows):
+    if (
+        primary is not None
+        and primary.position
+        and (primary.serving or register.is_standby_cluster)
+    ):
         _note_wal_end(lag, primary.position.lsn, state.now, limit)
     standbys = {n: r for n, r in records.items() if r.state is PgState.STANDBY and r.replay_lsn}
     # What this member no longer hears, it must not keep out.
     lag.exceeded_at = {n: at for n, at in lag.exceeded_at.items() if n in standbys and limit}
     for record in standbys.values():
-        if limit and record.balanced:
+        if limit and record.takes_reads:
             _compare(state, record, limit)
 
 

@@ -1,7 +1,7 @@
 """Asks the adapters for actions (effects). At most one write of the register, one action on
 PostgreSQL and one barrier commit are in progress at a time.
 
-Changes: dcs, durable, peers, pg, postgres, process, server.
+Changes: dcs, durable, peers, postgres, process, running_effect, server.
 """
 
 from dataclasses import replace
@@ -49,15 +49,15 @@ def write_new_term(state: State, register: Register) -> None:
     succeed without a reply, so the attempt is first saved on disk; core/dcs_restore.py then knows
     that this member's copy may be outdated."""
     replaced = state.register.seq if state.register is not None else 0
-    if state.durable.handing != replaced:
-        state.durable = replace(state.durable, handing=replaced)
+    if state.durable.handover_seq != replaced:
+        state.durable = replace(state.durable, handover_seq=replaced)
     write_register(state, register)
 
 
 def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> bool:
     """Ask for an action on PostgreSQL, unless another is in progress or this one has to wait. With
     `preempt`, it replaces the action in progress. Returns whether the action was requested."""
-    if state.pg is not None and (not preempt or state.pg == effect):
+    if state.running_effect is not None and (not preempt or state.running_effect == effect):
         return False
     if not may_attempt(state, effect) or (state.votes_early and _ends_seal(effect)):
         return False
@@ -81,7 +81,7 @@ def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> b
             _note_source(state, effect.upstream, effect.term)
         if isinstance(effect, Start) or state.postgres.state is PgState.STARTING:
             # Such a server may wait for WAL forever, even after another agent has taken it over.
-            state.durable = replace(state.durable, told=term)
+            state.durable = replace(state.durable, followed_while_starting=term)
     if isinstance(effect, Start | Follow | CatchUp | CompleteWal):
         state.server.sealed_timeline = 0
     if isinstance(effect, CatchUp | CompleteWal):
@@ -89,7 +89,7 @@ def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> b
     if isinstance(effect, CatchUp):
         # The WAL grows during this effect, and its end is not checked before the answer.
         state.postgres = replace(state.postgres, position=None)
-    state.pg = effect
+    state.running_effect = effect
     state.out.append(effect)
     return True
 
@@ -106,7 +106,7 @@ def _note_source(state: State, source: Incarnation, term: int) -> None:
     received from there has to be verified later; see core/cascading.py."""
     register = state.register
     if register is not None and term and source != register.primary:
-        state.durable = replace(state.durable, relayed=source, relayed_in=term)
+        state.durable = replace(state.durable, cascaded_from=source, cascaded_in_term=term)
 
 
 def address(state: State, member: Incarnation) -> tuple[str, int]:
@@ -146,14 +146,14 @@ def new_incarnation(durable: Durable, stage: Stage) -> Durable:
     """
     base = durable.incarnation.base
     seq = durable.register.seq if durable.register is not None else 0
-    count = max(durable.remade + 1, seq)
+    count = max(durable.incarnation_count + 1, seq)
     return replace(
         durable,
         incarnation=Incarnation(durable.incarnation.name, f"{base}.{count}"),
         stage=stage,
-        remade=count,
-        relayed=NOBODY,
-        relayed_in=0,
+        incarnation_count=count,
+        cascaded_from=NOBODY,
+        cascaded_in_term=0,
         promoting=0,
         promoted=0,
     )

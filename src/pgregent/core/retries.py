@@ -77,7 +77,7 @@ def _backoff(state: State, effect: Work) -> Backoff:
             return COPYING_URGENTLY
         case Clone() | PrepareClone() | Rewind():
             register = state.register
-            commits_wait = register is not None and register.rules and register.sync_set.strict
+            commits_wait = register is not None and register.sync_sets and register.sync_set.strict
             return COPYING_URGENTLY if commits_wait else COPYING
         case _:
             return QUICK
@@ -142,7 +142,7 @@ def review_retries(state: State) -> None:
 
 def _running(state: State) -> set[str]:
     effects = (
-        state.pg,
+        state.running_effect,
         state.rejoining.clone_in_progress,
         state.server.barrier,
         state.operations.upgrade_work.effect,

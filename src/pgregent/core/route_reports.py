@@ -39,8 +39,8 @@ def routing_record(record: Record) -> Record:
         record.state,
         streaming=record.streaming,
         serving=record.serving,
-        admits=record.admits,
-        balanced=record.balanced,
+        admits_clients=record.admits_clients,
+        takes_reads=record.takes_reads,
         answered_ago=min(record.answered_ago, 1.0) if record.state is PgState.UNKNOWN else 0.0,
         host=record.host,
         port=record.port,
@@ -53,7 +53,7 @@ def routing_record(record: Record) -> Record:
 def routing_register(register: Register) -> Register:
     """A smaller copy of the register for gates. Its history keeps one term for each member that has
     been the primary, which is enough to recognise the cluster."""
-    terms = {t.writer.base: Term(t.term, t.writer, 0, 0, at=t.at) for t in register.terms}
+    terms = {t.primary.base: Term(t.term, t.primary, 0, 0, at=t.at) for t in register.terms}
     return replace(register, terms=tuple(terms.values()), upgrade=None, others={})
 
 
@@ -62,7 +62,7 @@ def urgent_part(record: Record) -> tuple[int, bool, bool] | None:
     any other change waits for the next keep-alive."""
     if (register := record.register) is None:
         return None
-    return register.term, register.electing, record.serving or record.admits
+    return register.term, register.electing, record.serving or record.admits_clients
 
 
 def is_of_cluster(report: RouteReport, known: RouteReport) -> bool:

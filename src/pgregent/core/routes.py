@@ -101,7 +101,7 @@ def route(
         return replace(held, reason=f"an election is in progress: {newest.why}")
     if primary is None:
         return replace(held, reason=f"no recent heartbeat from primary {newest.primary.name}")
-    if not (primary.serving or primary.admits) or not _current(primary, newest):
+    if not (primary.serving or primary.admits_clients) or not _current(primary, newest):
         return replace(held, reason=f"{newest.primary.name}: {primary.why}")
     return replace(held, primary=(primary.host, primary.port))
 
@@ -129,7 +129,7 @@ def share_a_member(one: Register, other: Register) -> bool:
 
 def _members(register: Register) -> set[str]:
     replaced = (register.restore.old_primary,) if register.restore is not None else ()
-    members = (*register.named, *(term.writer for term in register.terms), *replaced)
+    members = (*register.named, *(term.primary for term in register.terms), *replaced)
     return {member.base for member in members} - {""}
 
 
@@ -146,7 +146,7 @@ def _is_unobserved(record: Record) -> bool:
 
 def _takes_reads(record: Record, newest: Register) -> bool:
     streams = record.state is PgState.STANDBY and record.streaming
-    return streams and record.balanced and _current(record, newest)
+    return streams and record.takes_reads and _current(record, newest)
 
 
 def _current(record: Record, newest: Register) -> bool:

@@ -42,7 +42,12 @@ def ensure_before_stop(state: State) -> bool:
     Returns True when the shutdown may begin: the script has ended, even with an error, or is not
     needed."""
     command = state.settings.before_stop
-    if not command or not state.running or isinstance(state.pg, Stop) or _is_failing_over(state):
+    if (
+        not command
+        or not state.running
+        or isinstance(state.running_effect, Stop)
+        or _is_failing_over(state)
+    ):
         return True
     return _ensure_ended(state, BEFORE_STOP, command)
 

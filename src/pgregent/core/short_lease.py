@@ -73,7 +73,7 @@ def _responsive_standbys(state: State, register: Register, lease: ShortLease) ->
     costs a DCS write, so a standby that lost its promise must first respond steadily for PUT_EVERY
     seconds."""
     settings = state.settings
-    if len(register.rules) != 1 or not register.sync_set.asynchronous or register.electing:
+    if len(register.sync_sets) != 1 or not register.sync_set.asynchronous or register.electing:
         return []
     if state.postgres.state is not PgState.PRIMARY:
         return []

@@ -34,7 +34,7 @@ def explain_site_losses(
 ) -> dict[str, SiteLoss]:
     """For each site, what would happen if it were lost now. Empty before the first primary."""
     register = state.register
-    if register is None or not register.rules:
+    if register is None or not register.sync_sets:
         return {}
     sites, records = members_by_site(state), all_records(state, own)
     placed = place_hosts(dcs_hosts, sites, {name: r.host for name, r in records.items()})

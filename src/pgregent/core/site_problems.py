@@ -23,7 +23,7 @@ def site_problems(state: State) -> tuple[Problem, ...]:
     that are in one site only. The primary reports them, or the standbys if the primary's release
     does not support sites."""
     register = state.register
-    if state.settings.cross_site is CrossSite.ANY or register is None or not register.rules:
+    if state.settings.cross_site is CrossSite.ANY or register is None or not register.sync_sets:
         return ()
     is_older = state.last_record(register.primary.name) is not None
     is_older = is_older and configured_site(state, register.primary.name) is None
@@ -63,7 +63,7 @@ def _why_one_site(state: State, register: Register) -> str:
         return "synchronous_cross_site has no effect while synchronous_mode is off"
     if not site_of(state, primary):
         return f"the site of primary {primary} is unknown"
-    if all(spans_two_sites(state, sync_set) for sync_set in register.rules):
+    if all(spans_two_sites(state, sync_set) for sync_set in register.sync_sets):
         return ""
     site = configured_site(state, primary)
     return f"no standby outside site {site} is known to have all of them"

@@ -57,62 +57,62 @@ def awaits_sites(state: State, register: Register) -> bool:
 
 def spans_two_sites(state: State, sync_set: SyncSet) -> bool:
     """Whether every commit under this set needs a standby outside the primary's site."""
-    remote = sum(is_remote(state, m.name, sync_set.writer.name) for m in sync_set.members)
+    remote = sum(is_remote(state, m.name, sync_set.primary.name) for m in sync_set.members)
     return len(sync_set.members) - remote < sync_set.k
 
 
-def cross_site_mode(state: State, writer: str) -> CrossSite:
-    """The `synchronous_cross_site` mode that applies while `writer` is the primary. It is ANY in
+def cross_site_mode(state: State, primary: str) -> CrossSite:
+    """The `synchronous_cross_site` mode that applies while `primary` has that role. It is ANY in
     asynchronous mode and, as in Patroni, if that primary has no site."""
     settings = state.settings
     applies = settings.cross_site is not CrossSite.ANY and settings.synchronous
-    return settings.cross_site if applies and site_of(state, writer) else CrossSite.ANY
+    return settings.cross_site if applies and site_of(state, primary) else CrossSite.ANY
 
 
-def is_preferred(state: State, writer: str, name: str) -> bool:
-    """Whether `synchronous_cross_site` prefers standby `name` while `writer` is the primary."""
-    match cross_site_mode(state, writer):
+def is_preferred(state: State, primary: str, name: str) -> bool:
+    """Whether `synchronous_cross_site` prefers standby `name` while `primary` has that role."""
+    match cross_site_mode(state, primary):
         case CrossSite.PREFER_REMOTE | CrossSite.REMOTE_ONLY:
-            return is_remote(state, name, writer)
+            return is_remote(state, name, primary)
         case CrossSite.PREFER_LOCAL | CrossSite.LOCAL_ONLY:
-            return is_local(state, name, writer)
+            return is_local(state, name, primary)
         case CrossSite.ANY | CrossSite.BALANCED:
             return True
 
 
-def is_allowed(state: State, writer: str, name: str) -> bool:
-    """Whether `synchronous_cross_site` lets standby `name` confirm the commits of `writer`."""
+def is_allowed(state: State, primary: str, name: str) -> bool:
+    """Whether `synchronous_cross_site` lets standby `name` confirm the commits of `primary`."""
     is_exclusive = state.settings.cross_site in (CrossSite.REMOTE_ONLY, CrossSite.LOCAL_ONLY)
-    return not is_exclusive or is_preferred(state, writer, name)
+    return not is_exclusive or is_preferred(state, primary, name)
 
 
-def are_rivals(state: State, writer: str, name: str, other: str) -> bool:
+def rank_equally_by_site(state: State, primary: str, name: str, other: str) -> bool:
     """Whether two standbys rank equally by site, so that sync_priority decides between them."""
-    if cross_site_mode(state, writer) is CrossSite.BALANCED:
+    if cross_site_mode(state, primary) is CrossSite.BALANCED:
         return site_of(state, name) == site_of(state, other)
-    return is_preferred(state, writer, name) == is_preferred(state, writer, other)
+    return is_preferred(state, primary, name) == is_preferred(state, primary, other)
 
 
 def select_by_site(
-    state: State, writer: str, standbys: Sequence[Incarnation]
+    state: State, primary: str, standbys: Sequence[Incarnation]
 ) -> Sequence[Incarnation]:
     """Choose the synchronous standbys by site from `standbys`, which is sorted best first. If some
     are in preferred sites, others are added only to reach the required count k. With more, a commit
     could be confirmed without the preferred standbys."""
     k = state.settings.synchronous_node_count
-    if cross_site_mode(state, writer) is CrossSite.BALANCED:
-        return _in_turns(state, writer, standbys)[:k]
-    preferred = [m for m in standbys if is_preferred(state, writer, m.name)]
-    others = [m for m in standbys if m not in preferred and is_allowed(state, writer, m.name)]
+    if cross_site_mode(state, primary) is CrossSite.BALANCED:
+        return _in_turns(state, primary, standbys)[:k]
+    preferred = [m for m in standbys if is_preferred(state, primary, m.name)]
+    others = [m for m in standbys if m not in preferred and is_allowed(state, primary, m.name)]
     return preferred + others[: max(0, k - len(preferred))] if preferred else others
 
 
-def _in_turns(state: State, writer: str, standbys: Iterable[Incarnation]) -> list[Incarnation]:
-    """The standbys in round-robin order of their sites, with the site of the primary (`writer`)
+def _in_turns(state: State, primary: str, standbys: Iterable[Incarnation]) -> list[Incarnation]:
+    """The standbys in round-robin order of their sites, with the site of the primary
     last in each round. Standbys without a site come at the end."""
     sites: dict[str, list[Incarnation]] = {}
     for member in standbys:
         sites.setdefault(site_of(state, member.name), []).append(member)
-    unknown, local = sites.pop("", []), sites.pop(site_of(state, writer), [])
+    unknown, local = sites.pop("", []), sites.pop(site_of(state, primary), [])
     turns = chain.from_iterable(zip_longest(*sites.values(), local))
     return [*(member for member in turns if member is not None), *unknown]

@@ -16,7 +16,7 @@ def maintain_slots(state: State, role: Primary | Standby) -> None:
     since idle slots would retain WAL until its disk is full."""
     promoted = isinstance(role, Primary) and role.promotion is not None
     is_early = state.now - state.dcs.register_seen_at < OPENING_TIME
-    if promoted and (is_early or isinstance(state.pg, ApplySyncSet)):
+    if promoted and (is_early or isinstance(state.running_effect, ApplySyncSet)):
         return  # The first commits would wait for the syncs of further slots.
     kept = state.register.kept_member if state.register is not None else ""
     # Without the DCS, a new agent has no record of a member that is down.
@@ -27,7 +27,7 @@ def maintain_slots(state: State, role: Primary | Standby) -> None:
         if state.now - max(peer.heard_at, state.started_at) < state.settings.slot_ttl
         and name not in (kept, state.me.name)
     }
-    cascading = {n: r for n, r in heard.items() if r is not None and r.relay}
+    cascading = {n: r for n, r in heard.items() if r is not None and r.replicate_from}
     names, downstreams = tuple(heard), tuple[str, ...]()
     ends = tuple((n, r.replay_lsn) for n, r in cascading.items())
     streaming = tuple(n for n, r in heard.items() if r is None or not r.nostream)
@@ -36,7 +36,7 @@ def maintain_slots(state: State, role: Primary | Standby) -> None:
     elif state.is_standby_leader:
         downstreams = streaming
     else:
-        downstreams = tuple(n for n, r in cascading.items() if r.relay == state.me.name)
+        downstreams = tuple(n for n, r in cascading.items() if r.replicate_from == state.me.name)
     last = role.slots
     if (names, downstreams) != (
         last.members,

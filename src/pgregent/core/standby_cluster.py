@@ -54,9 +54,9 @@ def plan_standby_cluster(state: State, role: Standby, register: Register) -> Non
     """Decide the next step of a standby cluster's member. The leader follows the upstream cluster,
     and the other members follow the leader."""
     role.suspicion = state.operations.demotion = None
-    if (state.durable.relayed, state.durable.relayed_in) != (NOBODY, 0):
+    if (state.durable.cascaded_from, state.durable.cascaded_in_term) != (NOBODY, 0):
         # The comparison with the upstream cluster verifies WAL from a cascading upstream.
-        state.durable = replace(state.durable, relayed=NOBODY, relayed_in=0)
+        state.durable = replace(state.durable, cascaded_from=NOBODY, cascaded_in_term=0)
     reclone_if_promoted_manually(state, register)
     if state.operations.switchover is not None:
         _switch_leader(state, register, state.operations.switchover.request)
@@ -152,7 +152,7 @@ def _with_promotion(state: State, register: Register, vote: Vote, newest: int) -
         round=register.round + 1,
         term=term,
         primary=state.me,
-        rules=(make_sync_set(state, state.me, ()),),
+        sync_sets=(make_sync_set(state, state.me, ()),),
         electing=False,
         system_id=register.system_id,
         terms=(entry,),
@@ -165,7 +165,7 @@ def plan_demotion(state: State, register: Register) -> bool:
     """If the configuration asks for a standby cluster, shut this primary down cleanly and make it
     that cluster's leader. Returns False if the member should continue its normal work instead."""
     postgres = state.postgres
-    wanted = state.settings.follows and not state.settings.paused
+    wanted = state.settings.is_standby_cluster and not state.settings.paused
     if wanted and not register.electing and _has_not_served(state):
         why = (
             f"the cluster was demoted to a standby cluster; {state.me.name} stays read-only and "
@@ -182,7 +182,7 @@ def plan_demotion(state: State, register: Register) -> bool:
             doing = Reason("demoting", "demoting to a standby cluster")
             stop_to_hand_over(state, state.operations.demotion, doing)
             return True
-        case PgState.UNKNOWN if isinstance(state.pg, Checkpoint | Stop):
+        case PgState.UNKNOWN if isinstance(state.running_effect, Checkpoint | Stop):
             return True
         case PgState.STOPPED if (
             state.operations.demotion and state.now - state.process.exited_at < STEP_TIMEOUT
@@ -207,6 +207,10 @@ def _has_not_served(state: State) -> bool:
     register, postgres = state.register, state.postgres
     if register is None or state.durable.promoted != register.term or state.process.has_served:
         return False
-    idle = postgres.state is PgState.STOPPED and state.pg is None and not state.operations.demotion
+    idle = (
+        postgres.state is PgState.STOPPED
+        and state.running_effect is None
+        and not state.operations.demotion
+    )
     known = postgres.disk_timeline > 0 and state.durable.stage is Stage.NONE
     return idle and known and not why_dcs_unavailable(state)

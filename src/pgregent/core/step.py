@@ -79,7 +79,7 @@ from pgregent.core.events import (
 )
 from pgregent.core.failover.damping import note_failovers, reset_damping
 from pgregent.core.guard import explain_suspension, handle_suspension, instruct_guard
-from pgregent.core.health import is_silence_explained, silent_since
+from pgregent.core.health import silent_since, was_suspended_during
 from pgregent.core.heartbeat import is_beat_due, publish
 from pgregent.core.isolation import note_contact
 from pgregent.core.lease import handle_deadline_confirmed
@@ -135,7 +135,7 @@ def step(
     agent.has_news = agent.has_news or not is_routine(state, event)
     _apply_event(state, event)
     state.update_role()
-    if state.running and not isinstance(state.pg, Stop):
+    if state.running and not isinstance(state.running_effect, Stop):
         # A server that is stopped while no agent runs and the cluster is paused must stay stopped.
         state.allow_start(False)
     _note_standby(state)
@@ -178,13 +178,18 @@ def _decide(state: State) -> None:
             "the data directory belongs to another cluster (system identifier "
             f"{state.postgres.system_id}): move it away, or correct data_dir",
         )
-    elif register is not None and register.follows and isinstance(state.role, Standby):
+    elif register is not None and register.is_standby_cluster and isinstance(state.role, Standby):
         plan_standby_cluster(state, state.role, register)
     elif register is None or register.term == 0:
         plan_bootstrap(state)
     elif _plan_operation(state, register):
         pass
-    elif state.stays_stopped and state.stopped and state.pg is None and not register.electing:
+    elif (
+        state.stays_stopped
+        and state.stopped
+        and state.running_effect is None
+        and not register.electing
+    ):
         state.role.stop_requesting_failover()
         state.why = STAYS_STOPPED
     elif isinstance(state.role, Primary):
@@ -220,7 +225,7 @@ def _plan_operation(state: State, register: Register) -> bool:
         return plan_switchover(state, register, state.operations.switchover)
     if state.operations.restart is not None:
         return plan_restart(state, state.operations.restart)
-    if state.is_primary and (state.settings.follows or state.operations.demotion):
+    if state.is_primary and (state.settings.is_standby_cluster or state.operations.demotion):
         return plan_demotion(state, register)
     return plan_reinitialize(state, register)
 
@@ -316,7 +321,7 @@ def _apply_request(state: State, event: Request) -> None:
 
 
 def _apply_observation(state: State, postgres: Postgres, effects_done: int) -> None:
-    if isinstance(state.pg, Promote) and effects_done == state.process.effects_done:
+    if isinstance(state.running_effect, Promote) and effects_done == state.process.effects_done:
         # Only its progress, which the others wait for. The rest comes with the effect's answer.
         replayed = postgres.replay_lsn if postgres.state is PgState.STANDBY else 0
         state.postgres = replace(
@@ -324,9 +329,11 @@ def _apply_observation(state: State, postgres: Postgres, effects_done: int) -> N
             replay_lsn=max(replayed, state.postgres.replay_lsn),
             promotion_steps=postgres.promotion_steps,
         )
-    if effects_done != state.process.effects_done or isinstance(state.pg, _OUTDATES_OBSERVATIONS):
+    if effects_done != state.process.effects_done or isinstance(
+        state.running_effect, _OUTDATES_OBSERVATIONS
+    ):
         return
-    if is_silence_explained(state, postgres):
+    if was_suspended_during(state, postgres):
         return
     was_running = state.running
     if was_running and postgres.state in (PgState.STOPPED, PgState.ABSENT):

@@ -24,7 +24,7 @@ def restart_if_stuck(state: State, after: float) -> bool:
     # A start ends the WAL at any damage, and no heartbeat may have reported the commits behind it.
     raise_high_water(state, state.me.id, stuck.received)
     state.explain("restarting", f"{stuck.text}; restarting PostgreSQL")
-    if request(state, Stop(immediate=True), preempt=isinstance(state.pg, Follow)):
+    if request(state, Stop(immediate=True), preempt=isinstance(state.running_effect, Follow)):
         state.process.restarted_for_fault_at = state.now
         state.announce("restart", state.why)
     return True

@@ -6,12 +6,12 @@ Changes: process, server.
 from dataclasses import replace
 
 from pgregent.core.health import is_stalled
-from pgregent.core.isolation import explains_silence
+from pgregent.core.isolation import may_be_own_isolation
 from pgregent.core.sites import (
-    are_rivals,
     cross_site_mode,
     is_allowed,
     is_local,
+    rank_equally_by_site,
     select_by_site,
     spans_two_sites,
 )
@@ -47,37 +47,37 @@ def placeholder_names() -> str:
 def with_sync_set(register: Register, sync_set: SyncSet) -> tuple[SyncSet, ...]:
     """The register's synchronous standby sets, with `sync_set` added or moved to the end. The last
     set is the one that the primary applies."""
-    return (*(r for r in register.rules if r != sync_set), sync_set)
+    return (*(r for r in register.sync_sets if r != sync_set), sync_set)
 
 
-def make_sync_set(state: State, writer: Incarnation, members: tuple[Incarnation, ...]) -> SyncSet:
-    """The synchronous standby set that the settings ask for, if `writer` is the primary and
+def make_sync_set(state: State, primary: Incarnation, members: tuple[Incarnation, ...]) -> SyncSet:
+    """The synchronous standby set that the settings ask for, if `primary` has that role and
     `members` are the available standbys. Elections, switchovers and upgrades use this too."""
     if not state.settings.synchronous:
-        return _asynchronous_set(state, writer, members)
+        return _asynchronous_set(state, primary, members)
     register = state.register
-    present = register.sync_set.members if register is not None and register.rules else ()
+    present = register.sync_set.members if register is not None and register.sync_sets else ()
     ranked = sorted(members, key=lambda m: (-_sync_priority(state, m), m not in present, m))
-    chosen = select_by_site(state, writer.name, ranked)
+    chosen = select_by_site(state, primary.name, ranked)
     k = _wanted_k(state, len(chosen))
     if k < state.settings.minimum_k:
-        return SyncSet(writer, 0, (), strict=True)
-    return SyncSet(writer, k, tuple(sorted(chosen)) if k else ())
+        return SyncSet(primary, 0, (), strict=True)
+    return SyncSet(primary, k, tuple(sorted(chosen)) if k else ())
 
 
 def _asynchronous_set(
-    state: State, writer: Incarnation, members: tuple[Incarnation, ...]
+    state: State, primary: Incarnation, members: tuple[Incarnation, ...]
 ) -> SyncSet:
     """The set for asynchronous mode: commits wait for nobody, and `members` may take over when the
-    lease of the primary (`writer`) ends. If the primary's release has no such lease, it might keep
+    lease of the primary ends. If the primary's release has no such lease, it might keep
     writing, so the set lists no standbys, and a failover needs that primary's WAL."""
-    record = state.last_record(writer.name)
+    record = state.last_record(primary.name)
     knows = record is not None and record.knows_leases
-    if not members or not (writer == state.me or knows):
-        return SyncSet(writer, 0, ())
-    restarts = writer == state.me and state.now >= state.agent.restart_since
+    if not members or not (primary == state.me or knows):
+        return SyncSet(primary, 0, ())
+    restarts = primary == state.me and state.now >= state.agent.restart_since
     lease = max(asynchronous_lease(state.settings), AGENT_RESTART_LIMIT if restarts else 0.0)
-    return SyncSet(writer, 0, tuple(sorted(members)), lease=lease)
+    return SyncSet(primary, 0, tuple(sorted(members)), lease=lease)
 
 
 def _wanted_k(state: State, members: int) -> int:
@@ -85,21 +85,21 @@ def _wanted_k(state: State, members: int) -> int:
     return min(wanted, members)
 
 
-def transitional_set(rules: tuple[SyncSet, ...], sync_set: SyncSet) -> tuple[SyncSet, ...]:
+def transitional_set(sync_sets: tuple[SyncSet, ...], sync_set: SyncSet) -> tuple[SyncSet, ...]:
     """The additional sync set, if one is needed, for commits that are acknowledged while some
-    walsenders still work under one of `rules` and others under `sync_set`.
+    walsenders still work under one of `sync_sets` and others under `sync_set`.
 
     A walsender knows only its own k, and says itself whether it counts (syncrep.c). So on the way
     from `ANY 2 (a, b, c)` to `ANY 2 (a, b, d)`, a commit can be acknowledged by c and d, and from
     `ANY 1 (a)` to `ANY 2 (a, b)`, by b alone. With k = 1 everywhere, whoever acknowledges satisfies
     one of the listed sync sets.
     """
-    real = [r for r in (*rules, sync_set) if r.k and r.writer == sync_set.writer]
+    real = [r for r in (*sync_sets, sync_set) if r.k and r.primary == sync_set.primary]
     if max((r.k for r in real), default=0) < 2:
         return ()
     members = {m for r in real for m in r.members}
-    mixed = SyncSet(sync_set.writer, min(r.k for r in real), tuple(sorted(members)))
-    return () if mixed in (*rules, sync_set) else (mixed,)
+    mixed = SyncSet(sync_set.primary, min(r.k for r in real), tuple(sorted(members)))
+    return () if mixed in (*sync_sets, sync_set) else (mixed,)
 
 
 def note_walsenders(state: State) -> None:
@@ -205,7 +205,7 @@ def desired_sync_set(state: State, streaming: frozenset[Incarnation]) -> tuple[S
     register = state.register
     assert register is not None
     sync_set = register.sync_set
-    before = set(sync_set.members) if sync_set.writer == state.me else set[Incarnation]()
+    before = set(sync_set.members) if sync_set.primary == state.me else set[Incarnation]()
     members = {m for m in before if is_allowed(state, state.me.name, m.name)}
     streaming = frozenset(m for m in streaming if is_allowed(state, state.me.name, m.name))
     streaming -= _without_agent(state, streaming)
@@ -236,12 +236,14 @@ def desired_sync_set(state: State, streaming: frozenset[Incarnation]) -> tuple[S
 def _is_outranked(state: State, member: Incarnation, streaming: frozenset[Incarnation]) -> bool:
     """Whether enough dependable `streaming` members have a higher sync_priority than `member`."""
     own = _sync_priority(state, member)
-    rivals = (m for m in streaming if are_rivals(state, state.me.name, m.name, member.name))
+    rivals = (
+        m for m in streaming if rank_equally_by_site(state, state.me.name, m.name, member.name)
+    )
     above = sum(_sync_priority(state, m) > own and _is_dependable(state, m) for m in rivals)
     return state.settings.synchronous and above >= state.settings.synchronous_node_count
 
 
-def reserves(state: State, register: Register) -> list[Record]:
+def spare_standbys(state: State, register: Register) -> list[Record]:
     """The other running standbys that their site or their low sync_priority keeps out of the sync
     set. The next primary may be one of them, or need them for its first sync set."""
     members = register.sync_set.members if register.sync_set.k else ()
@@ -337,7 +339,7 @@ def _may_leave(state: State, member: Incarnation, met: bool) -> bool:
         return True
     if not _may_be_synchronous(state, member):
         return True
-    if explains_silence(state, member.name):
+    if may_be_own_isolation(state, member.name):
         return False
     if met and state.silent_for(member.name) >= state.settings.standby_grace:
         return True
@@ -364,21 +366,25 @@ def _site_may_be_failing(state: State, member: Incarnation) -> bool:
 
 def with_set_appended(register: Register, sync_set: SyncSet, why: str) -> Register:
     """The register with `sync_set` listed last, after its `transitional_set`, if it needs one."""
-    mixed = replace(register, rules=(*register.rules, *transitional_set(register.rules, sync_set)))
-    return replace(register, seq=register.seq + 1, rules=with_sync_set(mixed, sync_set), why=why)
+    mixed = replace(
+        register, sync_sets=(*register.sync_sets, *transitional_set(register.sync_sets, sync_set))
+    )
+    return replace(
+        register, seq=register.seq + 1, sync_sets=with_sync_set(mixed, sync_set), why=why
+    )
 
 
 def with_old_sets_dropped(register: Register, why: str) -> Register:
     """The register with only its newest synchronous standby set. Call this only after that set has
     confirmed a commit (the barrier), which proves that it has all earlier commits."""
-    return replace(register, seq=register.seq + 1, rules=register.rules[-1:], why=why)
+    return replace(register, seq=register.seq + 1, sync_sets=register.sync_sets[-1:], why=why)
 
 
 def check_standby_names(state: State) -> None:
     """Have the sync set applied again if somebody else has changed synchronous_standby_names."""
     applied, postgres = state.server.applied, state.postgres
     same = applied is None or postgres.standby_names == synchronous_standby_names(applied)
-    if same or postgres.state is not PgState.PRIMARY or state.pg is not None:
+    if same or postgres.state is not PgState.PRIMARY or state.running_effect is not None:
         state.server.names_differ = 0
         return
     state.server.names_differ += 1

@@ -64,7 +64,7 @@ def rejoin(register: Register, position: Position) -> Rejoin:
 def _may_be_only_copy(register: Register, timeline: int) -> bool:
     """Whether WAL that ends on `timeline`, past the fork, may have the only copy of commits whose
     loss the operator accepted. Such WAL is set aside by a clone, not rewound in place."""
-    if timeline not in {t.term for t in register.terms if t.writer != NOBODY}:
+    if timeline not in {t.term for t in register.terms if t.primary != NOBODY}:
         # The term is from a register that was lost with the DCS, too old to be in this one, or from
         # before the backup that the cluster was created from.
         return True
@@ -84,12 +84,12 @@ def accepted_loss(term: int, start: int, why: str, at: float) -> Term:
 
 def is_accepted_loss(term: Term) -> bool:
     """Whether this entry in the history of primaries records that the operator accepted a loss of
-    commits. Such an entry has no primary (`writer`), and a nonzero `start` LSN."""
-    return term.writer == NOBODY and term.start > 0
+    commits. Such an entry has no primary, and a nonzero `start` LSN."""
+    return term.primary == NOBODY and term.start > 0
 
 
-def fork_is_final(register: Register) -> bool:
+def is_takeover_complete(register: Register) -> bool:
     """Whether the change to the current primary is complete: no election is running, and the
     register lists no synchronous standby set of an earlier primary. Until then, members of those
     sets must not be rewound or recloned, since another election may need their WAL."""
-    return not register.electing and all(r.writer == register.primary for r in register.rules)
+    return not register.electing and all(r.primary == register.primary for r in register.sync_sets)

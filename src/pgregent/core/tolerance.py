@@ -18,7 +18,7 @@ def silence_timeout(state: State) -> float:
     """Seconds of silence after which the primary's host would be replaced now."""
     register, seconds = state.register, state.settings.suspect_after
     damped = state.settings.damped_timeout if is_damped(state) else 0.0
-    if register is None or not register.rules:
+    if register is None or not register.sync_sets:
         return max(seconds, damped)
     if not register.sync_set.asynchronous:
         sites = members_by_site(state).values()

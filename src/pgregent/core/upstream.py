@@ -24,7 +24,7 @@ def root_upstream(state: State, register: Register) -> Incarnation:
 
 def has_upstream(state: State) -> bool:
     """False for a standby cluster's leader whose configuration names no cluster to follow."""
-    return state.settings.follows or not state.is_standby_leader
+    return state.settings.is_standby_cluster or not state.is_standby_leader
 
 
 def clone_upstream(state: State, register: Register) -> Incarnation:
@@ -32,7 +32,7 @@ def clone_upstream(state: State, register: Register) -> Incarnation:
     cluster's leader, it keeps that source even if it is no longer the leader."""
     clone = state.rejoining.clone_ready or state.rejoining.clone_in_progress
     begun = clone is not None and clone.source == REMOTE
-    if begun and register.follows and state.settings.follows:
+    if begun and register.is_standby_cluster and state.settings.is_standby_cluster:
         return REMOTE
     return root_upstream(state, register)
 

@@ -70,11 +70,11 @@ def verdict(state: State, own: Record) -> Verdict:
     """Judge whether the cluster accepts writes and, if not, why and what would help. `own` is this
     member's heartbeat record."""
     register, heard = state.register, current_records(state, own)
-    if register is None or not (register.term or register.follows):
+    if register is None or not (register.term or register.is_standby_cluster):
         return Verdict(Condition.NO_PRIMARY if state.dcs.ok else Condition.UNKNOWN, "", state.why)
     name, record = register.primary.name, heard.get(register.primary.name)
     condition = Condition.UNKNOWN if _is_in_doubt(state, register, heard) else Condition.NO_PRIMARY
-    if register.follows:
+    if register.is_standby_cluster:
         if record is None or record.state is not PgState.STANDBY:
             return Verdict(condition, name, f"the standby leader {name} is not running")
         summary = f"this is a standby cluster, and {name} is its leader"
@@ -87,11 +87,13 @@ def verdict(state: State, own: Record) -> Verdict:
         summary += "sends no heartbeats"
     elif record.incarnation != register.primary:
         summary += "has lost data"
-    elif record.serving and not record.stops:
+    elif record.serving and not record.is_stopping:
         return _with_primary(state, register, heard)
     else:
         summary += f"does not accept writes: {record.why}"
-        if not (record.down or state.suspicion or _general_obstacle(state, register, heard)):
+        if not (
+            record.requests_failover or state.suspicion or _general_obstacle(state, register, heard)
+        ):
             reason = Reason("waiting_for_primary", f"the standbys wait for {name}")
             return Verdict(condition, name, summary, since, reason)
     return _with_obstacle(state, register, heard, Verdict(condition, name, summary, since))
@@ -163,7 +165,7 @@ def _with_obstacle(state: State, register: Register, heard: Records, outage: Ver
     voters = [
         r
         for r in heard.values()
-        if r.state in running or r.vote or (r.down and not register.electing)
+        if r.state in running or r.vote or (r.requests_failover and not register.electing)
         if r.state is not PgState.ABSENT
     ]
     shortfall = missing_voters(register, wal_ends(voters))

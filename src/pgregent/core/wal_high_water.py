@@ -13,7 +13,7 @@ Changes: wal.
 
 from pgregent.core.requests import renew_incarnation
 from pgregent.core.state import State
-from pgregent.core.timelines import fork_is_final, timeline_at
+from pgregent.core.timelines import is_takeover_complete, timeline_at
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Position
@@ -27,7 +27,7 @@ def note_high_water(state: State, record: Record) -> None:
         return
     if record.register.system_id != register.system_id:
         return
-    for identity, position in record.proved.items():
+    for identity, position in record.high_water_marks.items():
         raise_high_water(state, identity, position)
     if record.state is not PgState.STANDBY or record.position is None or not record.replay_lsn:
         return
@@ -35,21 +35,23 @@ def note_high_water(state: State, record: Record) -> None:
     is_sealed = record.vote is not None and record.vote.position == record.position
     current = record.position.timeline == record.register.term
     current = current and (is_sealed or record.upstream_timeline == record.register.term)
-    lsn = max(record.replay_lsn, record.flushed_lsn if current and not record.relayed else 0)
+    lsn = max(
+        record.replay_lsn, record.flushed_lsn if current and not record.has_cascaded_wal else 0
+    )
     timeline = timeline_at(record.register, record.position.timeline, lsn)
     reached = Position(timeline, lsn)
     raise_high_water(state, record.incarnation.id, reached)
     if timeline != record.position.timeline:
         # Until a promotion is recorded, its timeline may begin earlier than the register says. So
-        # this WAL may not be from the writer of the timeline before.
+        # this WAL may not be from the primary of the timeline before.
         return
-    if record.relayed and not record.upstream_timeline == timeline == record.register.term:
+    if record.has_cascaded_wal and not record.upstream_timeline == timeline == record.register.term:
         # Somebody may have promoted manually the standby from which this WAL came, to the timeline
         # that a later term gets.
         return
     for term in register.terms:
         if term.term == timeline:
-            raise_high_water(state, term.writer.id, reached)
+            raise_high_water(state, term.primary.id, reached)
 
 
 def note_own_vote(state: State) -> None:
@@ -59,12 +61,12 @@ def note_own_vote(state: State) -> None:
     register, own = state.register, state.heartbeats.published
     if own is not None and own.vote is not None:
         note_high_water(state, own)
-    if register is None or fork_is_final(register):
+    if register is None or is_takeover_complete(register):
         return
     # A vote may lie within a torn record, so it is no mark for the run of PostgreSQL that gave it.
     for term in register.terms:
         elected_with = Position(term.parent, term.start)
-        if term.by_vote and term.writer == state.me and state.server.highest_vote < elected_with:
+        if term.by_vote and term.primary == state.me and state.server.highest_vote < elected_with:
             raise_high_water(state, state.me.id, elected_with)
 
 

@@ -39,7 +39,7 @@ async def adopt_host(config: AgentConfig) -> None:
         back_up_files(scope, found.server)
         scope.store.save(plan.durable)
         if isinstance(plan, TakeOver):
-            if not plan.register.follows:
+            if not plan.register.is_standby_cluster:
                 roles.request_creation(found.server.data_dir, found.server.owner)
             await write_register(scope, plan, found.changes)
         # Remove the key `leader` late: it may be the only record of which member was the primary.
@@ -87,7 +87,7 @@ async def remove_stale_keys(scope: Scope, stopped: frozenset[str]) -> None:
 async def write_register(scope: Scope, plan: TakeOver, changed: Mapping[str, Any]) -> None:
     """Write the register, and name the primary in Patroni's keys for reruns and for agents."""
     await scope.dynamic.patch_with_retry(changed)
-    if plan.register.follows:
+    if plan.register.is_standby_cluster:
         # From now on, a line in this key means that Patroni has promoted a member again.
         await scope.dcs.put(f"{scope.base}/history", b"[]")
     elif read_patroni_state(scope.entries, scope.base).primary != plan.register.primary.name:

@@ -47,7 +47,11 @@ class AdoptionPlan:
     def role(self) -> str:
         if not isinstance(self.plan, TakeOver):
             return "a standby"
-        return "the standby cluster's leader" if self.plan.register.follows else "the primary"
+        return (
+            "the standby cluster's leader"
+            if self.plan.register.is_standby_cluster
+            else "the primary"
+        )
 
 
 async def plan_adoption(scope: Scope, *, patroni_runs: bool = False) -> AdoptionPlan:
@@ -91,7 +95,7 @@ def _is_register_active(scope: Scope) -> bool:
 
 def _is_standby_cluster(scope: Scope, dynamic: Dynamic) -> bool:
     if scope.register is not None and _is_register_active(scope):
-        return scope.register.follows
+        return scope.register.is_standby_cluster
     return dynamic.standby_cluster.is_configured
 
 

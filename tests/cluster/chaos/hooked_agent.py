@@ -40,8 +40,8 @@ def kind_of_write(before: Register | None, after: Register) -> str:
         return "appoint"
     if after.electing != before.electing:
         return "electing" if after.electing else "back"
-    if len(after.rules) != len(before.rules):
-        return "append" if len(after.rules) > len(before.rules) else "drop"
+    if len(after.sync_sets) != len(before.sync_sets):
+        return "append" if len(after.sync_sets) > len(before.sync_sets) else "drop"
     return ""
 
 

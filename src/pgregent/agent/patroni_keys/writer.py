@@ -153,7 +153,7 @@ class PatroniKeyWriter:
             node.replication_state,
             node.scheduled_restart,
             position.timeline if position is not None else 0,
-            register.rules if register is not None else (),
+            register.sync_sets if register is not None else (),
         )
 
     async def _wait_for_change(

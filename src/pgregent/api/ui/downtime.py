@@ -13,12 +13,12 @@ def downtimes(register: Register | None, events: Iterable[Event]) -> list[dict[s
     primary's event if known, and one for each restart of a primary within its term."""
     if register is None:
         return []
-    terms = [term for term in register.terms if term.writer != NOBODY]
+    terms = [term for term in register.terms if term.primary != NOBODY]
     primary_events = [e for e in events if e["event"] == "primary" and e.get("outage_ms")]
     periods: list[dict[str, Any]] = []
     for before, term in zip([None, *terms], terms, strict=False):
         own = [
-            e for e in primary_events if (e["term"], e["member"]) == (term.term, term.writer.name)
+            e for e in primary_events if (e["term"], e["member"]) == (term.term, term.primary.name)
         ]
         own.sort(key=lambda event: event["ts"])
         if before is not None:
@@ -30,8 +30,8 @@ def downtimes(register: Register | None, events: Iterable[Event]) -> list[dict[s
 def _failover(before: Term, term: Term, event: Event) -> dict[str, Any]:
     return {
         "at": event.get("ts", term.at),
-        "from": before.writer.name,
-        "to": term.writer.name,
+        "from": before.primary.name,
+        "to": term.primary.name,
         "why": term.why,
         "ms": event.get("outage_ms"),
         "parts": event.get("parts_ms", {}),
@@ -45,8 +45,8 @@ def _failover(before: Term, term: Term, event: Event) -> dict[str, Any]:
 def _restart(term: Term, event: Event) -> dict[str, Any]:
     return {
         "at": event["ts"],
-        "from": term.writer.name,
-        "to": term.writer.name,
+        "from": term.primary.name,
+        "to": term.primary.name,
         "why": event["why"],
         "ms": event["outage_ms"],
         "parts": event.get("parts_ms", {}),

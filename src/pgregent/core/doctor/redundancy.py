@@ -34,7 +34,12 @@ def check_leader(cluster: Cluster) -> Iterator[Finding]:
 
 def check_commits(cluster: Cluster) -> Iterator[Finding]:
     register = cluster.register
-    if register is None or not register.rules or register.follows or register.electing:
+    if (
+        register is None
+        or not register.sync_sets
+        or register.is_standby_cluster
+        or register.electing
+    ):
         return
     sync_set, primary = register.sync_set, register.primary.name
     if not sync_set.asynchronous:

@@ -36,9 +36,9 @@ def note_reported_wal_ends(state: State, record: Record) -> None:
     """Remember the end of WAL that asynchronous primaries report. If such a primary falls silent,
     its last report shows how much WAL a failover would lose."""
     register = state.register
-    if register is None or not any(sync_set.asynchronous for sync_set in register.rules):
+    if register is None or not any(sync_set.asynchronous for sync_set in register.sync_sets):
         return
-    ends = {**record.told}
+    ends = {**record.reported_wal_ends}
     if record.position is not None and record.state is PgState.PRIMARY:
         ends[record.incarnation.id] = record.position
     elif record.vote is not None:
@@ -52,7 +52,10 @@ def votes_from_disk(state: State, register: Register) -> bool:
     PostgreSQL stays stopped. A standby then fetches the missing WAL from this member's disk, and is
     promoted. If the election takes too long, this member starts its server to be a candidate
     itself."""
-    if not _is_writer(state, register.rules) or state.postgres.state is not PgState.STOPPED:
+    if (
+        not _is_asynchronous_primary(state, register.sync_sets)
+        or state.postgres.state is not PgState.STOPPED
+    ):
         return False
     early = state.now - state.dcs.register_seen_at < STEP_TIMEOUT
     vote = state.server.vote
@@ -62,8 +65,8 @@ def votes_from_disk(state: State, register: Register) -> bool:
     return (early or able) and state.durable.stage is Stage.NONE
 
 
-def _is_writer(state: State, rules: tuple[SyncSet, ...]) -> bool:
-    return any(sync_set.asynchronous and sync_set.writer == state.me for sync_set in rules)
+def _is_asynchronous_primary(state: State, sync_sets: tuple[SyncSet, ...]) -> bool:
+    return any(sync_set.asynchronous and sync_set.primary == state.me for sync_set in sync_sets)
 
 
 def without_silent_primaries(
@@ -72,7 +75,7 @@ def without_silent_primaries(
     """Return an election's votes, `cast`, without that of any old asynchronous primary that has
     fallen silent since it voted, so that the election does not wait for WAL that nobody can
     fetch."""
-    writers = {r.writer for r in register.rules if r.asynchronous and r.writer != state.me}
+    writers = {r.primary for r in register.sync_sets if r.asynchronous and r.primary != state.me}
     silent = {w for w in writers & cast.keys() if state.recent_record_or_dcs(w.name) is None}
     return {m: vote for m, vote in cast.items() if m not in silent} if silent else cast
 
@@ -89,9 +92,9 @@ def required_sync_sets(
     if state.votes_early:
         return register, None  # No lease ends while the DCS shows no election.
     lacking = unsatisfied(register, {m: vote.position for m, vote in cast.items() if vote.eligible})
-    lost = tuple(r for r in lacking if r.lease and r.writer not in cast)
+    lost = tuple(r for r in lacking if r.lease and r.primary not in cast)
     began = max((_voted_at(state, sync_set, cast) for sync_set in lost), default=float("inf"))
-    if _is_writer(state, lost):
+    if _is_asynchronous_primary(state, lost):
         return register, Reason(
             "waiting_for_old_primary",
             "this former primary has all commits, and will vote once it has found the end of its "
@@ -109,14 +112,14 @@ def required_sync_sets(
             f"and maximum_lag_on_failover is {state.settings.maximum_lag}; start {_names(lost)} "
             "again, or run `pgregent failover --accept-loss`",
         )
-    return replace(register, rules=tuple(r for r in register.rules if r not in lost)), None
+    return replace(register, sync_sets=tuple(r for r in register.sync_sets if r not in lost)), None
 
 
 def missing_wal_bytes(state: State, register: Register, cast: Mapping[Incarnation, Vote]) -> int:
     """How many bytes of WAL an asynchronous failover would lose: the distance from the best voter's
     end of WAL to the last position reported by an old primary that has not voted."""
     ends = [v.position for m, v in cast.items() if v.eligible or can_fetch_from(state, m)]
-    missing = {r.writer.id for r in register.rules if r.asynchronous and r.writer not in cast}
+    missing = {r.primary.id for r in register.sync_sets if r.asynchronous and r.primary not in cast}
     reported = max(
         (end for i, end in state.wal.reported_ends.items() if i in missing), default=None
     )
@@ -152,22 +155,22 @@ def _why_wait_for_primary(
 ) -> Reason | None:
     """Why the election must still wait for the old primary of the asynchronous sync sets `lost`:
     that primary may yet vote, or may still acknowledge commits. None if the wait is over."""
-    for writer in (sync_set.writer for sync_set in lost):
-        record = state.recent_record(writer.name)
-        if record is None or record.incarnation != writer or record.state is PgState.ABSENT:
+    for primary in (sync_set.primary for sync_set in lost):
+        record = state.recent_record(primary.name)
+        if record is None or record.incarnation != primary or record.state is PgState.ABSENT:
             continue
         if record.stalled:
             continue  # It may never be able to read its disk.
         recovers = record.state is PgState.STARTING
         limit = state.settings.primary_start_timeout if recovers else RECOVERY_LIMIT
-        if state.now - max(began, state.peer(writer.name).returned_at) < limit:
+        if state.now - max(began, state.peer(primary.name).returned_at) < limit:
             return Reason(
                 "waiting_for_old_primary",
-                f"waiting for the vote of {writer.name}, which has all commits",
+                f"waiting for the vote of {primary.name}, which has all commits",
             )
     over = leases_expired_at(state, register, lost, began)
     over = max(over, earliest_replacement(state, register))
-    probes = (why for r in lost if (why := probe_old_primary(state, r.writer, over)))
+    probes = (why for r in lost if (why := probe_old_primary(state, r.primary, over)))
     why = next(probes, None) if state.now >= over - HEARD_WITHIN else None
     if state.now < over:
         return Reason(
@@ -187,26 +190,26 @@ def leases_expired_at(
     return min(over, promised_suspension(state, register)) + GUARD_TIME
 
 
-def probe_old_primary(state: State, writer: Incarnation, over: float) -> Reason | None:
-    """Check that PostgreSQL on the old primary `writer` has stopped. Its guard had to stop it by
+def probe_old_primary(state: State, primary: Incarnation, over: float) -> Reason | None:
+    """Check that PostgreSQL on the old `primary` has stopped. Its guard had to stop it by
     the time `over`, but the guard may have died. Returns a reason to keep waiting, or None if the
     server does not answer, or if that member has a new identity, as after a clone."""
-    record, peer = state.recent_record_or_dcs(writer.name), state.peer(writer.name)
-    if record is not None and record.incarnation != writer:
+    record, peer = state.recent_record_or_dcs(primary.name), state.peer(primary.name)
+    if record is not None and record.incarnation != primary:
         return None
-    probe(state, writer.name)
+    probe(state, primary.name)
     if peer.probed_bad_at >= max(over - HEARD_WITHIN, peer.probed_ok_at):
         return None
     if peer.probed_ok_at < over:
         return Reason(
-            "waiting_for_old_primary", f"checking whether PostgreSQL still runs on {writer.name}"
+            "waiting_for_old_primary", f"checking whether PostgreSQL still runs on {primary.name}"
         )
     return Reason(
         "old_primary_runs",
-        f"failover is blocked: PostgreSQL still runs on the old primary {writer.name}; stop it, "
+        f"failover is blocked: PostgreSQL still runs on the old primary {primary.name}; stop it, "
         "or start its agent",
     )
 
 
 def _names(lost: tuple[SyncSet, ...]) -> str:
-    return " and ".join(sorted({sync_set.writer.name for sync_set in lost}))
+    return " and ".join(sorted({sync_set.primary.name for sync_set in lost}))

@@ -59,6 +59,6 @@ def _update_suspicion(state: State, role: Standby, register: Register) -> Suspic
     if before is None or before.term != found.term:
         role.suspected_at = state.now
         state.announce("suspect", found.why)
-    if before is None or (before.term, before.positive) != (found.term, found.positive):
+    if before is None or (before.term, before.has_evidence) != (found.term, found.has_evidence):
         role.suspicion = found
     return found

@@ -53,7 +53,7 @@ def _crashed_at(state: State, primary: Record) -> float:
 
 
 def _has_stopped(primary: Record) -> bool:
-    return primary.down and primary.state is PgState.STOPPED
+    return primary.requests_failover and primary.state is PgState.STOPPED
 
 
 def _can_vote_early(register: Register, record: Record) -> bool:

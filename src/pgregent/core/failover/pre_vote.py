@@ -1,7 +1,7 @@
 """Whether enough members agree that the primary has failed, so that an election may begin."""
 
 from pgregent.core.failover.suspicion import asks_for_failover
-from pgregent.core.isolation import explains_silence
+from pgregent.core.isolation import may_be_own_isolation
 from pgregent.core.quorum import missing_voters
 from pgregent.core.reasons import Reason
 from pgregent.core.sites import is_local, is_remote
@@ -32,7 +32,7 @@ def pre_vote(state: State, register: Register, mine: Suspicion) -> frozenset[Inc
     goes ahead only if n1's key in the DCS has also been unchanged for 1 s (`suspect_after`).
     """
     agree = {state.me: state.postgres.position}
-    positive = mine.positive
+    has_evidence = mine.has_evidence
     eligible = not state.settings.nofailover
     for name in state.peers:
         record = state.recent_record_or_dcs(name)
@@ -45,20 +45,23 @@ def pre_vote(state: State, register: Register, mine: Suspicion) -> frozenset[Inc
             continue
         if record.suspicion.term == register.term:
             agree[record.incarnation] = record.position
-            positive = positive or record.suspicion.positive
+            has_evidence = has_evidence or record.suspicion.has_evidence
             eligible = eligible or record.eligible
     holders = frozenset(agree)
     if shortfall := missing_voters(register, agree):
         return shortfall.reason
     if not eligible:
         return NO_CANDIDATE
-    if not positive and explains_silence(state, register.primary.name):
+    if not has_evidence and may_be_own_isolation(state, register.primary.name):
         return Reason("waiting_for_primary", f"{state.me.name} was just cut off itself")
     nodes = {register.primary, *register.sync_set.members}
-    decided, limit = positive or len(holders & nodes) * 2 > len(nodes), state.settings.suspect_after
+    decided, limit = (
+        has_evidence or len(holders & nodes) * 2 > len(nodes),
+        state.settings.suspect_after,
+    )
     if register.sync_set.asynchronous:
-        decided = positive and state.recent_record(register.primary.name) is not None
-    elif not positive and _may_be_cut_link(state, register, holders):
+        decided = has_evidence and state.recent_record(register.primary.name) is not None
+    elif not has_evidence and _may_be_cut_link(state, register, holders):
         decided, limit = False, limit + DCS_RECONNECT
     # While the channel works, the primary writes its heartbeat to the DCS only rarely.
     has_stopped = state.dcs.ok and state.silent_for(register.primary.name) >= limit

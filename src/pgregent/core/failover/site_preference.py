@@ -39,7 +39,7 @@ def lacks_remote_vote(state: State, first: SyncSet, cast: Mapping[Incarnation, V
     """Whether the election should wait briefly for a running standby in another site, whose vote
     takes longer to arrive. Without that vote, the winner's first synchronous standby set, `first`,
     would keep commits in one site although the settings ask for two."""
-    winner = first.writer.name
+    winner = first.primary.name
     if not cross_site_mode(state, winner).promises_two_sites or spans_two_sites(state, first):
         return False
     return any(

@@ -32,13 +32,13 @@ def led_by(leader: Incarnation, seq: int, election: int, system_id: str, why: st
         round=election,
         term=0,
         primary=leader,
-        rules=(),
+        sync_sets=(),
         electing=False,
         system_id=system_id,
         terms=(),
         why=why,
         released=True,
-        follows=True,
+        is_standby_cluster=True,
         plain_slots=True,
     )
 

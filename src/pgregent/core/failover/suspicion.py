@@ -22,7 +22,7 @@ _NOT_RUNNING = (PgState.STOPPED, PgState.ABSENT, PgState.STARTING)
 def suspicion(state: State, register: Register) -> Suspicion | None:
     """This standby's evidence that the primary has failed; None if it has none.
 
-    The evidence is `positive` if the primary's agent reports a failure, or if that agent's
+    The result `has_evidence` if the primary's agent reports a failure, or if that agent's
     connection was closed and PostgreSQL does not respond. Otherwise only a timeout has expired. A
     suspicion alone starts no election; see `pre_vote`.
 
@@ -30,7 +30,7 @@ def suspicion(state: State, register: Register) -> Suspicion | None:
     heartbeat of the primary n1 at 10.0 s, and after 10.3 s tries to connect to n1's PostgreSQL. If
     n1's host has frozen, nothing answers, and n2 suspects n1 at about 11.0 s. If only n1's agent
     hangs, PostgreSQL answers, and n2 waits for a heartbeat until 15.0 s. If n1's agent instead
-    reports a crash at 10.1 s, n2 has positive evidence at once.
+    reports a crash at 10.1 s, n2 has evidence at once.
     """
     name, term = register.primary.name, register.term
     peer = state.peer(name)
@@ -100,7 +100,7 @@ def asks_for_failover(register: Register, record: Record) -> bool:
     """Whether the primary's heartbeat, `record`, asks another member to take over. A request from
     an earlier term, before that primary was elected again, does not count."""
     known = record.register
-    return record.down and known is not None and known.term == register.term
+    return record.requests_failover and known is not None and known.term == register.term
 
 
 def wants_probe(state: State, register: Register) -> bool:

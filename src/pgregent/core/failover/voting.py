@@ -33,7 +33,7 @@ from pgregent.core.reasons import Reason
 from pgregent.core.requests import request, write_register
 from pgregent.core.state import State
 from pgregent.core.stuck_standby import is_locked, restart_if_stuck
-from pgregent.core.synchronous_standbys import reserves
+from pgregent.core.synchronous_standbys import spare_standbys
 from pgregent.core.timing import (
     CATCH_UP_LIMIT,
     FAILOVER_TIME,
@@ -94,8 +94,10 @@ def seal_and_vote(state: State, register: Register) -> None:
                 "election in progress: disconnecting from the old primary to vote (seal)",
             )
             # A seal that was begun for an early vote also serves this election, so let it finish.
-            is_early = not state.votes_early and state.pg == Seal(early_round(register.seq - 1))
-            waits = is_early or isinstance(state.pg, Stop | Start)
+            is_early = not state.votes_early and state.running_effect == Seal(
+                early_round(register.seq - 1)
+            )
+            waits = is_early or isinstance(state.running_effect, Stop | Start)
             request(state, Seal(register.round), preempt=not waits)
         case PgState.STOPPED if from_disk:
             state.explain(
@@ -169,8 +171,8 @@ def elect_winner(state: State, register: Register) -> Register | None:
         behind = missing_wal_bytes(state, register, cast)
         why = f"{winner.name} was elected, without {behind} bytes of the WAL last reported"
     elected = with_winner(state, register, winner, cast, why)
-    lacks_reserve = any(record.incarnation not in cast for record in reserves(state, register))
-    if lacks_reserve or lacks_remote_vote(state, elected.sync_set, cast):
+    lacks_spare = any(record.incarnation not in cast for record in spare_standbys(state, register))
+    if lacks_spare or lacks_remote_vote(state, elected.sync_set, cast):
         turn += HEARD_WITHIN
     return elected if state.now - state.dcs.register_seen_at >= turn else None
 
@@ -225,7 +227,7 @@ def _catch_up(
     if state.me not in candidates:
         return
     turn = candidates.index(state.me) * FAILOVER_TIME
-    if state.now - state.dcs.register_seen_at < turn or state.pg is not None:
+    if state.now - state.dcs.register_seen_at < turn or state.running_effect is not None:
         return
     record = state.peer(source.name).record
     if record is not None and record.damaged_wal:
@@ -246,7 +248,7 @@ def end_catching_up(state: State, register: Register) -> None:
         # It accepts no connections, so it can neither have been a voter nor be sealed.
         state.server.catching_up = False
     if state.server.catching_up:
-        takes_wal = isinstance(state.pg, CatchUp | CompleteWal)
+        takes_wal = isinstance(state.running_effect, CatchUp | CompleteWal)
         request(state, Seal(register.round), preempt=takes_wal)
 
 
@@ -254,7 +256,7 @@ def is_silent(state: State, limit: float) -> bool:
     """Whether the local PostgreSQL has not answered for `limit` seconds, and the agent may
     intervene: no other action on the server is running, and the cluster is not paused."""
     since = max(state.postgres.answered_at, state.observing_since)
-    return state.now - since > limit and state.pg is None and not state.settings.paused
+    return state.now - since > limit and state.running_effect is None and not state.settings.paused
 
 
 def stop_if_silent(state: State, limit: float) -> None:

@@ -10,7 +10,7 @@ anywhere: a second run continues where the first one stopped.
 from dataclasses import dataclass, replace
 
 from pgregent.core.errors import Refused
-from pgregent.core.timelines import MAX_TERMS, fork_is_final
+from pgregent.core.timelines import MAX_TERMS, is_takeover_complete
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
 
@@ -261,7 +261,7 @@ def _has_foreign_timeline(data: DataDir, register: Register) -> bool:
     term = next((t for t in register.terms if t.term == data.timeline), None)
     if term is None or not data.lineage:
         return False
-    if term.term == register.term and not fork_is_final(register):
+    if term.term == register.term and not is_takeover_complete(register):
         return False
     begun = data.lineage[-1]
     return (begun.timeline, begun.at_lsn) != (term.parent, term.start)
@@ -340,7 +340,7 @@ def _take_over(
         round=fresh,
         term=data.timeline,
         primary=me,
-        rules=(SyncSet(me, 0, (), strict),),
+        sync_sets=(SyncSet(me, 0, (), strict),),
         electing=False,
         system_id=data.system_id,
         terms=(*_past_terms(data.lineage, patroni.history), last)[-MAX_TERMS:],
@@ -376,7 +376,7 @@ def why_superseded(register: Register, patroni: PatroniState, promoted: int = 0)
     timeline newer than the register's term is proof, because agents never write one.
     """
     name, term = register.primary.name, register.term
-    if register.follows and patroni.history and patroni.timeline > promoted:
+    if register.is_standby_cluster and patroni.history and patroni.timeline > promoted:
         # The agent of a standby cluster's leader empties the key `history`. Patroni fills it for a
         # primary alone.
         return _superseded_message(f"{name} became the leader of this standby cluster", patroni)
@@ -408,9 +408,9 @@ def _past_terms(
     before = EndedTimeline(0, 0)
     for ended in lineage:
         begun = by_timeline.get(before.timeline, before)
-        writer = Incarnation(begun.successor or "unknown", "")
+        primary = Incarnation(begun.successor or "unknown", "")
         found.append(
-            Term(ended.timeline, writer, before.timeline, before.at_lsn, begun.why, begun.at)
+            Term(ended.timeline, primary, before.timeline, before.at_lsn, begun.why, begun.at)
         )
         before = ended
     return tuple(found)

@@ -62,12 +62,12 @@ def release(
             "was emptied, start the agents, which restore the register",
             "no_register",
         )
-    is_last_primary = not late and not known.follows and not is_untouched(known)
+    is_last_primary = not late and not known.is_standby_cluster and not is_untouched(known)
     if is_last_primary:
         _check_last_primary(own, data, known, patroni)
     # If Patroni has a newer primary, any host may do it: that primary may be all that is left. In a
     # standby cluster, no host has commits that the others could lack.
-    elif not late and not known.follows and own.incarnation != known.primary:
+    elif not late and not known.is_standby_cluster and own.incarnation != known.primary:
         raise Refused(f"release the primary, {known.primary.name}, first", "primary_first")
     expected = register.seq if register is not None else 0
     return Release(expected, _released(own.incarnation.name, known), is_last_primary)
@@ -106,7 +106,7 @@ def _released(name: str, register: Register) -> Register:
         round=register.round,
         term=0,
         primary=NOBODY,
-        rules=(),
+        sync_sets=(),
         electing=False,
         system_id=register.system_id,
         terms=(),

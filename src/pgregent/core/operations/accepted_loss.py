@@ -105,10 +105,10 @@ def loss_refusal(state: State, asked: AcceptLoss) -> str:
             f"the list of unreachable members has changed ({', '.join(names) or 'nobody'}): run "
             "the command again",
         )
-    return why_no_loss(state)
+    return why_loss_cannot_be_accepted(state)
 
 
-def why_no_loss(state: State) -> str:
+def why_loss_cannot_be_accepted(state: State) -> str:
     """Why this member must not be promoted now, even if the operator accepts the loss of commits;
     empty if it may be."""
     register = state.register
@@ -225,13 +225,15 @@ def _may_give_up_damaged_wal(state: State, register: Register) -> bool:
         return False
     counted = required_sync_sets(state, register, cast)[0]
     never_served = state.durable.promoted != register.term
-    if counted == register or not all(r.writer == state.me and never_served for r in counted.rules):
+    if counted == register or not all(
+        r.primary == state.me and never_served for r in counted.sync_sets
+    ):
         return False
-    reported = (state.wal.reported_ends.get(r.writer.id, end) for r in register.rules)
+    reported = (state.wal.reported_ends.get(r.primary.id, end) for r in register.sync_sets)
     newest = max(end, *reported, *(vote.position for vote in cast.values()))
     lost = newest.lsn - state.postgres.replay_lsn
     allowed = newest.timeline == end.timeline and lost <= state.settings.maximum_lag
-    return allowed and not why_no_loss(state)
+    return allowed and not why_loss_cannot_be_accepted(state)
 
 
 def plan_accepted_loss(state: State) -> None:
@@ -261,7 +263,7 @@ def plan_accepted_loss(state: State) -> None:
     elif operation.restarts and state.postgres.position is None:
         pass
     elif not register.electing:
-        if why := why_no_loss(state):
+        if why := why_loss_cannot_be_accepted(state):
             _cancel(state, why)
             return
         state.explain(
@@ -287,7 +289,7 @@ def _elect_self(state: State, register: Register, operation: AcceptingLoss) -> N
         return
     # A cut-off asynchronous primary cannot object, and serves until its lease expires.
     began = max(state.dcs.register_seen_at, state.server.voted_at)
-    expired_at = leases_expired_at(state, register, register.rules, began)
+    expired_at = leases_expired_at(state, register, register.sync_sets, began)
     if operation.automatic and register.seq == operation.request.seq:
         expired_at = 0.0  # It began only after that lease had expired.
     if max(state.dcs.register_seen_at + DCS_FRESH, expired_at) > state.now:
@@ -303,7 +305,7 @@ def _why_not_best(state: State, register: Register) -> str:
     """Why this member is not the best of the reachable voters to promote with a loss of commits,
     for example because another has more WAL; empty if it is the best."""
     assert state.server.vote is not None
-    only_mine = replace(register, rules=(make_sync_set(state, state.me, ()),))
+    only_mine = replace(register, sync_sets=(make_sync_set(state, state.me, ()),))
     missing = {member.name for member in missing_members(state, register)}
     cast = {m: vote for m, vote in votes(state, register).items() if m.name not in missing}
     best = choose_winner(only_mine, cast)
@@ -331,5 +333,5 @@ def with_loss_accepted(
     mark = accepted_loss(skipped, cast[state.me].position.lsn, unused, state.epoch)
     marked = replace(register, terms=(*register.terms, mark))
     alone = make_sync_set(state, state.me, ())
-    rules = (replace(alone, strict=not alone.strict), alone)
-    return replace(with_winner(state, marked, state.me, cast, why), rules=rules)
+    sync_sets = (replace(alone, strict=not alone.strict), alone)
+    return replace(with_winner(state, marked, state.me, cast, why), sync_sets=sync_sets)

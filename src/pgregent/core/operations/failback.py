@@ -5,7 +5,7 @@ Changes: role.
 
 from pgregent.core.events import Switchover
 from pgregent.core.heartbeat import is_copying, serving
-from pgregent.core.operations.failback_losses import ensure_searched, losses_refusal
+from pgregent.core.operations.failback_losses import ensure_losses_checked, losses_refusal
 from pgregent.core.operations.handover import could_commit
 from pgregent.core.operations.switchover import begin_switchover, switchover_refusal
 from pgregent.core.operations.switchover_readiness import replay_lsns
@@ -38,7 +38,7 @@ def plan_failback(state: State, role: Primary, register: Register) -> None:
     able = [name for name in healthy if could_commit(state, role.streams[name].member)]
     name = min(able or healthy, key=lambda one: (failback.healthy_since[one], one), default="")
     asked = Switchover(register.term, name, is_failback=True)
-    if why := _why_never(state, register) or _why_not_yet(state, role, asked):
+    if why := _why_failback_is_barred(state, register) or _why_not_yet(state, role, asked):
         failback.why = Reason(code_of(why), f"no failback to {to} now: {why}")
         return
     failback.attempts += 1
@@ -66,14 +66,14 @@ def _is_fit(state: State, role: Primary, name: str) -> bool:
     )
 
 
-def _why_never(state: State, register: Register) -> str:
+def _why_failback_is_barred(state: State, register: Register) -> str:
     """Why the primary role must not return to the preferred member (failback) now, however healthy
     that member is; empty if it may. The reasons are a paused cluster, a primary that an operator
     chose, an unfinished upgrade, and a recent failback (as timed by another host's clock)."""
     if state.settings.paused:
         return "the cluster is paused"
     for term in reversed(register.terms):
-        if term.writer != NOBODY and term.writer.name != state.me.name:
+        if term.primary != NOBODY and term.primary.name != state.me.name:
             break
         if term.by_choice:
             return "an operator has chosen this primary"
@@ -94,7 +94,7 @@ def _why_not_yet(state: State, role: Primary, asked: Switchover) -> str:
         return f"{asked.candidate} has not been healthy for {after:g} s yet"
     if state.now < failback.next_at:
         return f"the last attempt failed: {state.operations.last.switchover_failure}"
-    if is_copying(state) or any(record.copies for record in state.recent_records()):
+    if is_copying(state) or any(record.is_copying for record in state.recent_records()):
         return "a base backup or a rewind is running, or a replication client is catching up"
     why = switchover_refusal(state, asked) if serving(state) else "the primary accepts no writes"
     if why := why or _why_losses(state, failback, asked.candidate):
@@ -111,7 +111,7 @@ def _why_losses(state: State, failback: Failback, name: str) -> str:
     found = failback.found
     is_cheap = found is not None and found.effect == failback.search and bool(found.backup)
     since = state.now - (STEP_TIMEOUT if is_cheap else GONE_AFTER)
-    has_ended = ensure_searched(state, failback, name, since)
+    has_ended = ensure_losses_checked(state, failback, name, since)
     return losses_refusal(found) or (
         "" if has_ended else "checking for backups and unlogged tables"
     )

@@ -14,7 +14,7 @@ from pgregent.core.state.roles import Failback, Primary
 _ALLOW = "or set failback.empty_unlogged_tables"
 
 
-def ensure_searched(state: State, failback: Failback, candidate: str, since: float) -> bool:
+def ensure_losses_checked(state: State, failback: Failback, candidate: str, since: float) -> bool:
     """Before an automatic switchover back to the preferred member, start a check for running
     backups and unlogged tables, unless the same check has begun at or after `since`. Returns
     whether its result has arrived."""

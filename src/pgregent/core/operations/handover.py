@@ -20,7 +20,12 @@ from pgregent.core.sites import is_allowed, is_local, site_of
 from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
 from pgregent.core.state.roles import Primary
-from pgregent.core.synchronous_standbys import make_sync_set, may_count, reserves, with_sync_set
+from pgregent.core.synchronous_standbys import (
+    make_sync_set,
+    may_count,
+    spare_standbys,
+    with_sync_set,
+)
 from pgregent.core.timelines import MAX_TERMS
 from pgregent.core.timing import SETTLE_TIME, STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
@@ -55,7 +60,7 @@ def possible_candidates(state: State) -> list[Record]:
     either synchronous or streaming from this primary as spares for the synchronous standbys. In
     asynchronous mode, cascading standbys qualify too."""
     register = state.register
-    if register is None or not register.rules:
+    if register is None or not register.sync_sets:
         return []
     members = (*register.sync_set.members, *_streaming_reserves(state, register))
     return [
@@ -75,11 +80,11 @@ def _streaming_reserves(state: State, register: Register) -> list[Incarnation]:
     role = state.role
     return [
         record.incarnation
-        for record in reserves(state, register)
+        for record in spare_standbys(state, register)
         if isinstance(role, Primary)
         and role.is_upstream_of(record.incarnation)
         and record.upstream == state.me.name
-        and not record.relayed
+        and not record.has_cascaded_wal
     ]
 
 
@@ -98,8 +103,8 @@ def could_commit(state: State, primary: Incarnation) -> bool:
     streaming = {r.incarnation.name: r for r in others if _would_stream(state, r)}
     # A standby ignores its tag replicatefrom only if there is no such member; see cascading.py.
     allowed = (r for r in others if is_allowed(state, primary.name, r.incarnation.name))
-    cascades = any(may_count(state, r) and not (r.relay or r.nostream) for r in allowed)
-    direct = (r for r in streaming.values() if not (cascades and r.relay in streaming))
+    cascades = any(may_count(state, r) and not (r.replicate_from or r.nostream) for r in allowed)
+    direct = (r for r in streaming.values() if not (cascades and r.replicate_from in streaming))
     standbys = tuple(r.incarnation for r in direct if may_count(state, r))
     return not make_sync_set(state, primary, standbys).strict
 
@@ -130,10 +135,14 @@ def _wal_end(record: Record) -> int:
     return record.position.lsn if record.position is not None else 0
 
 
-def may_stop(state: State, operation: Shutdown) -> bool:
+def ensure_ready_to_stop(state: State, operation: Shutdown) -> bool:
     """Prepare a planned stop of PostgreSQL: pause the connection poolers if this is a serving
     primary, then run the before_stop script. Returns whether both steps are done."""
-    paused = isinstance(state.pg, Stop) or not serving(state) or ensure_paused(state, operation)
+    paused = (
+        isinstance(state.running_effect, Stop)
+        or not serving(state)
+        or ensure_paused(state, operation)
+    )
     return paused and ensure_before_stop(state)
 
 
@@ -199,7 +208,7 @@ def with_switchover(state: State, register: Register, target: Incarnation, end: 
         seq=register.seq + 1,
         term=term,
         primary=target,
-        rules=with_sync_set(retired, make_sync_set(state, target, others)),
+        sync_sets=with_sync_set(retired, make_sync_set(state, target, others)),
         terms=(*register.terms, entry)[-MAX_TERMS:],
         why=why,
     )

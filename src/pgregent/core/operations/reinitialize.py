@@ -22,7 +22,7 @@ def reinitialize_refusal(state: State) -> str:
     """Why this member refuses `pgregent reinit`, which replaces a standby's data with a new base
     backup; empty if it agrees."""
     register = state.register
-    if register is None or (register.term == 0 and not register.follows):
+    if register is None or (register.term == 0 and not register.is_standby_cluster):
         return NO_CLUSTER
     if state.is_primary:
         return Reason(
@@ -37,7 +37,7 @@ def reinitialize_refusal(state: State) -> str:
             "foreign_data",
             "the data directory belongs to another cluster: move it away, or correct data_dir",
         )
-    if state.operations.reinit or isinstance(state.pg, Clone | Rewind):
+    if state.operations.reinit or isinstance(state.running_effect, Clone | Rewind):
         return Reason("busy", "a clone or rewind is already in progress")
     if state.operations.restart is not None and not state.operations.restart.stopped:
         return Reason("busy", "PostgreSQL is being restarted")
@@ -45,7 +45,7 @@ def reinitialize_refusal(state: State) -> str:
 
 
 def _why_not_now(state: State, register: Register) -> str:
-    if register.follows:
+    if register.is_standby_cluster:
         return why_upstream_unavailable(state, register) or ""
     if state.in_election:
         return Reason("election", "an election is in progress")

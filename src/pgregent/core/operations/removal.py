@@ -24,7 +24,7 @@ from pgregent.core.types.register import Register
 def removal_refusal(state: State, asked: Remove) -> str:
     """Why this member refuses to remove another from the cluster; empty if it agrees."""
     register, name = state.register, asked.name
-    if register is not None and register.follows:
+    if register is not None and register.is_standby_cluster:
         return Reason(
             "standby_cluster", f"this is a standby cluster: just stop the agent of {name}"
         )
@@ -69,7 +69,7 @@ def _why_still_running(state: State, name: str) -> str:
 def _why_needed(state: State, register: Register, name: str) -> str:
     if not is_named(register, name):
         return ""
-    if len(register.rules) > 1:
+    if len(register.sync_sets) > 1:
         return Reason(
             "still_needed",
             f"the synchronous standbys are changing, and a failover would still need {name}: run "

@@ -8,7 +8,7 @@ Changes: durable, heartbeats, operations, role.
 
 from pgregent.core.effects import Checkpoint, Clone, Rewind, Stop
 from pgregent.core.events import Restart
-from pgregent.core.operations.handover import may_stop
+from pgregent.core.operations.handover import ensure_ready_to_stop
 from pgregent.core.poolers import pause_refusal
 from pgregent.core.reasons import (
     ELECTED,
@@ -32,7 +32,7 @@ _RESTARTABLE = (PgState.PRIMARY, PgState.STANDBY, PgState.STOPPED)
 def restart_refusal(state: State) -> str:
     """Why this member refuses a request to restart its PostgreSQL now; empty if it agrees."""
     register = state.register
-    if register is None or (register.term == 0 and not register.follows):
+    if register is None or (register.term == 0 and not register.is_standby_cluster):
         return NO_CLUSTER
     if state.operations.leaving is not None:
         return SHUTTING_DOWN
@@ -44,7 +44,9 @@ def restart_refusal(state: State) -> str:
         return not_possible(state.why)
     if state.in_election:
         return Reason("election", "an election is in progress")
-    unusable = state.durable.stage is not Stage.NONE or isinstance(state.pg, Clone | Rewind)
+    unusable = state.durable.stage is not Stage.NONE or isinstance(
+        state.running_effect, Clone | Rewind
+    )
     opening = state.is_primary and state.running and not state.server.opened
     if unusable or opening or state.postgres.state not in _RESTARTABLE:
         return not_possible(state.why)
@@ -85,14 +87,14 @@ def plan_restart(state: State, restart: Restarting) -> bool:
     if state.running and not restart.checkpointed:
         # This makes the shutdown short. It may take long itself, and the primary serves meanwhile.
         request(state, Checkpoint())
-    elif state.running or isinstance(state.pg, Stop):
-        if not may_stop(state, restart):
+    elif state.running or isinstance(state.running_effect, Stop):
+        if not ensure_ready_to_stop(state, restart):
             return False
         state.explain("restarting", "restarting: stopping PostgreSQL")
         restart.holding = True
         request(state, Stop(immediate=False), preempt=True)
         return True
-    elif not isinstance(state.pg, Checkpoint):
+    elif not isinstance(state.running_effect, Checkpoint):
         end_restart(state, state.why)
     return False
 
@@ -100,7 +102,7 @@ def plan_restart(state: State, restart: Restarting) -> bool:
 def _why_not_to_stop(state: State) -> str:
     """Why a restart is cancelled just before it stops a primary: the DCS is unavailable, or this
     member has only just been elected. Empty if the restart can continue."""
-    if not state.is_primary or isinstance(state.pg, Stop):
+    if not state.is_primary or isinstance(state.running_effect, Stop):
         return ""
     if state.server.opened:
         return why_dcs_unavailable(state)

@@ -61,7 +61,7 @@ def restore_refusal(state: State, stopped: Collection[str]) -> str:
     """Why this member refuses to replace the cluster's data by a restored backup; empty if it
     agrees. The operator vouches that the `stopped` members run no PostgreSQL."""
     register = state.register
-    if register is not None and (register.follows or state.settings.follows):
+    if register is not None and (register.is_standby_cluster or state.settings.is_standby_cluster):
         return Reason(
             "standby_cluster",
             "this is a standby cluster: restore its upstream, or run `pgregent promote-cluster`",
@@ -95,7 +95,7 @@ def _why_members_object(state: State, register: Register, stopped: Collection[st
     reached = {state.me.name, *records, *stopped}
     for sync_set in _unfenced(register):
         if not sync_set.can_elect(_named(sync_set, reached)):
-            name = sync_set.writer.name
+            name = sync_set.primary.name
             return Reason(
                 "still_running",
                 f"{name} does not answer, and may go on acknowledging commits: start its agent, or "
@@ -108,13 +108,13 @@ def _unfenced(register: Register) -> tuple[SyncSet, ...]:
     """The synchronous standby sets with which a primary may still be acknowledging commits. These
     are the register's sets or, while a restore waits for the old primary to stop, the earlier
     sets."""
-    return (register.restore.unfenced if register.restore else ()) or register.rules
+    return (register.restore.unfenced if register.restore else ()) or register.sync_sets
 
 
 def _named(sync_set: SyncSet, names: Collection[str]) -> frozenset[Incarnation]:
     """Those of the set's primary and standbys whose names are in `names`. The name suffices: if a
     member's data has been replaced since, its old server cannot be running either."""
-    return frozenset(m for m in (sync_set.writer, *sync_set.members) if m.name in names)
+    return frozenset(m for m in (sync_set.primary, *sync_set.members) if m.name in names)
 
 
 def cut_over_refusal(state: State, asked: CutOver) -> str:
@@ -139,7 +139,7 @@ def begin_cut_over(state: State, asked: CutOver) -> None:
     first reserved on disk, because the DCS write that names it may succeed without a reply."""
     if state.operations.restore_work.request is None:
         renewed = new_incarnation(state.durable, Stage.NONE)
-        state.durable = replace(state.durable, remade=renewed.remade)
+        state.durable = replace(state.durable, incarnation_count=renewed.incarnation_count)
         state.operations.restore_work.request = CuttingOver(state.now, asked, renewed.incarnation)
         state.operations.restore_work.failure = ""
 
@@ -183,7 +183,7 @@ def _with_restore(state: State, register: Register, operation: CuttingOver) -> R
         round=register.round + 1,
         term=asked.timeline,
         primary=member,
-        rules=(make_sync_set(state, member, ()),),
+        sync_sets=(make_sync_set(state, member, ()),),
         electing=False,
         system_id=asked.system_id,
         terms=(Term(asked.timeline, member, 0, 0, why, state.epoch),),
@@ -213,7 +213,7 @@ def plan_cut_over(state: State, register: Register) -> bool:
             "the restored data is missing: run `pgregent restore` again, or with --undo",
         )
         return True
-    waits = work.is_emptied and state.pg is None and not primary_serves(state, register)
+    waits = work.is_emptied and state.running_effect is None and not primary_serves(state, register)
     if restore.unfenced or waits:
         state.explain(
             "restoring",
@@ -226,7 +226,7 @@ def _replace_data(state: State, register: Register, restore: Restore) -> bool:
     """For a restore, stop PostgreSQL and rename the data directory from before the restore. Returns
     False once this member has no such data in place."""
     postgres, installs = state.postgres, _installs(state, register, restore)
-    if isinstance(state.pg, SetAside):
+    if isinstance(state.running_effect, SetAside):
         return True
     if state.me in register.named or _has_new_data(state, register, restore):
         if installs:
@@ -242,14 +242,16 @@ def _replace_data(state: State, register: Register, restore: Restore) -> bool:
     )
     waited = state.now - max(state.started_at, state.process.exited_at)
     if (
-        state.pg is None
+        state.running_effect is None
         and (unseen or postgres == Postgres())
         and waited < state.settings.startup_grace
     ):
         return True
-    if not state.stopped or state.pg is not None:
+    if not state.stopped or state.running_effect is not None:
         immediate = postgres.state is PgState.UNKNOWN or state.is_suspended
-        request(state, Stop(immediate), preempt=immediate or not isinstance(state.pg, Stop))
+        request(
+            state, Stop(immediate), preempt=immediate or not isinstance(state.running_effect, Stop)
+        )
     elif installs and restore.unfenced:
         _await_fence(state, register, restore)
     else:
@@ -287,7 +289,7 @@ def _await_fence(state: State, register: Register, restore: Restore) -> None:
     records = (peer.record for peer in state.peers.values() if peer.record is not None)
     done = {r.incarnation.name for r in records if r.restored == restore.id}
     done |= {state.me.name, *restore.stopped}
-    open_sets = [s for s in restore.unfenced if s.writer.name not in done]
+    open_sets = [s for s in restore.unfenced if s.primary.name not in done]
     reasons = (_why_unfenced(state, restore, sync_set, done) for sync_set in open_sets)
     if why := next(filter(None, reasons), None):
         state.explain(why.code, f"restore: {why}")
@@ -300,7 +302,7 @@ def _await_fence(state: State, register: Register, restore: Restore) -> None:
 def _why_unfenced(
     state: State, restore: Restore, sync_set: SyncSet, done: set[str]
 ) -> Reason | None:
-    name = sync_set.writer.name
+    name = sync_set.primary.name
     if not sync_set.can_elect(_named(sync_set, done)):
         return Reason(
             "waiting_for_old_primary",
@@ -318,7 +320,7 @@ def _why_unfenced(
             "waiting_for_old_primary",
             f"waiting for the old primary {name} to stop, or for its lease to expire",
         )
-    return probe_old_primary(state, sync_set.writer, over)
+    return probe_old_primary(state, sync_set.primary, over)
 
 
 def note_set_aside(state: State, effect: SetAside) -> None:
@@ -336,7 +338,9 @@ def note_set_aside(state: State, effect: SetAside) -> None:
 def _begin_with_new_data(state: State, restore: Restore, *, installed: bool) -> None:
     """After a restore, give this member a new identity, and reset all state about its old data.
     `installed`: the restored directory is in place here, so this member is the new primary."""
-    durable = replace(new_incarnation(state.durable, Stage.NONE), told=0, may_start=True)
+    durable = replace(
+        new_incarnation(state.durable, Stage.NONE), followed_while_starting=0, may_start=True
+    )
     if installed:
         durable = replace(durable, incarnation=restore.member, promoted=restore.term)
     state.durable = replace(durable, restored=restore.id)

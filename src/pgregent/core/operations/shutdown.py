@@ -7,7 +7,12 @@ Changes: agent, operations.
 from pgregent.core.effects import Clone, Exit, Initdb, Rewind, Stop
 from pgregent.core.failover.election import renew_eligibility
 from pgregent.core.lease import has_lease
-from pgregent.core.operations.handover import candidate, hand_over, may_stop, stop_to_hand_over
+from pgregent.core.operations.handover import (
+    candidate,
+    ensure_ready_to_stop,
+    hand_over,
+    stop_to_hand_over,
+)
 from pgregent.core.poolers import is_pausing
 from pgregent.core.reasons import Reason
 from pgregent.core.requests import request
@@ -37,7 +42,7 @@ def begin_leaving(state: State, *, cluster: bool) -> None:
 def plan_leaving(state: State, leaving: Leaving) -> None:
     """Do the next step of stopping this member."""
     register = state.register
-    idle = state.pg is None or isinstance(state.pg, Clone | Rewind | Initdb)
+    idle = state.running_effect is None or isinstance(state.running_effect, Clone | Rewind | Initdb)
     if state.stopped and idle:
         hands_over = state.is_primary and not state.stays_stopped
         if hands_over and register is not None and hand_over(state, register, leaving):
@@ -72,7 +77,7 @@ def plan_leaving(state: State, leaving: Leaving) -> None:
         request(state, Stop(immediate=False), preempt=True)
         return
     alone = candidate(state) is None
-    if (alone or leaving.checkpointed) and not may_stop(state, leaving):
+    if (alone or leaving.checkpointed) and not ensure_ready_to_stop(state, leaving):
         state.explain("shutting_down", "shutting down: pausing the poolers")
     elif alone:
         state.explain(
@@ -94,8 +99,8 @@ def is_still_in_sync_set(state: State, register: Register, since: float) -> bool
     """Whether this standby should delay its stop, because the primary is about to remove it from
     the synchronous standby set. The wait began at `since`, and lasts at most STEP_TIMEOUT."""
     record = state.recent_record(register.primary.name)
-    if state.operations.cluster_stops or record is None or record.leaving or not register.rules:
+    if state.operations.cluster_stops or record is None or record.leaving or not register.sync_sets:
         return False
     kept = len(register.sync_set.members) <= state.settings.minimum_k
-    counted = not kept and any(state.me in sync_set.members for sync_set in register.rules)
+    counted = not kept and any(state.me in sync_set.members for sync_set in register.sync_sets)
     return counted and state.now - since < STEP_TIMEOUT

@@ -7,13 +7,13 @@ from pgregent.core.effects import Checkpoint, Stop
 from pgregent.core.events import Switchover
 from pgregent.core.failover.slot_preference import slots_refusal
 from pgregent.core.failover.standby_leader import leader_candidates
-from pgregent.core.operations.failback_losses import ensure_searched, losses_refusal
+from pgregent.core.operations.failback_losses import ensure_losses_checked, losses_refusal
 from pgregent.core.operations.handover import (
     candidate,
     could_commit,
+    ensure_ready_to_stop,
     hand_over,
     is_requested,
-    may_stop,
     possible_candidates,
     stop_to_hand_over,
 )
@@ -41,7 +41,7 @@ _SWITCHOVER = Reason("switchover", "switchover")
 def switchover_refusal(state: State, asked: Switchover) -> str:
     """Why this member refuses the switchover; empty if it does not."""
     register = state.register
-    if register is not None and register.follows:
+    if register is not None and register.is_standby_cluster:
         return _lead_refusal(state, register, asked)
     if register is None or register.term == 0 or not state.is_primary:
         name = register.primary.name if register is not None and register.term else "nobody"
@@ -152,7 +152,7 @@ def plan_switchover(state: State, register: Register, switchover: SwitchingOver)
         return end_switchover(state, "")
     if register.electing:
         return end_switchover(state, ELECTION_STARTED)
-    stopping = isinstance(state.pg, Stop)
+    stopping = isinstance(state.running_effect, Stop)
     serves = state.postgres.state is PgState.PRIMARY and not stopping
     if serves and (why := why_dcs_unavailable(state) or pause_refusal(state, switchover)):
         return end_switchover(state, why)
@@ -164,7 +164,7 @@ def plan_switchover(state: State, register: Register, switchover: SwitchingOver)
             if why := _commits_refusal(state, target.incarnation):
                 return end_switchover(state, why)
             return _stop_when_ready(state, role, register, switchover, target.incarnation.name)
-        case PgState.UNKNOWN if isinstance(state.pg, Checkpoint | Stop):
+        case PgState.UNKNOWN if isinstance(state.running_effect, Checkpoint | Stop):
             return True
         case PgState.STOPPED if hand_over(state, register, switchover):
             return True
@@ -180,7 +180,7 @@ def _stop_when_ready(
     """Stop the primary for a switchover once the standby `name` has nearly caught up, a checkpoint
     is recent, and the poolers are paused. Returns False if the switchover was cancelled."""
     begun = switchover.holding or is_pausing(state, switchover) or has_before_stop_begun(state)
-    if state.pg != Checkpoint() and not begun and state.now < switchover.ready_at:
+    if state.running_effect != Checkpoint() and not begun and state.now < switchover.ready_at:
         if lag := lag_to_wait_for(state, switchover, name):
             behind = f"{lag >> 20} MB of WAL"
             if is_overdue(state, switchover):
@@ -193,13 +193,13 @@ def _stop_when_ready(
             switchover.checkpointed, switchover.checkpoints = False, 0
             return True
         plan_checkpoint(state, switchover)
-    if switchover.checkpointed and not may_stop(state, switchover):
+    if switchover.checkpointed and not ensure_ready_to_stop(state, switchover):
         plan_primary(state, role, register)
         state.explain("switchover", "switchover: pausing the poolers")
         return True
     if switchover.checkpointed and switchover.request.is_failback:
         switchover.ready_at = min(switchover.ready_at, state.now)
-        if not ensure_searched(state, role.failback, name, switchover.ready_at):
+        if not ensure_losses_checked(state, role.failback, name, switchover.ready_at):
             plan_primary(state, role, register)
             state.explain("switchover", "switchover: checking for backups and unlogged tables")
             return True

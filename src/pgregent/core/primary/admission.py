@@ -21,7 +21,7 @@ def admits_clients(state: State) -> bool:
     register, role, server = state.register, state.role, state.server
     if server.opened or register is None or register.electing or not isinstance(role, Primary):
         return False
-    if role.down or server.closed_to_clients or state.operations.shutdowns:
+    if role.requests_failover or server.closed_to_clients or state.operations.shutdowns:
         return False
     sync_set = register.sync_set
     if state.postgres.state is not PgState.PRIMARY or server.applied != sync_set:

@@ -36,11 +36,11 @@ def _may_reclaim(state: State, role: Primary, register: Register) -> bool:
     ends its sessions. The standbys have stopped receiving its asynchronous commits. Only its vote
     saves those commits, and the standbys wait only RECOVERY_LIMIT for that vote.
     """
-    if state.operations.leaving is not None or role.down:
+    if state.operations.leaving is not None or role.requests_failover:
         return False
     if state.now - state.dcs.register_seen_at > STEP_TIMEOUT:
         return False
-    return role.reclaim_armed or role.reclaim_round == register.round
+    return role.may_cancel_election or role.cancelled_round == register.round
 
 
 def plan_during_election(state: State, role: Primary, register: Register) -> None:
@@ -58,7 +58,7 @@ def plan_during_election(state: State, role: Primary, register: Register) -> Non
             apply_sync_set(state, register)
         elif postgres.answered_at > state.dcs.register_seen_at or is_only_suspended(state):
             # Another barrier re-arms it, and shows that acknowledgements still come.
-            role.reclaim_armed, role.reclaim_round = False, register.round
+            role.may_cancel_election, role.cancelled_round = False, register.round
             state.server.confirmed = state.server.barrier = None
             why = f"election cancelled: {state.me.name} is healthy and remains the primary"
             write_register(state, with_election_cancelled(register, why))
@@ -84,13 +84,13 @@ def plan_early_vote(state: State, role: Primary, register: Register) -> bool:
     """Let an asynchronous primary whose PostgreSQL has crashed vote before the register shows an
     election; returns whether it is voting in that way. It reports the crash to the standbys first,
     because voting needs a disk write, which may hang."""
-    is_expected = role.down and expects_early_votes(state, register)
+    is_expected = role.requests_failover and expects_early_votes(state, register)
     if is_expected:
         begin_early_vote(state, register)
     if not state.votes_early:
         return False
     why = reports_crash(state.me.name)
-    if role.down:
+    if role.requests_failover:
         vote_early(state, register, why)
         if not is_expected:
             write_register(state, with_election(register, why))

@@ -22,7 +22,7 @@ def others_could_take_over(state: State, register: Register, *voters: Incarnatio
 def request_failover(state: State, role: Primary, register: Register) -> None:
     """Mark this primary as down, so that the standbys replace it. If its server runs as a standby
     and its own vote suffices for an election, start that election here."""
-    role.down = True
+    role.requests_failover = True
     alone = can_elect(register, {state.me: state.postgres.position})
     if alone and state.postgres.state is PgState.STANDBY:
         write_register(state, with_election(register, state.why))

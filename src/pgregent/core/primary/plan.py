@@ -36,7 +36,7 @@ def plan_primary(state: State, role: Primary, register: Register) -> None:
     """Choose the next step of the member that the register names as the primary: promote or restart
     PostgreSQL, serve clients, react to an election, or ask another member to take over."""
     if is_restored(state, register):
-        role.down, state.why = True, why_not_served(state, register)
+        role.requests_failover, state.why = True, why_not_served(state, register)
         if register.electing:
             # The standbys go on with the cluster, and must not take this WAL for the primary's.
             state.durable = new_incarnation(state.durable, Stage.CLONE)
@@ -91,7 +91,7 @@ def _stop_if_unresponsive(state: State) -> None:
         limit = stop_server_after(state.settings.suspect_after)
     if is_still_committing(state):
         limit = max(limit, slow_limit(state.postgres.problems))
-    if silent > limit and state.pg is None and not state.settings.paused:
+    if silent > limit and state.running_effect is None and not state.settings.paused:
         state.explain(
             "unresponsive",
             f"PostgreSQL has not responded to a new connection for {silent:.0f} s; stopping it",
@@ -107,6 +107,6 @@ def _handle_fault(state: State, role: Primary, register: Register) -> bool:
     if fault is None or state.settings.paused:
         return False
     if has_healthy_candidate(state, register, fault):
-        role.down, state.why = True, Reason("requesting_failover", fault.text)
+        role.requests_failover, state.why = True, Reason("requesting_failover", fault.text)
         return True
     return state.dcs.ok and restart_if_sessions_fail(state)

@@ -26,7 +26,7 @@ from pgregent.core.wal_high_water import reset_if_wal_lost
 
 def promote(state: State, role: Primary, register: Register) -> None:
     end_catching_up(state, register)
-    role.down, postgres = False, state.postgres
+    role.requests_failover, postgres = False, state.postgres
     if postgres.position is None:
         state.explain("promoting", "finding the end of WAL before the promotion")
         return
@@ -82,13 +82,13 @@ def promote(state: State, role: Primary, register: Register) -> None:
     timeline = postgres.position.timeline
     sent = sent_by_earlier_primaries(state, timeline)
     effect = Promote(register.term, standbys, sent, loss_accepted_after(register, timeline))
-    request(state, effect, preempt=isinstance(state.pg, Checkpoint))
+    request(state, effect, preempt=isinstance(state.running_effect, Checkpoint))
 
 
 def _may_be_promoted(state: State, register: Register) -> bool:
     """Whether this server's promotion may have succeeded although the agent has no confirmation.
     The evidence is that a standby has received WAL of the new timeline from this server."""
-    asked = isinstance(state.pg, Promote)
+    asked = isinstance(state.running_effect, Promote)
     lately = state.now - state.process.promotion_failed_at < SETTLE_TIME
     known = state.wal.high_water.get(state.me.id)
     return (asked or lately) and known is not None and known.timeline >= register.term

@@ -21,7 +21,7 @@ from pgregent.core.types.register import Register
 
 def plan_resignation(state: State, register: Register) -> None:
     winner = register.primary
-    if register.rules and register.sync_set.retired:
+    if register.sync_sets and register.sync_set.retired:
         if state.is_primary:  # A snapshot has brought back the incarnation that resigned.
             renew_incarnation(state)
             state.update_role()
@@ -30,8 +30,10 @@ def plan_resignation(state: State, register: Register) -> None:
         return
     if state.settings.paused or state.operations.accepted_loss is not None:
         return
-    rules = tuple(replace(r, retired=True) if r.writer == winner else r for r in register.rules)
-    resigned = replace(register, rules=rules)
+    sync_sets = tuple(
+        replace(r, retired=True) if r.primary == winner else r for r in register.sync_sets
+    )
+    resigned = replace(register, sync_sets=sync_sets)
     if state.is_primary and _cannot_vote(state) and not why_dcs_unavailable(state):
         is_needed = not others_could_take_over(state, register)
         if is_needed and others_could_take_over(state, resigned):
@@ -53,7 +55,9 @@ def _has_never_served(state: State, register: Register) -> bool:
         return False
     # The memory may be from a snapshot too. Then the standbys or the register show the new term.
     reached = state.wal.high_water.get(winner.id)
-    is_unused = len(register.rules) > 1 and (reached is None or reached.timeline < register.term)
+    is_unused = len(register.sync_sets) > 1 and (
+        reached is None or reached.timeline < register.term
+    )
     return is_unused and (winner.name, winner.base) == (state.me.name, state.me.base)
 
 

@@ -75,10 +75,10 @@ def restart_server(state: State, role: Primary, register: Register) -> None:
         state.explain(
             "requesting_failover", "PostgreSQL is down: waiting for a standby to take over"
         )
-        role.down = True
+        role.requests_failover = True
         return
-    role.down = False
-    if state.postgres.disk_timeline == 0 or state.pg is not None:
+    role.requests_failover = False
+    if state.postgres.disk_timeline == 0 or state.running_effect is not None:
         state.explain("checking_data", "checking the data directory (pg_controldata)")
         return
     if state.durable.promoted != register.term:

@@ -24,7 +24,7 @@ from pgregent.core.synchronous_standbys import (
     with_old_sets_dropped,
     with_set_appended,
 )
-from pgregent.core.timelines import fork_is_final
+from pgregent.core.timelines import is_takeover_complete
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.register import ANALYZING, Register
 
@@ -34,7 +34,7 @@ _AWAITS_GUARD = Reason(
 
 
 def serve(state: State, role: Primary, register: Register) -> None:
-    role.down = _cannot_open(state, register)
+    role.requests_failover = _cannot_open(state, register)
     sync_set = register.sync_set
     if state.durable.promoted != register.term or state.durable.stage is not Stage.NONE:
         # The promotion's answer was lost, or somebody promoted it manually just when the register
@@ -43,7 +43,7 @@ def serve(state: State, role: Primary, register: Register) -> None:
             state.durable, promoted=register.term, promoting=0, stage=Stage.NONE
         )
         state.process.promotions_failed = 0
-    changing = len(register.rules) > 1
+    changing = len(register.sync_sets) > 1
     if sync_set.asynchronous and changing and not is_deadline_confirmed(state, sync_set):
         # From here on, others rely on the guard.
         state.why = _AWAITS_GUARD
@@ -62,9 +62,9 @@ def serve(state: State, role: Primary, register: Register) -> None:
             f"waiting for a test commit (barrier) to confirm that {sync_set.effect}",
         )
         commit_barrier(state, sync_set, register.term)
-    elif len(register.rules) > 1 and not is_deadline_confirmed(state, sync_set):
+    elif len(register.sync_sets) > 1 and not is_deadline_confirmed(state, sync_set):
         state.why = _AWAITS_GUARD
-    elif len(register.rules) > 1 and not _resumes_without_dcs(state, register):
+    elif len(register.sync_sets) > 1 and not _resumes_without_dcs(state, register):
         state.explain(
             "changing_sync_set",
             f"the change of synchronous standbys is complete: {sync_set.effect}",
@@ -93,7 +93,7 @@ def _resumes_without_dcs(state: State, register: Register) -> bool:
     """Whether a restarted agent lets its running primary keep serving while the DCS is unreachable,
     although the register shows an unfinished change of this primary's synchronous standbys."""
     takes_over = not state.process.is_own and not state.server.opened
-    return takes_over and not state.dcs.ok and fork_is_final(register)
+    return takes_over and not state.dcs.ok and is_takeover_complete(register)
 
 
 def _cannot_open(state: State, register: Register) -> bool:
@@ -113,7 +113,7 @@ def apply_sync_set(state: State, register: Register) -> None:
     checkpoint = state.process.names_were_empty and not empty
     # An older sync set of k = 0 may have been dropped while a walsender slept through it all.
     effect = ApplySyncSet(sync_set, checkpoint, all_walsenders=sync_set.k > 1)
-    request(state, effect, preempt=isinstance(state.pg, ApplySyncSet | Checkpoint))
+    request(state, effect, preempt=isinstance(state.running_effect, ApplySyncSet | Checkpoint))
 
 
 def _with_fork_point(role: Primary, register: Register) -> Register:
@@ -160,7 +160,7 @@ def _update_sync_set(state: State, role: Primary, register: Register) -> None:
         role.announced_sync_set = None
         return
     met = sum(m in streaming for m in register.sync_set.members) >= register.sync_set.k
-    if len(register.rules) > 1 and met:
+    if len(register.sync_sets) > 1 and met:
         return
     if state.dcs.cas is None:
         write_register(state, with_set_appended(register, wanted, f"{why}; now {wanted.effect}"))

@@ -32,7 +32,11 @@ def ensure_clone(state: State, register: Register) -> bool:
 def clone_donor(state: State, register: Register) -> Incarnation:
     """The member to take a base backup from. Members in this site are preferred; then those tagged
     clonefrom, and then the primary. A base backup that has begun keeps its source."""
-    if state.rejoining.clone_from_primary or state.reinit_from_leader or register.follows:
+    if (
+        state.rejoining.clone_from_primary
+        or state.reinit_from_leader
+        or register.is_standby_cluster
+    ):
         return clone_upstream(state, register)
     heard = (state.recent_record_or_dcs(name) for name in sorted(state.peers))
     able = [r for r in heard if r and _is_donor(state, r) and can_be_upstream(r, register)]

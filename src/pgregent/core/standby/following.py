@@ -9,7 +9,7 @@ from pgregent.core.slots import maintain_slots
 from pgregent.core.standby.when_to_clone import clone_if_stuck, repair_or_clone, stop_if_past_fork
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
-from pgregent.core.timelines import Rejoin, fork_from, fork_is_final, rejoin
+from pgregent.core.timelines import Rejoin, fork_from, is_takeover_complete, rejoin
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register
 from pgregent.core.upstream import LOST_STATE, NO_UPSTREAM, has_upstream
@@ -20,7 +20,7 @@ def follow(state: State, role: Standby, register: Register) -> None:
     if state.postgres.damaged_wal:
         repair_or_clone(state, register)
         return
-    if not register.follows and not _may_follow_primary(state, register):
+    if not register.is_standby_cluster and not _may_follow_primary(state, register):
         return
     if needs_parameter_restart(state):
         state.explain(
@@ -40,13 +40,13 @@ def follow(state: State, role: Standby, register: Register) -> None:
             state.explain(
                 "connecting", f"connecting to {what} {source.name} (term {register.term})"
             )
-            if register.follows:
+            if register.is_standby_cluster:
                 state.explain("connecting", f"connecting to {source.name}")
             effect = Follow(source, register.term, name)
-            request(state, effect, preempt=isinstance(state.pg, Checkpoint))
+            request(state, effect, preempt=isinstance(state.running_effect, Checkpoint))
         return
     state.explain("streaming", f"streaming from {source.name}")
-    if not register.follows:
+    if not register.is_standby_cluster:
         state.explain("streaming", f"streaming from {source.name} in term {register.term}")
     if state.settings.nostream:
         state.explain("streaming", "replaying WAL from the archive (tagged nostream)")
@@ -62,7 +62,7 @@ def follow(state: State, role: Standby, register: Register) -> None:
         )
     if state.running:
         maintain_slots(state, role)
-    if not register.follows:
+    if not register.is_standby_cluster:
         clone_if_stuck(state, role, register)
     elif state.rejoining.clone_in_progress is not None:
         state.why += f"; taking a base backup of {state.rejoining.clone_in_progress.source.name}"
@@ -101,7 +101,7 @@ def _history_may_be_wrong(state: State, register: Register) -> bool:
     that file only once, so it would keep the wrong version."""
     record = state.peer(register.primary.name).record
     end = record.position if record is not None else None
-    promoted = fork_is_final(register) or (end is not None and end.timeline == register.term)
+    promoted = is_takeover_complete(register) or (end is not None and end.timeline == register.term)
     return not promoted and fork_from(register, register.term - 1) is None
 
 
@@ -124,7 +124,7 @@ def _would_crowd_promotion(state: State, register: Register) -> bool:
     it connects. Many walreceivers that retry their logins would slow the promotion down."""
     record = state.peer(register.primary.name).record
     is_standby = record is not None and record.state is PgState.STANDBY
-    return state.crowding > 2 and is_standby and not fork_is_final(register)
+    return state.crowding > 2 and is_standby and not is_takeover_complete(register)
 
 
 def _is_configured_for(state: State, source: Incarnation, term: int, name: str) -> bool:

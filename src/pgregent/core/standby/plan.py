@@ -49,7 +49,7 @@ def plan_standby(state: State, role: Standby, register: Register) -> None:
 
 def run_standby(state: State, role: Standby, register: Register) -> None:
     """Keep the server running as a standby of its upstream; rewind or clone it where needed."""
-    stop_if_stranded = stop_if_diverged if register.follows else stop_if_wal_is_gone
+    stop_if_stranded = stop_if_diverged if register.is_standby_cluster else stop_if_wal_is_gone
     if stop_for_clone(state) or stop_if_stranded(state, register):
         return
     if _restart_brings_wal(state, register) and restart_if_stuck(state, STEP_TIMEOUT):
@@ -62,7 +62,7 @@ def run_standby(state: State, role: Standby, register: Register) -> None:
                 f"{register.primary.name} is the primary of term {register.term}; stopping this "
                 "old primary",
             )
-            if register.follows:
+            if register.is_standby_cluster:
                 state.explain("fenced", "a standby cluster has no primary")
             request(state, Stop(immediate=True), preempt=True)
         case PgState.STANDBY if state.durable.promoting:
@@ -80,18 +80,20 @@ def run_standby(state: State, role: Standby, register: Register) -> None:
         case PgState.STOPPED | PgState.STARTING if _waits_for_former_upstream(
             state, role, register
         ):
-            former = "leader" if register.follows else "primary"
+            former = "leader" if register.is_standby_cluster else "primary"
             state.explain(
                 "restarting", f"PostgreSQL is waiting for WAL from a former {former}; restarting it"
             )
-            request(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
+            request(state, Stop(immediate=False), preempt=isinstance(state.running_effect, Start))
         case PgState.STOPPED:
             start_standby(state, role, register)
         case PgState.ABSENT if try_restore_backup(state, register):
             pass
         case PgState.ABSENT:
             replace_data(state, register, Rejoin.CLONE, "the data directory is empty")
-        case PgState.STARTING if register.follows or state.durable.stage is not Stage.REWOUND:
+        case PgState.STARTING if (
+            register.is_standby_cluster or state.durable.stage is not Stage.REWOUND
+        ):
             state.explain("recovering", "waiting for PostgreSQL to finish recovery")
         case PgState.STARTING | PgState.UNKNOWN:
             stop_if_silent(state, state.settings.primary_start_timeout)
@@ -102,10 +104,10 @@ def _waits_for_former_upstream(state: State, role: Standby, register: Register) 
     a former primary or leader STEP_TIMEOUT after the change. It may need more WAL before it accepts
     connections, and without a connection the agent cannot redirect it. False while the cluster is
     paused."""
-    starts = isinstance(state.pg, Start) or state.postgres.state is PgState.STARTING
+    starts = isinstance(state.running_effect, Start) or state.postgres.state is PgState.STARTING
     earlier = starts and 0 < state.server.requested_term < register.term
     lately = state.now - state.dcs.register_seen_at < STEP_TIMEOUT
-    if register.follows:
+    if register.is_standby_cluster:
         upstream = choose_upstream(state, role, register)
         good = (("", 0), address(state, upstream), address(state, register.primary))
         earlier = starts and has_upstream(state) and state.server.upstream_address not in good

@@ -10,7 +10,7 @@ from pgregent.core.reasons import Reason
 from pgregent.core.requests import new_incarnation, request
 from pgregent.core.standby.base_backup import awaits_donor, clone_donor, ensure_clone
 from pgregent.core.state import State
-from pgregent.core.timelines import Rejoin, fork_from, fork_is_final
+from pgregent.core.timelines import Rejoin, fork_from, is_takeover_complete
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
@@ -21,17 +21,21 @@ def can_be_spared(state: State, register: Register) -> bool:
     """Whether this standby's data may be discarded without blocking a later election. The primary
     must have completed its takeover. If a synchronous standby set names this member, both must also
     reach the DCS, so that the primary can change that set."""
-    named = any(state.me == r.writer or state.me in r.members for r in register.rules)
+    named = any(state.me == r.primary or state.me in r.members for r in register.sync_sets)
     record = state.recent_record(register.primary.name)
     changes = state.dcs.ok and record is not None and record.dcs_ok
-    return fork_is_final(register) and (changes or not named)
+    return is_takeover_complete(register) and (changes or not named)
 
 
 def try_restore_backup(state: State, register: Register) -> bool:
     """Fill an empty data directory from a backup, if the primary has been unreachable for a while;
     returns whether that has begun. Waiting for the primary is preferred, because the backup can
     then be checked against the primary's timeline history, and gets all WAL."""
-    if not state.settings.can_restore_without_primary or register.follows or not register.system_id:
+    if (
+        not state.settings.can_restore_without_primary
+        or register.is_standby_cluster
+        or not register.system_id
+    ):
         return False
     name = register.primary.name
     waited = state.now - max(
@@ -51,24 +55,24 @@ def try_restore_backup(state: State, register: Register) -> bool:
             "cloning", "the data directory is empty, and there is no primary: restoring a backup"
         )
         state.announce("rejoin", state.why, how=Rejoin.CLONE.value)
-    return state.pg == effect
+    return state.running_effect == effect
 
 
 def replace_data(state: State, register: Register, how: Rejoin, because: str) -> None:
     """Rewind or clone this member's data directory, as `how` says. First wait until the upstream is
     available, and no election could need the WAL that is discarded."""
-    if isinstance(state.pg, Clone):
+    if isinstance(state.running_effect, Clone):
         return
     source, term = clone_upstream(state, register), register.term
     cause = Reason("rewinding" if how is Rejoin.REWIND else "cloning", because)
-    if register.follows:
+    if register.is_standby_cluster:
         away = why_upstream_unavailable(state, register)
         state.why, ready = away or cause, not away
     else:
         state.why = cause + f"; will {how.value} once {source.name} accepts writes in term {term}"
         ready = can_be_spared(state, register) and primary_serves(state, register)
         ready = ready and not (how is Rejoin.CLONE and awaits_donor(state))
-    if not ready or state.operations.leaving is not None or state.pg is not None:
+    if not ready or state.operations.leaving is not None or state.running_effect is not None:
         return
     before = state.durable
     keeps = before.stage is Stage.NONE and state.postgres.state is not PgState.ABSENT
@@ -102,7 +106,7 @@ def _rewind(state: State, register: Register) -> Rewind:
     """The request to run pg_rewind against the primary, or a standby cluster's upstream. It asks to
     save the diverged WAL if that may hold the only copy of acknowledged commits, or if this member
     reported that WAL in an election."""
-    if register.follows:
+    if register.is_standby_cluster:
         return Rewind(REMOTE, 0, state.rejoining.diverged_at)
     left = fork_from(register, state.postgres.disk_timeline)
     lost_from = left.start if left is not None and left.lossy else 0

@@ -16,13 +16,13 @@ from pgregent.core.upstream import LOST_STATE, NO_UPSTREAM, has_upstream, primar
 def start_standby(state: State, role: Standby, register: Register) -> None:
     replaced = state.operations.reinit or state.durable.stage is Stage.CLONE
     unknown = state.postgres.disk_timeline == 0 and not replaced
-    if state.pg is not None or unknown:
-        if state.pg is None:
+    if state.running_effect is not None or unknown:
+        if state.running_effect is None:
             state.explain("checking_data", "checking the data directory (pg_controldata)")
         return
-    if not register.follows and _wait_for_primary(state, register):
+    if not register.is_standby_cluster and _wait_for_primary(state, register):
         return
-    cascade, stage = state.durable.relayed.name, state.durable.stage
+    cascade, stage = state.durable.cascaded_from.name, state.durable.stage
     reached = max(state.postgres.disk_timeline, state.postgres.newest_history)
     keep_data_without_upstream(state, register)
     if stage is Stage.NONE and not verify_timeline(state, reached):
@@ -36,9 +36,15 @@ def start_standby(state: State, role: Standby, register: Register) -> None:
         state.why = NO_UPSTREAM
         request(state, Start(register.term, None, None))
     elif (
-        register.follows or stage is Stage.REWOUND or state.postgres.disk_timeline == register.term
+        register.is_standby_cluster
+        or stage is Stage.REWOUND
+        or state.postgres.disk_timeline == register.term
     ):
-        source = choose_upstream(state, role, register) if register.follows else register.primary
+        source = (
+            choose_upstream(state, role, register)
+            if register.is_standby_cluster
+            else register.primary
+        )
         state.explain("starting", f"starting as a standby of {source.name}")
         if stage is Stage.REWOUND:
             state.explain(

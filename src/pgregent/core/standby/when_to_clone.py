@@ -23,7 +23,7 @@ from pgregent.core.standby.replacing_data import can_be_spared
 from pgregent.core.state import State
 from pgregent.core.state.rejoining import CannotFollow
 from pgregent.core.state.roles import Standby
-from pgregent.core.timelines import Rejoin, fork_is_final
+from pgregent.core.timelines import Rejoin, is_takeover_complete
 from pgregent.core.timing import RECLONING, RECOVERY_LIMIT, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import NEEDS_CLONE, PgState
@@ -67,7 +67,7 @@ def stop_if_diverged(state: State, register: Register) -> bool:
         return False
     state.rejoining.diverged_at = lsn
     state.explain("diverged", f"{because}; stopping PostgreSQL")
-    request(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
+    request(state, Stop(immediate=False), preempt=isinstance(state.running_effect, Start))
     return True
 
 
@@ -82,7 +82,7 @@ def stop_if_wal_is_gone(state: State, register: Register) -> bool:
         return False
     state.explain("cloning", f"{LACKS_WAL}; stopping PostgreSQL")
     state.rejoining.cannot_follow = CannotFollow(register.term, LACKS_WAL)
-    request(state, Stop(immediate=False), preempt=isinstance(state.pg, Start))
+    request(state, Stop(immediate=False), preempt=isinstance(state.running_effect, Start))
     return True
 
 
@@ -119,7 +119,7 @@ def reclone_if_promoted_manually(state: State, register: Register) -> None:
     elif postgres.state is PgState.STOPPED and postgres.was_primary:
         timeline = 0 if state.is_as_upgraded else postgres.disk_timeline
     own = {durable.promoting, durable.promoted}
-    own |= {t.term for t in register.terms if t.writer == state.me}
+    own |= {t.term for t in register.terms if t.primary == state.me}
     if timeline and timeline not in own and durable.stage is Stage.NONE:
         why = f"this member was promoted manually to timeline {timeline}, and will be recloned"
         state.announce("refused", why)
@@ -146,15 +146,17 @@ def repair_or_clone(state: State, register: Register) -> None:
     damaged then, take a new base backup, except in a standby cluster."""
     failed = repair_wal(state, register) > RECOVERY_LIMIT
     spared = primary_serves(state, register) and can_be_spared(state, register)
-    if not failed or not (spared or register.follows):
+    if not failed or not (spared or register.is_standby_cluster):
         return
     if state.rejoining.restarted_for_damage_at != state.postgres.replay_lsn:
         give_up_damaged_wal(state)
-    elif not register.follows:
+    elif not register.is_standby_cluster:
         state.explain("cloning", f"{DAMAGED_WAL}; taking a base backup of {register.primary.name}")
         if ensure_clone(state, register):
             state.rejoining.cannot_follow = CannotFollow(register.term, DAMAGED_WAL)
-            request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop))
+            request(
+                state, Stop(immediate=False), preempt=not isinstance(state.running_effect, Stop)
+            )
 
 
 def stop_if_past_fork(state: State, register: Register, needed: Rejoin) -> None:
@@ -167,7 +169,7 @@ def stop_if_past_fork(state: State, register: Register, needed: Rejoin) -> None:
         state.why += ", once the cluster is resumed"
     elif state.recent_record(register.primary.name) is None:
         state.why += f"; the agent of {register.primary.name} is unreachable"
-    elif fork_is_final(register) and primary_serves(state, register):
+    elif is_takeover_complete(register) and primary_serves(state, register):
         because = ONLY_COPY if needed is Rejoin.CLONE else ""
         state.rejoining.cannot_follow = CannotFollow(register.term, because)
         request(state, Stop(immediate=False))

@@ -53,7 +53,7 @@ class State:
     rejoining: Rejoining = field(default_factory=Rejoining)
     server: ServerRun = field(default_factory=ServerRun)
     postgres: Postgres = field(default_factory=Postgres)
-    pg: PostgresEffect | None = None
+    running_effect: PostgresEffect | None = None
     """The action on PostgreSQL that is in progress, such as a start or a promotion; else None."""
 
     # kept as long as the agent runs
@@ -81,7 +81,7 @@ class State:
         agents, even if the clock was set back, so peers never take an old record for a new one."""
         beat = max(int(epoch * 1000), durable.beats)
         durable = replace(durable, beats=beat + BEATS_PER_RUN)
-        server = ServerRun(requested_term=durable.told)
+        server = ServerRun(requested_term=durable.followed_while_starting)
         server.short_lease = ShortLease.inherited(durable, now)
         state = cls(settings, durable, started_at=now, now=now, server=server)
         state.heartbeats.beat = beat
@@ -108,7 +108,7 @@ class State:
         if register is None:
             return False
         primary = register.primary  # Each step asks this many times, and `==` would be a call.
-        return primary.id == me.id and primary.name == me.name and not register.follows
+        return primary.id == me.id and primary.name == me.name and not register.is_standby_cluster
 
     @property
     def votes_early(self) -> bool:
@@ -128,12 +128,16 @@ class State:
         """Whether the cluster is a standby of another cluster, and this member is the one that
         replicates from there."""
         register = self.durable.register
-        return register is not None and register.follows and register.primary.name == self.me.name
+        return (
+            register is not None
+            and register.is_standby_cluster
+            and register.primary.name == self.me.name
+        )
 
     @property
-    def is_down(self) -> bool:
+    def requests_failover(self) -> bool:
         """Whether this is a primary that asks another member to take over."""
-        return isinstance(self.role, Primary) and self.role.down
+        return isinstance(self.role, Primary) and self.role.requests_failover
 
     @property
     def suspicion(self) -> Suspicion | None:

@@ -58,7 +58,7 @@ class Primary:
 
     term: int
     incarnation: Incarnation
-    down: bool = False
+    requests_failover: bool = False
     """Whether this primary cannot serve, and asks another member to take over."""
     promotion: Promoted | None = None
     restarted: bool = False
@@ -74,16 +74,16 @@ class Primary:
     announced_sync_set: SyncSet | None = None
     """The new synchronous standby set that was last announced in the event log, until the register
     has it. If the write to the DCS fails, it is retried without a second announcement."""
-    reclaim_armed: bool = True
+    may_cancel_election: bool = True
     """Whether this primary may cancel another election against itself. After cancelling one, it
     must first show that it works, by getting a test commit (barrier) acknowledged."""
-    reclaim_round: int = -1
+    cancelled_round: int = -1
     slots: SlotsRequest = field(default_factory=SlotsRequest)
     streams: dict[str, Stream] = field(default_factory=dict[str, Stream])
     failback: Failback = field(default_factory=Failback)
 
     def stop_requesting_failover(self) -> None:
-        self.down = False
+        self.requests_failover = False
 
     def is_upstream_of(self, member: Incarnation) -> bool:
         """Whether `member` was streaming from this primary when the primary last served clients."""

@@ -46,7 +46,7 @@ class ShortLease:
         an asynchronous primary, assume that the previous agent has just promised every standby to
         freeze PostgreSQL soon after losing contact (the short lease)."""
         lease, register = cls(suspend_at=float("-inf")), durable.register
-        if register is not None and register.rules and register.primary == durable.incarnation:
+        if register is not None and register.sync_sets and register.primary == durable.incarnation:
             members = register.sync_set.members if register.sync_set.asynchronous else ()
             lease.seq, lease.promised_at = register.seq, dict.fromkeys(members, now)
         return lease

@@ -1,10 +1,10 @@
-"""What a member keeps in its state directory. Other releases read the fields by these names."""
+"""What a member keeps in its state directory. Other releases read it, so its JSON keys stay."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
-from pgregent.core.types.register import NOBODY, Incarnation, Register, Stored
+from pgregent.core.types.register import NOBODY, Incarnation, Register, Stored, stored_as
 
 
 class Stage(Enum):
@@ -37,16 +37,16 @@ class Durable(Stored):
     stage: Stage = Stage.NONE
     rewound: int = 0
     """While the stage is REWOUND, the term of the primary that the data was rewound from."""
-    handing: int = 0
+    handover_seq: int = field(default=0, metadata=stored_as("handing"))
     """The version (`seq`) of the register that this primary last tried to overwrite for a
     switchover; 0: never. That write may have succeeded even if no reply came."""
     sealed_seq: int = 0
     """The version (`seq`) of the register under which this member has voted early, that is, before
     the register showed an election; 0: none."""
-    remade: int = 0
+    incarnation_count: int = field(default=0, metadata=stored_as("remade"))
     """The counter in the incarnation's id. It grows whenever the member gets a new identity, as
     after a clone or a rewind, and is 0 for the first identity."""
-    rewritten: int = 0
+    dcs_restore_seq: int = field(default=0, metadata=stored_as("rewritten"))
     """The number that this member used as `seq` and `round` when it last tried to restore a
     register that the DCS had lost; 0: never. The next attempt uses a higher number."""
     beats: int = 0
@@ -54,14 +54,14 @@ class Durable(Stored):
     may_start: bool = False
     """Whether the stopped server may be started while the cluster is paused: an agent has stopped
     it, or the operator wants it started."""
-    told: int = 0
+    followed_while_starting: int = field(default=0, metadata=stored_as("told"))
     """The last term in which the agent configured the server to stream from another member while
     the server did not accept connections yet; 0: never, or an older release did it."""
-    relayed: Incarnation = NOBODY
+    cascaded_from: Incarnation = field(default=NOBODY, metadata=stored_as("relayed"))
     """The standby from which this standby has streamed (cascading replication), until the WAL from
     there is verified to be the cluster's own; else NOBODY."""
-    relayed_in: int = 0
-    """The term in which this standby was configured to stream from `relayed`."""
+    cascaded_in_term: int = field(default=0, metadata=stored_as("relayed_in"))
+    """The term in which this standby was configured to stream from `cascaded_from`."""
     resigned: Incarnation | None = None
     """The former identity under which this member was chosen as the primary, and then gave up that
     role without having acknowledged a commit."""

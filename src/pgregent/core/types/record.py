@@ -1,11 +1,11 @@
-"""What agents and poolers send each other. Other releases read the fields by these names."""
+"""What agents and poolers send each other. Other releases read it, so its JSON keys stay."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from pgregent.core.types.large_value import large_value
 from pgregent.core.types.observation import PgState, Problem
-from pgregent.core.types.register import Incarnation, Position, Register
+from pgregent.core.types.register import Incarnation, Position, Register, stored_as
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,11 +42,11 @@ def early_round(seq: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Suspicion:
-    """Why a member believes that the primary of `term` has failed. `positive`: there is more
+    """Why a member believes that the primary of `term` has failed. `has_evidence`: there is more
     evidence than silence."""
 
     term: int
-    positive: bool
+    has_evidence: bool = field(metadata=stored_as("positive"))
     why: str
 
 
@@ -111,7 +111,7 @@ class Record:
     election. The primary renews its lease, its time-limited right to serve, from these grants."""
     heard: Mapping[str, int] = field(default_factory=dict[str, int])
     """The number of the last heartbeat that the sender has received from each member, by name."""
-    down: bool = False
+    requests_failover: bool = field(default=False, metadata=stored_as("down"))
     """Whether this primary cannot serve, and asks another member to take over."""
     serving: bool = False
     """Whether the sender is the primary, and is open to clients for writes."""
@@ -129,7 +129,7 @@ class Record:
     priority: int = 1
     """The sender's failover priority: among candidates with equal WAL, the highest wins. It is 0
     while the sender lacks a copy of a logical slot."""
-    balanced: bool = True
+    takes_reads: bool = field(default=True, metadata=stored_as("balanced"))
     """Whether read-only clients may be routed to the sender, that is, it has no noloadbalance
     tag."""
     answered_ago: float = 0.0
@@ -149,13 +149,17 @@ class Record:
     agent_restarts: int = 0
     """A primary sets this to its term to announce that its agent restarts while PostgreSQL keeps
     running; else 0."""
-    awaits: int = 0
+    awaited_term: int = field(default=0, metadata=stored_as("awaits"))
     """A standby sets this to the primary's term to confirm that it waits for the announced restart
     of the primary's agent; else 0."""
-    proved: Mapping[str, Position] = field(default_factory=dict[str, Position])
+    high_water_marks: Mapping[str, Position] = field(
+        default_factory=dict[str, Position], metadata=stored_as("proved")
+    )
     """The WAL position that each member is known to have reached, by incarnation id. A member whose
     WAL later ends before that position has lost data."""
-    told: Mapping[str, Position] = field(default_factory=dict[str, Position])
+    reported_wal_ends: Mapping[str, Position] = field(
+        default_factory=dict[str, Position], metadata=stored_as("told")
+    )
     """The last end of WAL that each asynchronous primary has reported, by incarnation id. It shows
     how much WAL a failover would lose."""
     knows_leases: bool = False
@@ -166,10 +170,10 @@ class Record:
     incarnation id. That is allowed when synchronous mode is off."""
     upstream: str = ""
     """The member from which the sender is configured to stream in the current term; else empty."""
-    relayed: bool = False
+    has_cascaded_wal: bool = field(default=False, metadata=stored_as("relayed"))
     """Whether the sender may have WAL from another standby (cascading replication) that is not yet
     verified to be the cluster's own."""
-    relay: str = ""
+    replicate_from: str = field(default="", metadata=stored_as("relay"))
     """The standby from which the sender wants to stream (tag replicatefrom); empty: the primary."""
     clone_source: bool = False
     """Whether other members should clone the sender instead of the primary (tag clonefrom)."""
@@ -234,16 +238,16 @@ class Record:
     knows_early_votes: bool = False
     """Whether the sender supports early votes, which are cast after a crash before the register
     shows an election. As the primary, the sender may then be replaced by such votes."""
-    admits: bool = False
+    admits_clients: bool = field(default=False, metadata=stored_as("admits"))
     """Whether the entry point (the clients' proxy) may already send clients to this newly promoted
     primary, before the last steps of its takeover are complete."""
     site: str | None = None
     """The name of the sender's site, such as a data centre. None: its release does not support
     sites."""
-    copies: bool = False
+    is_copying: bool = field(default=False, metadata=stored_as("copies"))
     """Whether the sender is copying bulk data: it takes or sends a base backup, is being rewound,
     or has a replication client that is catching up."""
-    stops: bool = False
+    is_stopping: bool = field(default=False, metadata=stored_as("stops"))
     """Whether the sender's PostgreSQL is shutting down while the entry point still routes to it."""
     blocked_for: int = 0
     """For how many whole seconds too few standbys have confirmed this primary's commits."""

@@ -1,6 +1,7 @@
 """The register: the DCS value that names the primary. LSNs are bytes, times are seconds.
 
-The fields of the `Stored` classes are JSON keys that other releases read, so they keep their names.
+The fields of the `Stored` classes are JSON keys that other releases read. A field that is renamed
+must keep its key with `stored_as`.
 """
 
 from collections.abc import Mapping
@@ -9,6 +10,12 @@ from dataclasses import dataclass, field
 PLACEHOLDER = "pgregent_placeholder"
 LABEL_MAX = 63
 """The number of characters that PostgreSQL keeps of an application_name."""
+
+
+def stored_as(key: str) -> Mapping[str, str]:
+    """The metadata of a dataclass field whose JSON key, which other releases read, differs from the
+    field's name."""
+    return {"key": key}
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -56,7 +63,7 @@ class Stored:
 
 @dataclass(frozen=True, slots=True)
 class SyncSet(Stored):
-    """A synchronous standby set (sync set): the primary `writer` acknowledges a commit once the
+    """A synchronous standby set (sync set): `primary` acknowledges a commit once the
     primary itself and `k` of the standbys in `members` have flushed it.
 
     `strict` (with k = 0) means that there are fewer standbys than synchronous_mode_strict requires.
@@ -68,7 +75,7 @@ class SyncSet(Stored):
     primary's vote.
     """
 
-    writer: Incarnation
+    primary: Incarnation = field(metadata=stored_as("writer"))
     k: int
     members: tuple[Incarnation, ...]
     strict: bool = False
@@ -91,7 +98,7 @@ class SyncSet(Stored):
     def satisfied_by(self, holders: frozenset[Incarnation]) -> bool:
         """Whether every commit acknowledged under this set is certainly on one of `holders`. That
         is so if they include the primary, or n - k + 1 of the set's n standbys."""
-        if self.writer in holders:
+        if self.primary in holders:
             return True
         return sum(m in holders for m in self.members) >= len(self.members) - self.k + 1
 
@@ -103,7 +110,7 @@ class SyncSet(Stored):
         """Whether `voters` are enough, for this standby set, to elect a new primary: they include
         the set's primary, or at least `electors` of its standbys. In asynchronous mode, the new
         primary may lack commits."""
-        if self.writer in voters:
+        if self.primary in voters:
             return True
         return sum(m in voters for m in self.members) >= self.electors
 
@@ -127,12 +134,12 @@ class SyncSet(Stored):
 
 @dataclass(frozen=True, slots=True)
 class Term(Stored):
-    """One period with one primary, `writer`, which writes the timeline numbered `term`. That
+    """One period with one primary, which writes the timeline numbered `term`. That
     timeline forks from timeline `parent` at the LSN `start`. Until the promotion is recorded,
     `start` is only an upper bound."""
 
     term: int
-    writer: Incarnation
+    primary: Incarnation = field(metadata=stored_as("writer"))
     parent: int
     start: int
     why: str = ""
@@ -231,7 +238,7 @@ class Register(Stored):
     """The number of the latest election. A vote counts only in the round for which it was cast."""
     term: int
     primary: Incarnation
-    rules: tuple[SyncSet, ...]
+    sync_sets: tuple[SyncSet, ...] = field(metadata=stored_as("rules"))
     """Every synchronous standby set on which an acknowledged commit may depend, the newest last."""
     electing: bool
     system_id: str
@@ -240,7 +247,7 @@ class Register(Stored):
     released: bool = False
     """Whether agents must promote no member: the cluster was handed back to Patroni, or is a
     standby cluster."""
-    follows: bool = False
+    is_standby_cluster: bool = field(default=False, metadata=stored_as("follows"))
     """Whether this is a standby cluster, which replicates from another cluster and has no term.
     `primary` then names its leader. `released` is also set, so that older releases promote
     nobody."""
@@ -278,7 +285,7 @@ class Register(Stored):
     @property
     def sync_set(self) -> SyncSet:
         """The newest synchronous standby set, which the primary uses or is changing to."""
-        return self.rules[-1]
+        return self.sync_sets[-1]
 
     @property
     def acknowledged_end(self) -> Position | None:
@@ -295,19 +302,21 @@ class Register(Stored):
     def longest_lease(self) -> float:
         """The longest time, in seconds, for which an asynchronous primary listed in this register
         may keep serving without renewing its lease; 0 if there is no such primary."""
-        return max((sync_set.lease for sync_set in self.rules), default=0.0)
+        return max((sync_set.lease for sync_set in self.sync_sets), default=0.0)
 
     @property
     def is_released_to_patroni(self) -> bool:
         """Whether `pgregent release` has handed the cluster's management back to Patroni, so that
         no agent acts on this register."""
-        return self.released and not self.follows
+        return self.released and not self.is_standby_cluster
 
     @property
     def named(self) -> frozenset[Incarnation]:
         """The members that commits or an election may need: the primary, and the primaries and
         standbys of all synchronous standby sets that are still listed."""
-        return frozenset({self.primary, *(m for r in self.rules for m in (r.writer, *r.members))})
+        return frozenset(
+            {self.primary, *(m for r in self.sync_sets for m in (r.primary, *r.members))}
+        )
 
     def is_copy_of(self, other: "Register") -> bool:
         """Whether both objects are copies of the same version of the register. Only the fields of
@@ -320,6 +329,6 @@ def _format_1(register: Register) -> tuple[object, ...]:
     return (
         (register.seq, register.round, register.term, register.primary, register.electing),
         (register.system_id, register.why, register.released),
-        tuple((r.writer, r.k, r.members, r.strict) for r in register.rules),
-        tuple((t.term, t.writer, t.parent, t.start, t.why, t.at) for t in register.terms),
+        tuple((r.primary, r.k, r.members, r.strict) for r in register.sync_sets),
+        tuple((t.term, t.primary, t.parent, t.start, t.why, t.at) for t in register.terms),
     )

@@ -88,7 +88,7 @@ class Settings:
     primary."""
     nostream: bool = False
     """Whether this standby gets its WAL from the archive alone."""
-    follows: bool = False
+    is_standby_cluster: bool = False
     """Whether this is to be a standby cluster: one of its members streams from another cluster."""
     follows_host: bool = False
     """For a standby cluster, whether a host of the upstream cluster is configured to stream from,

@@ -33,7 +33,7 @@ from pgregent.core.types.record import UpgradeReport
 from pgregent.core.types.register import NOBODY, Register, Upgrade
 
 
-def work(state: State, effect: UpgradeEffect) -> None:
+def ensure_step(state: State, effect: UpgradeEffect) -> None:
     """Start this step of a major upgrade, replacing any other running step. Does nothing if the
     same step is running already, or failed too recently to be retried."""
     own = state.operations.upgrade_work
@@ -42,7 +42,7 @@ def work(state: State, effect: UpgradeEffect) -> None:
         state.out.append(effect)
 
 
-def mark(state: State, upgrade: Upgrade) -> None:
+def record_upgrade_files(state: State, upgrade: Upgrade) -> None:
     """Record on disk that this member may have created files for this major upgrade, so that they
     are installed or removed even after a crash."""
     if state.durable.upgrade != upgrade.id:
@@ -60,20 +60,20 @@ def plan_install(state: State, register: Register, upgrade: Upgrade) -> bool:
     """Stop PostgreSQL and switch this member to the version of a committed major upgrade. Returns
     False if that version is already running here."""
     postgres = state.postgres
-    mark(state, upgrade)
+    record_upgrade_files(state, upgrade)
     if state.running and postgres.system_id == register.system_id:
-        # The mark stays: it may have a new cluster from an upgrade that was rolled back.
+        # `durable.upgrade` stays set, since files of a rolled-back upgrade may remain.
         state.durable = replace(state.durable, upgraded=upgrade.id)
         return False
     state.explain("upgrading", f"upgrade: changing to PostgreSQL {upgrade.major}")
     if postgres == Postgres() and state.now - state.started_at < state.settings.startup_grace:
         pass  # This agent has yet to see whether a server runs.
-    elif not state.stopped or state.pg is not None:
+    elif not state.stopped or state.running_effect is not None:
         # In a rollback, nothing more of this server's is needed.
         stop = Stop(immediate=upgrade.is_rollback)
-        request(state, stop, preempt=not isinstance(state.pg, Stop))
+        request(state, stop, preempt=not isinstance(state.running_effect, Stop))
     else:
-        work(state, InstallUpgrade(upgrade, _may_keep(state, upgrade)))
+        ensure_step(state, InstallUpgrade(upgrade, _may_keep(state, upgrade)))
     return True
 
 
@@ -90,7 +90,7 @@ def _may_keep(state: State, upgrade: Upgrade) -> bool:
 def plan_revert(state: State) -> bool:
     """Remove the files of a cancelled upgrade. Returns True if PostgreSQL is not running, and must
     not start until they are gone; a running server can continue meanwhile."""
-    work(state, RevertUpgrade())
+    ensure_step(state, RevertUpgrade())
     if not state.running:
         state.explain("upgrading", "upgrade: restoring the old cluster")
     return not state.running
@@ -103,15 +103,15 @@ def plan_copy(state: State, register: Register, upgrade: Upgrade) -> None:
     if own.report is not None and own.report.id == upgrade.id:
         return
     if state.postgres.state is PgState.STANDBY and state.durable.stage is Stage.NONE:
-        mark(state, upgrade)
-        work(state, CopyUpgrade(upgrade, register.primary))
+        record_upgrade_files(state, upgrade)
+        ensure_step(state, CopyUpgrade(upgrade, register.primary))
 
 
 def plan_removal_of_old_version(state: State, upgrade: Upgrade) -> None:
     """Remove the old version's data after a finished upgrade, unless this agent process already
     has."""
     if state.operations.upgrade_work.removed != upgrade.id:
-        work(state, RemoveOldVersion(upgrade))
+        ensure_step(state, RemoveOldVersion(upgrade))
 
 
 def handle_upgrade_result(state: State, answer: UpgradeEnded) -> None:
@@ -121,7 +121,7 @@ def handle_upgrade_result(state: State, answer: UpgradeEnded) -> None:
     if own.effect != effect:
         return
     own.effect = None
-    if answer.postgres is not None and not state.running and state.pg is None:
+    if answer.postgres is not None and not state.running and state.running_effect is None:
         state.postgres = answer.postgres
         state.process.effects_done += 1  # Earlier observations may show the directory half-way.
     if answer.failure:
@@ -167,7 +167,9 @@ def _note_failure(state: State, effect: UpgradeEffect, failure: str) -> None:
 
 
 def _note_installed(state: State, upgrade: Upgrade, usable: bool) -> None:
-    durable = replace(state.durable, upgrade=0, upgraded=upgrade.id, relayed=NOBODY, relayed_in=0)
+    durable = replace(
+        state.durable, upgrade=0, upgraded=upgrade.id, cascaded_from=NOBODY, cascaded_in_term=0
+    )
     state.forget_data()
     state.durable = replace(durable, may_start=True)
     if not usable:

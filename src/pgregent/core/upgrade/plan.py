@@ -40,7 +40,7 @@ def _plan(state: State, register: Register) -> bool:
     if committed is not None and state.durable.upgraded != committed.id:
         return _plan_change_of_version(state, register, committed)
     if (operation := state.operations.upgrade) is not None:
-        if isinstance(state.pg, Stop) and operation.holding and pending is None:
+        if isinstance(state.running_effect, Stop) and operation.holding and pending is None:
             return True  # Whether it is a restart shows when the server has stopped.
         ours = pending is not None and pending.id == operation.upgrade.id
         if not ours and not store_beginning(state, register, operation):

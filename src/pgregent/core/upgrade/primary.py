@@ -42,7 +42,7 @@ from pgregent.core.types.register import (
     Term,
     Upgrade,
 )
-from pgregent.core.upgrade.member import mark, work
+from pgregent.core.upgrade.member import ensure_step, record_upgrade_files
 from pgregent.core.upgrade.rollback import keep_refusal
 
 CONCLUDE_ATTEMPTS = 3
@@ -53,7 +53,7 @@ def upgrade_refusal(state: State, kept: str = "") -> str:
     """Why this member refuses to begin a major upgrade; empty if it agrees. `kept` names a standby
     that is to stay on the old version for a rollback."""
     register = state.register
-    if register is not None and register.follows:
+    if register is not None and register.is_standby_cluster:
         return Reason(
             "standby_cluster",
             "a standby cluster has the version of its upstream cluster: upgrade that one, and "
@@ -138,20 +138,20 @@ def plan_pending(state: State, register: Register, upgrade: Upgrade) -> bool:
         holds = not state.running or isinstance(
             state.operations.upgrade_work.effect, DrainConsumers
         )
-        if holds := holds or isinstance(state.pg, Stop):
+        if holds := holds or isinstance(state.running_effect, Stop):
             state.explain("upgrading", f"upgrade: cancelling: {why}")
         elif operation is not None:
             # PostgreSQL was never stopped, so it serves again, with or without the DCS.
             operation.holding, operation.pause = False, Pause()
         return holds
-    mark(state, upgrade)
+    record_upgrade_files(state, upgrade)
     if not operation.stopped:
         return _plan_shutdown(state, operation, upgrade)
     if upgrade.phase == PREPARING:
         _store_shutdown(state, register, operation, upgrade)
     elif operation.result is None:
         state.explain("upgrading", "upgrade: running pg_upgrade")
-        work(state, RunUpgrade(upgrade))
+        ensure_step(state, RunUpgrade(upgrade))
     else:
         _commit_when_ready(state, register, operation, upgrade, operation.result)
     return True
@@ -169,7 +169,7 @@ def _note_cut_off(state: State, operation: Upgrading) -> None:
 def _why_cancelled(state: State, operation: Upgrading) -> str:
     """Why the upgrade has to be cancelled; empty if it can continue. The first reason is stored, so
     that the upgrade stays cancelled even if the cause goes away."""
-    stops = operation.stopped or isinstance(state.pg, Stop)
+    stops = operation.stopped or isinstance(state.running_effect, Stop)
     if state.operations.leaving is not None:
         why = "the primary is shutting down"
     elif not stops and state.postgres.state is not PgState.PRIMARY:
@@ -182,7 +182,7 @@ def _why_cancelled(state: State, operation: Upgrading) -> str:
 
 def _plan_shutdown(state: State, operation: Upgrading, upgrade: Upgrade) -> bool:
     if not operation.prepared:
-        work(state, PrepareUpgrade(upgrade))
+        ensure_step(state, PrepareUpgrade(upgrade))
         return False
     if not operation.checkpointed:
         request(state, Checkpoint())
@@ -194,12 +194,12 @@ def _plan_shutdown(state: State, operation: Upgrading, upgrade: Upgrade) -> bool
     if operation.drained:
         state.explain("upgrading", "upgrade: stopping PostgreSQL")
         request(state, Stop(immediate=False), preempt=True)
-    elif state.pg is None:
+    elif state.running_effect is None:
         state.explain(
             "upgrading", "upgrade: waiting for logical consumers to confirm the last commit"
         )
         state.server.applied = state.server.confirmed = None
-        work(state, DrainConsumers(upgrade))
+        ensure_step(state, DrainConsumers(upgrade))
     return True
 
 
@@ -281,7 +281,7 @@ def _committed(
         seq=register.seq + 1,
         term=term,
         system_id=system_id,
-        rules=(make_sync_set(state, state.me, counted),),
+        sync_sets=(make_sync_set(state, state.me, counted),),
         terms=(*register.terms, Term(term, state.me, 0, 0, why, state.epoch))[-MAX_TERMS:],
         upgrade=replace(upgrade, phase=ANALYZING, committed_at=state.epoch),
         why=why,
@@ -301,4 +301,4 @@ def plan_conclusion(state: State, register: Register, upgrade: Upgrade) -> None:
         phase = FINISHED if upgrade.is_rollback and not why else UPGRADED
         _write(state, register, replace(upgrade, phase=phase, why=why), "is complete")
     else:
-        work(state, effect)
+        ensure_step(state, effect)

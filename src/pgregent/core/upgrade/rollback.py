@@ -102,8 +102,12 @@ def plan_kept(state: State, register: Register, upgrade: Upgrade) -> None:
         own.rollback, own.rollback_failure = None, why
         state.announce("refused", f"upgrade: no rollback: {why}")
     state.explain("kept", "kept on the old version, and stopped until `pgregent upgrade --finish`")
-    if state.running or state.postgres.state is PgState.STARTING or state.pg is not None:
-        request(state, Stop(immediate=False), preempt=not isinstance(state.pg, Stop))
+    if (
+        state.running
+        or state.postgres.state is PgState.STARTING
+        or state.running_effect is not None
+    ):
+        request(state, Stop(immediate=False), preempt=not isinstance(state.running_effect, Stop))
 
 
 def _plan_rollback(
@@ -116,7 +120,7 @@ def _plan_rollback(
     if state.now - operation.since > state.settings.primary_start_timeout:
         return Reason("timed_out", f"not finished within primary_start_timeout: {state.why}")
     state.explain("upgrading", "upgrade: starting the old version for a rollback")
-    if state.pg is not None or postgres.state in (PgState.STARTING, PgState.UNKNOWN):
+    if state.running_effect is not None or postgres.state in (PgState.STARTING, PgState.UNKNOWN):
         return ""
     if why := rollback_refusal(state):
         return why
