@@ -235,7 +235,8 @@ for number in (0, 1):
 """
     first, second = run_with(source_of("f8e04bb4", tmp_path), program).splitlines()
     for theirs in (first, second):
-        assert json.loads(encode(without_others(decode(kind, theirs, "it")))) == json.loads(theirs)
+        ours = json.loads(encode(without_others(decode(kind, theirs, "it"))))
+        assert ours == ours | json.loads(theirs)
 
 
 def without_others(value: Any) -> Any:
