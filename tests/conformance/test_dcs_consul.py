@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.dcs.consul import service, watch
+from pgregent.adapters.dcs.consul import service
 from pgregent.adapters.dcs.consul.store import ConsulDcs
 from pgregent.agent.open_dcs import consul_options
 from pgregent.config.sections.consul import Consul
@@ -303,7 +303,7 @@ def test_doctor(server: ConsulServer, token: str, tmp_path: Path) -> None:
 async def test_consul_is_restored_and_emptied(
     connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(watch, "WAIT_S", 0.5)
+    monkeypatch.setattr("pgregent.adapters.dcs.consul.store.WAIT_S", 0.5)
     with consul_servers.running(1) as (server,):
         dcs, unaware = await connect(server.host), await connect(server.host)
         first = await cas_must_succeed(dcs, KEY, 0, b"old")

@@ -546,7 +546,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="elections canceled without limit",
-        file="core/primary/during_election.py",
+        file="core/primary/plan.py",
         old="return role.may_cancel_election or role.cancelled_round == register.round",
         new="return True",
         why="A primary that gets no acknowledgments is never replaced.",
@@ -556,7 +556,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="election canceled without a fresh reply",
-        file="core/primary/during_election.py",
+        file="core/primary/plan.py",
         old="elif postgres.answered_at > state.dcs.register_seen_at or is_only_suspended(state):",
         new="else:",
         why="The primary's server may have frozen since its last reply.",
@@ -1250,7 +1250,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="no start without the primary's address",
-        file="core/standby/starting.py",
+        file="core/standby/plan.py",
         old="state.now - state.started_at >= CLIENT_WAIT:",
         new="False:",
         why="The only member that is left cannot be made the primary.",

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any
 
-from pgregent.api.verdict import verdict_fields
+from pgregent.api.status import verdict_fields
 from pgregent.core.heartbeat import record_of
 from pgregent.core.verdict import Condition, Verdict, verdict
 from tests.sim.agent import SimAgent

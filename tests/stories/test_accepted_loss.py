@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from pgregent.api.loss_estimate import estimate_loss
+from pgregent.api.status import estimate_loss
 from pgregent.core.effects import Promote
 from pgregent.core.events import AcceptLoss, RestoreDcs
 from pgregent.core.operations.accepted_loss import loss_refusal, missing_members

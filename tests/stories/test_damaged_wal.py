@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pgregent.api.loss_estimate import estimate_loss
+from pgregent.api.status import estimate_loss
 from pgregent.core.effects import Clone, Rewind
 from pgregent.core.heartbeat import record_of
 from pgregent.core.types.durable import Stage

@@ -6,16 +6,16 @@ As in Patroni, a scheduled restart is lost when the agent exits, and any other r
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
 from aiohttp import web
 
-from pgregent.api.body import is_set, read_object
+from pgregent.api.body import invalid_value, is_set, read_object
 from pgregent.api.node import Node
 from pgregent.api.polling import wait_until
 from pgregent.api.responses import Rejected, text_errors, text_response
-from pgregent.api.restart_conditions import parse_conditions
 from pgregent.api.schedule import (
     MAX_OVERDUE_S,
     ScheduledRestart,
@@ -23,6 +23,7 @@ from pgregent.api.schedule import (
     seconds_since,
 )
 from pgregent.api.server import with_slash
+from pgregent.config.types import duration, version_number
 from pgregent.core.effects import Clone
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Reinitialize, Restart
@@ -38,6 +39,8 @@ _SCHEDULE_POLL_S = 0.1
 _NO_SCHEDULE_POLL_S = 1.0
 _BEGIN_S = 10.0
 """Seconds to wait for a reinitialization to start its base backup, or to be cancelled."""
+_ROLES = ("primary", "standby_leader", "replica")
+_FILTERS = ("schedule", "role", "postgres_version", "timeout", "restart_pending")
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +88,7 @@ class RestartService:
     def schedule(self, body: Mapping[str, Any], *, replace: bool = False) -> None:
         """Schedule the restart in a request's body; with `replace`, instead of an existing one.
         Raises Rejected, and HTTPBadRequest for invalid conditions."""
-        parse_conditions(body)
+        _parse_conditions(body)
         node = self.node
         if node.state.settings.paused:
             raise Rejected(500, "Can't schedule restart in the paused state", "paused")
@@ -128,7 +131,7 @@ class RestartService:
             self.schedule(body)
             await self.publish_schedule()
             return text_response(202, "Restart scheduled")
-        wanted = parse_conditions(body)
+        wanted = _parse_conditions(body)
         if not wanted.are_met(self.node):
             return text_response(503, "restart conditions are not satisfied", "conditions_not_met")
         started_at = state.process.started_at
@@ -178,9 +181,63 @@ def pop_due_restart(node: Node) -> bool:
     node.scheduled_restart = None
     if late > MAX_OVERDUE_S:
         log.warning("skipped the restart scheduled for %s: %.0f s overdue", at, late)
-    elif not parse_conditions(scheduled.body).are_met(node):
+    elif not _parse_conditions(scheduled.body).are_met(node):
         log.info("skipped the restart scheduled for %s: its conditions are not satisfied", at)
     else:
         log.info("starting the restart scheduled for %s", at)
         return True
     return False
+
+
+@dataclass(frozen=True, slots=True)
+class Conditions:
+    """Conditions for a restart; None or False means no condition. PostgreSQL must be older than
+    `below_version` (such as 150004). `timeout` is how many seconds the response may take."""
+
+    role: str | None
+    below_version: int | None
+    pending: bool
+    timeout: float | None
+
+    def are_met(self, node: Node) -> bool:
+        """True if this member satisfies all conditions."""
+        version = node.server_version()
+        return (
+            self.role in (None, node.role)
+            and (
+                self.below_version is None or (version is not None and version < self.below_version)
+            )
+            and (bool(node.current_pending_restart) or not self.pending)
+        )
+
+
+def _parse_conditions(body: Mapping[str, Any]) -> Conditions:
+    """Parse the conditions in a request's body. Raises HTTPBadRequest for invalid ones."""
+    unknown = [key for key in body if key not in _FILTERS]
+    if unknown:
+        raise web.HTTPBadRequest(
+            reason=f"unknown filter for the restart: {unknown[0]!r}, expected {', '.join(_FILTERS)}"
+        )
+    role, version, timeout = (body.get(key) for key in ("role", "postgres_version", "timeout"))
+    if role is not None and role not in _ROLES:
+        raise invalid_value("role", role, ", ".join(_ROLES))
+    return Conditions(
+        role,
+        None if version is None else _version(version),
+        bool(body.get("restart_pending")),
+        None if timeout is None else _seconds(timeout),
+    )
+
+
+def _version(value: object) -> int:
+    try:
+        return version_number(value)
+    except ValueError as error:
+        raise invalid_value("postgres_version", value, str(error)) from None
+
+
+def _seconds(value: object) -> float:
+    with suppress(ValueError):
+        if (seconds := duration(value)) > 0:
+            return seconds
+    raise invalid_value("timeout", value, "a number of seconds above 0, as in 30 or 1min")

@@ -1,16 +1,17 @@
 """GET /pgregent/status: the cluster as this agent sees it, served from memory."""
 
+import time
 from collections.abc import Callable, Mapping
+from dataclasses import asdict
 
 from aiohttp import web
 
 from pgregent import __version__
-from pgregent.api.loss_estimate import estimate_loss
 from pgregent.api.node import Node, format_lsn, is_silent
 from pgregent.api.server import read_routes
-from pgregent.api.verdict import verdict_fields
 from pgregent.core import explain
 from pgregent.core.codec import plain
+from pgregent.core.damaged_wal import is_beyond_repair, replayable_end
 from pgregent.core.effects import (
     Checkpoint,
     Clone,
@@ -23,17 +24,40 @@ from pgregent.core.effects import (
 )
 from pgregent.core.errors import Refused
 from pgregent.core.heartbeat import record_of
+from pgregent.core.operations.accepted_loss import (
+    Missing,
+    missing_members,
+    unsatisfied_sync_sets,
+    why_loss_cannot_be_accepted,
+)
 from pgregent.core.reasons import code_of
+from pgregent.core.site_losses import explain_site_losses
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
+from pgregent.core.tolerance import explain_tolerance
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
-from pgregent.core.types.register import CANCELLED, Register
-from pgregent.core.types.status import MemberStatus, Status, UpgradeStatus, WorkStatus
+from pgregent.core.types.register import CANCELLED, Position, Register
+from pgregent.core.types.status import (
+    LossStatus,
+    MemberStatus,
+    MissingMember,
+    Status,
+    UpgradeStatus,
+    VerdictFields,
+    WalEnd,
+    WorkStatus,
+)
+from pgregent.core.verdict import Condition, Verdict, verdict
 
 VERSION = 1
 
 Processes = Callable[[], Mapping[str, int | None]]
+_HEADLINES = {
+    Condition.NO_PRIMARY: "no primary",
+    Condition.UNKNOWN: "no primary is reachable from {name}",
+    Condition.COMMITS_BLOCKED: "commits are blocked",
+}
 
 
 def status(node: Node, processes: Processes) -> Status:
@@ -231,3 +255,90 @@ def routes(node: Node, processes: Processes) -> list[web.RouteDef]:
         return web.json_response(status(node, processes))
 
     return read_routes("/pgregent/status", answer)
+
+
+def estimate_loss(state: State) -> LossStatus | None:
+    """Estimate the lost commits if this member became the primary; None without a cluster."""
+    register, own = state.register, replayable_end(state.postgres)
+    if register is None or register.term == 0:
+        return None
+    return {
+        "is_needed": _is_needed(state, register),
+        "refusal": (refusal := why_loss_cannot_be_accepted(state)),
+        "refusal_code": code_of(refusal),
+        "under_way": state.operations.accepted_loss is not None,
+        "given_up": state.operations.last.accepted_loss_failure,
+        "given_up_code": code_of(state.operations.last.accepted_loss_failure),
+        **_position(own),
+        "replayed_at": state.postgres.replayed_at or None,
+        "rules": [f"{r.primary.name}: {r}" for r in unsatisfied_sync_sets(state, register)],
+        "missing": [_missing(m, own) for m in missing_members(state, register)],
+    }
+
+
+def _is_needed(state: State, register: Register) -> bool:
+    code = code_of(state.agent.plain_why or state.why)
+    if code == "damaged_wal":
+        return not state.settings.paused and is_beyond_repair(state, register)
+    return code in ("lag_blocks_failover", "all_lost_wal")
+
+
+def _position(position: Position | None) -> WalEnd:
+    timeline = position.timeline if position is not None else None
+    return {"timeline": timeline, "lsn": format_lsn(position.lsn if position is not None else None)}
+
+
+def _missing(missing: Missing, own: Position | None) -> MissingMember:
+    end = missing.position
+    more = None if end is None or own is None else max(0, end.lsn - own.lsn)
+    seconds = None if missing.seconds is None else round(missing.seconds, 1)
+    return {"name": missing.name, "seconds": seconds, "more": more, **_position(missing.position)}
+
+
+def verdict_fields(node: Node, own: Record) -> VerdictFields:
+    """Return the cluster's condition and the forecasts. Commands of all releases print `why` and
+    `succession`, so in an outage these fields have the whole verdict."""
+    state = node.state
+    found = verdict(state, own)
+    has_primary = found.condition in (Condition.WRITABLE, Condition.COMMITS_BLOCKED)
+    if found.reason is None:
+        succession = explain.explain_failover(state, own)
+        if_dies = explain.explain_failures(state, own)
+        losses = explain_site_losses(state, own, node.dcs_hosts)
+    else:
+        advice = "; ".join(filter(None, (found.reason, found.remedy)))
+        succession = explain.explain_failover(state, own) if has_primary else advice
+        if_dies = dict.fromkeys(explain.all_records(state, own), "no forecast during an outage")
+        losses = {}
+    return {
+        "verdict": {
+            "condition": found.condition.value,
+            "summary": found.summary,
+            "since": None if found.since is None else node.to_epoch(found.since),
+            "reason": found.reason or "",
+            "code": code_of(found.reason or ""),
+            "needed": list(found.needed),
+            "remedy": found.remedy,
+        },
+        "serving": has_primary,
+        "why": _first_line(node, found),
+        "tolerance": explain_tolerance(state) if has_primary else "",
+        "candidates": explain.failover_candidates(state, own, frozenset()),
+        "succession": succession,
+        "if_dies": if_dies,
+        "sites": {site: asdict(loss) for site, loss in losses.items()},
+    }
+
+
+def _first_line(node: Node, found: Verdict) -> str:
+    state = node.state
+    if found.condition not in _HEADLINES or not found.primary:
+        return found.summary
+    line = _HEADLINES[found.condition].format(name=state.me.name)
+    if found.since is not None:
+        at = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(node.to_epoch(found.since)))
+        line += f" since {at} ({state.now - found.since:.0f} s ago)"
+    elif found.reason and found.condition is not Condition.COMMITS_BLOCKED:
+        line += f" since {state.me.name}'s agent started ({state.now - state.started_at:.0f} s ago)"
+        line += ", or earlier"
+    return f"{line}: {found.summary}"

@@ -5,23 +5,23 @@ from collections.abc import Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import cast
+from typing import Any, cast
 
-from pydantic import ValidationError
+from pydantic import BaseModel, ValidationError
 
 from pgregent.config.bounded_json import TooLarge, parse_json
 from pgregent.config.dynamic import Dcs
 from pgregent.config.environment import FULL_CONFIG, apply_environment, full_config_text
-from pgregent.config.error_messages import describe_error, describe_unknown_key
 from pgregent.config.files import read_document
 from pgregent.config.ignored_keys import remove_ignored_keys
 from pgregent.config.legacy_keys import normalise_parameters, rename_etcd, rewrite_legacy_keys
-from pgregent.config.patroni_keys import UNSUPPORTED_DCS
-from pgregent.config.schema import DCS_SECTIONS, AgentConfig
-from pgregent.config.sections.base import unknown_keys
+from pgregent.config.misspelt_keys import suggest_key
+from pgregent.config.patroni_keys import UNSUPPORTED_DCS, UNSUPPORTED_KEYS
+from pgregent.config.schema import ANY_OTHER, DCS_SECTIONS, AgentConfig
+from pgregent.config.sections.base import all_keys, unknown_keys
 from pgregent.config.sections.replica_methods import remove_replica_methods
 from pgregent.config.warnings import dynamic_warnings, file_warnings
-from pgregent.config.yaml_document import Document, Finding, dotted, parse_yaml
+from pgregent.config.yaml_document import Document, Finding, Keys, display_value, dotted, parse_yaml
 from pgregent.core.errors import Refused
 
 _DYNAMIC = "bootstrap.dcs"
@@ -133,7 +133,7 @@ def _validate_dynamic(document: Document, where: str, ignored: list[Finding]) ->
     try:
         dcs = Dcs.model_validate(document.value)
     except ValidationError as error:
-        first = [describe_error(document, e, Dcs, _DYNAMIC) for e in error.errors()[:FINDINGS_MAX]]
+        first = [_describe_error(document, e, Dcs, _DYNAMIC) for e in error.errors()[:FINDINGS_MAX]]
         raise refusal(where, first, error.error_count() - len(first)) from None
     found = (*ignored, *dynamic_warnings(document))
     warnings = [w.format(where) for w in found[:FINDINGS_MAX]]
@@ -180,7 +180,7 @@ def _ignore_stored(document: Document, stored: Document) -> list[Finding]:
     for keys in list(unknown_keys(Dcs, document.value)):
         if stored.has(keys) and stored.at(keys) == document.at(keys):
             is_shown = len(found) < FINDINGS_MAX
-            what = describe_unknown_key(Dcs, _DYNAMIC, keys)[0] if is_shown else "unknown key"
+            what = _describe_unknown_key(Dcs, _DYNAMIC, keys)[0] if is_shown else "unknown key"
             found.append(document.finding(keys, f"{what}; ignored, a newer pgregent may use it"))
             document.pop(keys)
     return found
@@ -227,7 +227,7 @@ def _validate_schema(document: Document) -> AgentConfig | None:
     try:
         return AgentConfig.model_validate(document.value)
     except ValidationError as error:
-        document.errors += [describe_error(document, e, AgentConfig, "") for e in error.errors()]
+        document.errors += [_describe_error(document, e, AgentConfig, "") for e in error.errors()]
         return None
 
 
@@ -246,3 +246,49 @@ def _expect_one_dcs(document: Document) -> None:
             "`kubernetes: {namespace: NAME}`, or `local: {path: /…/dcs.sqlite}` on one machine"
         )
         document.errors.append(Finding(0, "zookeeper", text, code="missing_key"))
+
+
+def _describe_error(
+    document: Document, error: Any, model: type[BaseModel], section: str
+) -> Finding:
+    """Describe one of pydantic's errors about `model`, which is at `section` of the schema."""
+    loc: Keys = tuple(part for part in error["loc"] if part not in ("[key]", ANY_OTHER))
+    context: dict[str, Any] = error.get("ctx", {})
+    code = "invalid_value"
+    match error["type"]:
+        case "across_keys":
+            loc = (*loc, *context["keys"])
+            found = document.at(loc)
+            text = f"expected {context['expected']}"
+            text = text if found is None else f"found {display_value(loc, found)}, {text}"
+        case "missing":
+            info = all_keys(model).get(loc)
+            text = f"missing, expected {(info and info.description) or 'a value'}"
+            code = "missing_key"
+        case "extra_forbidden":
+            text, code = _describe_unknown_key(model, section, loc)
+        case "value_error":
+            text = f"found {display_value(loc, error['input'])}, expected {context['error']}"
+        case "model_type" | "dict_type" | "mapping_type":
+            text = f"found {display_value(loc, error['input'])}, expected a mapping of keys"
+        case kind if kind == "invalid_key" or (kind == "string_type" and "[key]" in error["loc"]):
+            text = "this key is not a string: put it in quotes"
+        case "string_type":
+            text = f"found {display_value(loc, error['input'])}, expected a name (put it in quotes)"
+        case _:
+            text = f"found {display_value(loc, error['input'])}: {error['msg']}"
+    return document.finding(loc, text, code)
+
+
+def _describe_unknown_key(model: type[BaseModel], section: str, loc: Keys) -> tuple[str, str]:
+    """Return message and code for the key at `loc`, which the schema `model` does not accept."""
+    path: Keys = (*filter(None, section.split(".")), *loc)
+    if instead := UNSUPPORTED_KEYS.get(path):
+        return f"not supported yet (a key of Patroni's): {instead}", "unsupported_key"
+    if loc in all_keys(model):
+        return "this key is also set under its current name: remove one of the two", "duplicate_key"
+    known = suggest_key(path, guess=True)
+    if known is None:
+        return "unknown key", "unknown_key"
+    name = dotted(known[-1:] if known[:-1] == path[:-1] else known)
+    return f'unknown key; did you mean "{name}"?', "unknown_key"

@@ -15,17 +15,17 @@ from typing import Any
 
 from pgregent.agent.patroni_keys import documents
 from pgregent.agent.patroni_keys.reader import Entries, running_patronis
-from pgregent.agent.patroni_keys.service import Registration
 from pgregent.api import patroni_documents
 from pgregent.api.node import Node
 from pgregent.core.codec import Keys, decode
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.migration.adoption import is_untouched
 from pgregent.core.pace import awaits_primary
+from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
 from pgregent.ports.dcs import Dcs
 from pgregent.ports.patroni_keys import HasPatroniKeys, PatroniKeys, Precondition, StoredKey
-from pgregent.ports.service import HasService
+from pgregent.ports.service import HasService, Offer, Service
 from pgregent.ports.time_limits import time_limit
 
 ROUND_S = 1.0
@@ -50,6 +50,34 @@ _PATRONI_RUNNING = (
 log = logging.getLogger("pgregent")
 
 
+class _Registration:
+    """Keeps the member's role up to date in the DCS's service catalog, as Patroni does in Consul.
+
+    Between two roles the entry stays as it is, and the catalog's own check hides it. So a
+    restart of the agent does not remove a running server."""
+
+    def __init__(self, service: Service, node: Node) -> None:
+        self._service = service
+        self._node = node
+        self._is_failing = False
+
+    async def update(self) -> None:
+        """Register the current role. A failure is logged once."""
+        node, settings = self._node, self._node.state.settings
+        try:
+            if node.state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
+                await self._service.register(None)
+            elif node.serving or node.is_standby_leader or node.is_replica:
+                offer = Offer(node.role, settings.host, settings.port, settings.api_url)
+                await self._service.register(offer)
+        except Unavailable as error:
+            if not self._is_failing:
+                log.warning("could not register the service: %s", error)
+            self._is_failing = True
+        else:
+            self._is_failing = False
+
+
 @dataclass(frozen=True, slots=True)
 class _Written:
     value: bytes
@@ -68,7 +96,7 @@ class PatroniKeyWriter:
         self._base = base = _base(dcs_keys)
         scope, name = base.rpartition("/")[2], node.state.me.name
         service = dcs.service(scope, name) if isinstance(dcs, HasService) else None
-        self._registration = Registration(service, node) if service is not None else None
+        self._registration = _Registration(service, node) if service is not None else None
         self._checked_at = float("-inf")
         self._patronis: tuple[str, ...] = ()
         self._member = f"{base}/members/{node.state.me.name}"

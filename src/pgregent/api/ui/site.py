@@ -1,10 +1,13 @@
 """The cluster's web page, which every agent serves at /ui."""
 
 import asyncio
-from collections.abc import Mapping
+import re
+from collections.abc import Iterable, Mapping
+from pathlib import Path
 from typing import Any
 
 from aiohttp import web
+from yarl import URL
 
 from pgregent import __version__
 from pgregent.api.events import Events
@@ -14,13 +17,68 @@ from pgregent.api.patroni_documents import version_of
 from pgregent.api.query_peers import query_peers
 from pgregent.api.server import read_routes
 from pgregent.api.ui import member_actions
-from pgregent.api.ui.files import StaticFiles
 from pgregent.api.ui.last_hour import LastHour
 from pgregent.api.ui.streams import Streams
 from pgregent.api.ui.view import ui_address, view
 
 TICK_S = 0.1
 """The longest delay, in seconds, before an open page is sent a change."""
+_FOLDER = Path(__file__).parent / "static"
+_PAGE = "index.html"
+_CONTENT_TYPES = {
+    ".css": "text/css",
+    ".html": "text/html",
+    ".js": "text/javascript",
+    ".svg": "image/svg+xml",
+}
+_ORIGIN = re.compile(r"https?://[A-Za-z0-9.:\[\]-]+")
+_HEADERS = {
+    "Cache-Control": "no-cache",
+    "Referrer-Policy": "no-referrer",
+    "X-Content-Type-Options": "nosniff",
+}
+
+
+class _StaticFiles:
+    """The page and its files, from memory."""
+
+    def __init__(self) -> None:
+        self._files = {path.name: path.read_bytes() for path in _FOLDER.iterdir()}
+
+    def page(self, others: Iterable[str]) -> web.Response:
+        """Return the page. It may connect only to its own agent and to the addresses in `others`,
+        which it probes when its own agent is down."""
+        return self._response(_PAGE, policy(others))
+
+    def routes(self) -> list[web.RouteDef]:
+        """Return the route for the other files."""
+        return read_routes("/ui/{file}", self._file)
+
+    def _file(self, request: web.Request) -> web.Response:
+        name = request.match_info["file"]
+        if name not in self._files or name == _PAGE:
+            raise web.HTTPNotFound
+        return self._response(name, policy(()))
+
+    def _response(self, name: str, allowed: str) -> web.Response:
+        headers = {**_HEADERS, "Content-Security-Policy": allowed}
+        return web.Response(
+            body=self._files[name],
+            content_type=_CONTENT_TYPES[Path(name).suffix],
+            charset="utf-8",
+            headers=headers,
+        )
+
+
+def policy(others: Iterable[str]) -> str:
+    """Return the Content-Security-Policy. Addresses that would break its syntax are omitted."""
+    origins = {str(URL(address).origin()) for address in others}
+    sources = ["'self'", *sorted(origin for origin in origins if _ORIGIN.fullmatch(origin))]
+    return (
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+        f"connect-src {' '.join(sources)}; base-uri 'none'; form-action 'none'; "
+        "frame-ancestors 'none'; require-trusted-types-for 'script'"
+    )
 
 
 class Site:
@@ -31,7 +89,7 @@ class Site:
         self._node, self._events, self._tls = node, events, forward.tls
         self._versions = {node.state.me.name: __version__}
         self._actions = member_actions.routes(node, forward)
-        self._files, self._hour = StaticFiles(), LastHour(node)
+        self._files, self._hour = _StaticFiles(), LastHour(node)
         self._streams = Streams(self._initial_events)
         self._changed, self._opened = asyncio.Event(), asyncio.Event()
 

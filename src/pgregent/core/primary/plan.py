@@ -1,35 +1,52 @@
-"""Chooses a primary's next step from the state of its server.
+"""Chooses a primary's next step from the state of its server. During an election to replace it, the
+primary cancels the election if it is healthy, and otherwise votes.
 
 Changes: durable, role, server.
 """
 
 from pgregent.core.damaged_wal import repair_wal
 from pgregent.core.effects import Stop
+from pgregent.core.failover.asynchronous import votes_from_disk
+from pgregent.core.failover.early_votes import (
+    begin_early_vote,
+    expects_early_votes,
+    vote_early,
+    withdraw_early_votes,
+)
+from pgregent.core.failover.election import with_election, with_election_cancelled
+from pgregent.core.failover.suspicion import reports_crash
+from pgregent.core.failover.voting import vote_in_election
 from pgregent.core.health import (
     has_healthy_candidate,
+    is_only_suspended,
     is_still_committing,
     lasting_fault,
     slow_limit,
 )
 from pgregent.core.in_place_restore import is_restored, why_not_served
-from pgregent.core.primary.during_election import plan_during_election, plan_early_vote
-from pgregent.core.primary.giving_way import request_failover
+from pgregent.core.primary.giving_way import others_could_take_over, request_failover
 from pgregent.core.primary.promotion import promote
 from pgregent.core.primary.restart import (
     restart_if_wal_complete,
     restart_server,
     wal_end_while_starting,
 )
-from pgregent.core.primary.serving import serve
+from pgregent.core.primary.serving import apply_sync_set, serve
 from pgregent.core.reasons import Reason
-from pgregent.core.requests import new_incarnation, request, restart_if_sessions_fail
+from pgregent.core.requests import (
+    new_incarnation,
+    request,
+    restart_if_sessions_fail,
+    write_register,
+)
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.stuck_standby import restart_if_stuck
-from pgregent.core.timing import GIVE_WAY_AFTER, stop_server_after
+from pgregent.core.timing import GIVE_WAY_AFTER, SETTLE_TIME, STEP_TIMEOUT, stop_server_after
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
+from pgregent.core.wal_high_water import reset_if_wal_lost
 
 
 def plan_primary(state: State, role: Primary, register: Register) -> None:
@@ -41,8 +58,8 @@ def plan_primary(state: State, role: Primary, register: Register) -> None:
             # The standbys go on with the cluster, and must not take this WAL for the primary's.
             state.durable = new_incarnation(state.durable, Stage.CLONE)
     elif register.electing:
-        plan_during_election(state, role, register)
-    elif not plan_early_vote(state, role, register):
+        _plan_during_election(state, role, register)
+    elif not _plan_early_vote(state, role, register):
         state.server.vote = None
         if not restart_if_stuck(state, 0.0):
             _plan_server(state, role, register)
@@ -110,3 +127,75 @@ def _handle_fault(state: State, role: Primary, register: Register) -> bool:
         role.requests_failover, state.why = True, Reason("requesting_failover", fault.text)
         return True
     return state.dcs.ok and restart_if_sessions_fail(state)
+
+
+def _may_reclaim(state: State, role: Primary, register: Register) -> bool:
+    """Whether this primary may cancel an election to replace it. After cancelling one, it needs a
+    successful test commit before it may cancel another, so a primary that cannot commit is
+    replaced.
+
+    A primary that cannot store the cancellation within STEP_TIMEOUT stops and votes, although that
+    ends its sessions. The standbys have stopped receiving its asynchronous commits. Only its vote
+    saves those commits, and the standbys wait only RECOVERY_LIMIT for that vote.
+    """
+    if state.operations.leaving is not None or role.requests_failover:
+        return False
+    if state.now - state.dcs.register_seen_at > STEP_TIMEOUT:
+        return False
+    return role.may_cancel_election or role.cancelled_round == register.round
+
+
+def _plan_during_election(state: State, role: Primary, register: Register) -> None:
+    """React to an election that would replace this primary. Cancel it if PostgreSQL works and
+    `_may_reclaim` allows that, or if PostgreSQL is restarting with all its WAL and nobody else
+    could take over. Otherwise vote in it."""
+    postgres = state.postgres
+    waited = state.now - state.dcs.register_seen_at
+    if postgres.state is PgState.PRIMARY and _may_reclaim(state, role, register):
+        state.explain(
+            "election",
+            "this primary is healthy: cancelling the election that was started against it",
+        )
+        if state.server.applied is None:
+            apply_sync_set(state, register)
+        elif postgres.answered_at > state.dcs.register_seen_at or is_only_suspended(state):
+            # Another barrier re-arms it, and shows that acknowledgements still come.
+            role.may_cancel_election, role.cancelled_round = False, register.round
+            state.server.confirmed = state.server.barrier = None
+            why = f"election cancelled: {state.me.name} is healthy and remains the primary"
+            write_register(state, with_election_cancelled(register, why))
+        return
+    if (end := wal_end_while_starting(state, register)) is not None:
+        # It cannot vote, and perhaps nobody can: all lost their power with the same WAL.
+        short = reset_if_wal_lost(state, end)
+        if not short and not others_could_take_over(state, register):
+            why = f"election cancelled: {state.me.name} has all its WAL, and restarts"
+            write_register(state, with_election_cancelled(register, why))
+        return
+    gone = postgres.state in (PgState.PRIMARY, PgState.STOPPED)
+    gone = gone and not votes_from_disk(state, register)
+    if gone and waited < SETTLE_TIME:
+        state.explain(
+            "election", "election in progress: waiting for the standbys to elect a new primary"
+        )
+        return
+    vote_in_election(state, register)
+
+
+def _plan_early_vote(state: State, role: Primary, register: Register) -> bool:
+    """Let an asynchronous primary whose PostgreSQL has crashed vote before the register shows an
+    election; returns whether it is voting in that way. It reports the crash to the standbys first,
+    because voting needs a disk write, which may hang."""
+    is_expected = role.requests_failover and expects_early_votes(state, register)
+    if is_expected:
+        begin_early_vote(state, register)
+    if not state.votes_early:
+        return False
+    why = reports_crash(state.me.name)
+    if role.requests_failover:
+        vote_early(state, register, why)
+        if not is_expected:
+            write_register(state, with_election(register, why))
+    else:
+        withdraw_early_votes(state, register)
+    return True

@@ -20,7 +20,7 @@ class SlotsRequest:
 
 @dataclass(slots=True)
 class Stream:
-    """A standby that has streamed from this primary; see core/primary/streams.py."""
+    """A standby that has streamed from this primary; see core/primary/serving.py."""
 
     member: Incarnation
     since: float = float("inf")

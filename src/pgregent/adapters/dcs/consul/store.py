@@ -1,15 +1,54 @@
 """The DCS in Consul's key-value store. Reads are linearizable, and a CAS is never sent twice."""
 
+import asyncio
+import time
 from collections.abc import Mapping
 
 from pgregent.adapters.dcs.consul.connection import Conflict, Link, operation
 from pgregent.adapters.dcs.consul.options import ConsulOptions
 from pgregent.adapters.dcs.consul.patroni_keys import ConsulKeys
 from pgregent.adapters.dcs.consul.service import ConsulService
-from pgregent.adapters.dcs.consul.watch import Watcher
-from pgregent.adapters.dcs.network import Call, NetworkDcs, OutcomeUnknown, as_unavailable
-from pgregent.adapters.dcs.versions import Versions
+from pgregent.adapters.dcs.network import (
+    CALL_TIMEOUT_S,
+    RETRY_S,
+    Call,
+    NetworkDcs,
+    OutcomeUnknown,
+    TaskWatcher,
+    as_unavailable,
+)
+from pgregent.adapters.dcs.versions import Entry, Versions
+from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasResult, Versioned
+from pgregent.ports.time_limits import time_limit
+
+WAIT_S = 5.0
+"""Short, because an emptied Consul sleeps through all writes below the index of a query."""
+_JITTER = 1 + 1 / 16
+"""Consul waits up to this much longer."""
+
+
+class Watcher(TaskWatcher[Link]):
+    """One `watch`, made of blocking queries. It compares keys, because indexes can fall, and also
+    move for other keys whose names begin alike."""
+
+    async def _follow(self, link: Link) -> None:
+        index = 0
+        seen: dict[str, Entry] | None = None
+        while not link.ended.is_set():
+            started, query = time.monotonic(), {"index": index, "wait": f"{WAIT_S:g}s"}
+            deadline = started + WAIT_S * _JITTER + time_limit(CALL_TIMEOUT_S)
+            try:
+                newest, entries = await link.list(self.prefix, deadline, query)
+            except (Unavailable, OutcomeUnknown):
+                # Reads fail as well, and report the reason.
+                newest, entries = 0, None
+            if entries is not None and entries != seen:
+                self.complete.set()
+                self.changed.set()
+            if newest <= index:
+                await asyncio.sleep(started + RETRY_S - time.monotonic())
+            index, seen = newest, entries
 
 
 class ConsulDcs(NetworkDcs[Link]):
