@@ -1,3 +1,3 @@
 """High availability for PostgreSQL."""
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
