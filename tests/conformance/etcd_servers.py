@@ -158,7 +158,7 @@ class Peers:
             if self._are_partitioned(sender, to):
                 return
             self._open[task] = sender, to
-            await self._pass_on(head, self._targets[to], reader, writer)
+            await self._pass_on(head, to, reader, writer)
         except (OSError, asyncio.IncompleteReadError, asyncio.CancelledError):
             pass
         finally:
@@ -168,15 +168,18 @@ class Peers:
     async def _pass_on(
         self,
         head: bytes,
-        port: int,
+        to: str,
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
     ) -> None:
-        there, back = await asyncio.open_connection("127.0.0.1", port)
+        there, back = await asyncio.open_connection("127.0.0.1", self._targets[to])
         back.write(head)
 
         async def pump(source: asyncio.StreamReader, drain: asyncio.StreamWriter) -> None:
             while chunk := await source.read(65536):
+                # etcd reuses the connection of a probe, which names no sender, for Raft's messages.
+                if source is reader and self._are_partitioned(_sender(chunk), to):
+                    return
                 drain.write(chunk)
                 await drain.drain()
 
