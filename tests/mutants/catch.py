@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 import pgregent
+from tests.sim import assertions
 
 HERE = Path(__file__).resolve().parents[2]
 
@@ -58,6 +59,7 @@ def main() -> int:
     if not imported.is_relative_to(HERE):
         found: dict[str, Any] = {"said": [], "errors": [f"{imported} was imported, not {HERE}"]}
     else:
+        assertions.enabled = False
         found = run_test(sys.argv[1])
     print("\n" + json.dumps(found))
     return 0

@@ -75,6 +75,7 @@ from pgregent.core.timing import HEARTBEAT, READ_EVERY
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Register
 from pgregent.core.upstream import REMOTE
+from tests.sim.assertions import broken_rules
 from tests.sim.fake_upgrade import Upgrader
 from tests.sim.world import Proc, Task, Work
 
@@ -123,11 +124,14 @@ class SimAgent:
     def _handle(self) -> None:
         event = self._events.popleft()
         node, following = self.node, self._events[0] if self._events else None
+        before = self.state.durable
         try:
             effects = step(self.state, event, node.clock(), node.wall(), following)
         except Exception as error:
             node.checker.broken(f"{node.name}: the core raised {error!r}")
             return
+        for rule in broken_rules(before, self.state, effects):
+            node.checker.broken(f"A1: {node.name} breaks a rule of the core: {rule}")
         if self.state.durable is not node.store:
             if self._crashes():
                 return

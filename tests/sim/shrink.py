@@ -19,7 +19,7 @@ Shows = Callable[[Tape], str]
 
 def kind_of(problem: str) -> str:
     """Which invariant was broken; "L1" for a cluster that did not get well."""
-    found = re.match(r"[SL]\d", problem)
+    found = re.match(r"[ASL]\d", problem)
     return found[0] if found else "L1" if problem else ""
 
 
