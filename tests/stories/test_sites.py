@@ -8,7 +8,7 @@ import pytest
 from pgregent.core.effects import Clone
 from pgregent.core.events import Switchover
 from pgregent.core.heartbeat import record_of
-from pgregent.core.operations.handover import possible_candidates
+from pgregent.core.operations.handover import possible_candidates, with_switchover
 from pgregent.core.routes import route
 from pgregent.core.site_losses import explain_site_losses
 from pgregent.core.site_problems import settings_refusal, site_problems
@@ -469,3 +469,12 @@ def test_the_read_only_port_prefers_its_own_site() -> None:
     story["n2"].kill()
     story.run(4.0)
     assert standbys("a") == (["n3", "n4"], [])
+
+
+def test_a_switchover_lists_each_standby_once_while_synchronous_mode_is_turned_on() -> None:
+    """n3 is still in the asynchronous set, and already counts as a spare synchronous standby."""
+    story = in_sites("abc", synchronous=False)
+    configure(story, synchronous=True, synchronous_node_count=2)
+    n1, n2, n3 = (state_of(story, name) for name in ("n1", "n2", "n3"))
+    sync_set = with_switchover(n1, story.register, n2.me, story["n1"].disk.end).sync_set
+    assert (sync_set.k, sync_set.members) == (1, (n3.me,))

@@ -198,7 +198,7 @@ def with_switchover(state: State, register: Register, target: Incarnation, end: 
     elif is_failback:
         why += ", as a failback"
     others = tuple(m for m in register.sync_set.members if m != target and _stays(state, m))
-    others += tuple(m for m in _streaming_reserves(state, register) if m != target)
+    others += tuple(m for m in _streaming_reserves(state, register) if m not in (target, *others))
     # The shutdown checkpoint is the last record; the candidate's promotion will tell its exact end.
     entry = Term(term, target, register.term, end + SHUTDOWN_RECORD_SIZE, why, state.epoch)
     retired, proved = retire_sync_sets(register, {state.me: Position(register.term, end)})
