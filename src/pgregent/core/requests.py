@@ -141,8 +141,9 @@ def new_incarnation(durable: Durable, stage: Stage) -> Durable:
     """The stored state with a new identity (incarnation) for this member, whose data directory is
     about to be replaced or rewound, and may then lack commits that the member has confirmed.
 
-    The number in the new id is at least the register's version. So no synchronous standby set has
-    named that id before, even if the stored state was restored from an old snapshot.
+    The number in the new id is at least the register's version. So a member whose stored state was
+    restored from an old snapshot does not count up through its former ids again, provided that it
+    has since seen a register whose version is above their numbers.
     """
     base = durable.incarnation.base
     seq = durable.register.seq if durable.register is not None else 0
