@@ -62,7 +62,7 @@ def possible_candidates(state: State) -> list[Record]:
     register = state.register
     if register is None or not register.sync_sets:
         return []
-    members = (*register.sync_set.members, *_streaming_reserves(state, register))
+    members = (*register.sync_set.members, *_streaming_spares(state, register))
     return [
         record
         for record in state.recent_records()
@@ -73,7 +73,7 @@ def possible_candidates(state: State) -> list[Record]:
     ]
 
 
-def _streaming_reserves(state: State, register: Register) -> list[Incarnation]:
+def _streaming_spares(state: State, register: Register) -> list[Incarnation]:
     """The spare standbys, outside the synchronous standby set, that stream directly from this
     primary. Commits do not wait for them, but a switchover can still promote one: it has every
     commit once it has replayed the shutdown checkpoint."""
@@ -198,7 +198,7 @@ def with_switchover(state: State, register: Register, target: Incarnation, end: 
     elif is_failback:
         why += ", as a failback"
     others = tuple(m for m in register.sync_set.members if m != target and _stays(state, m))
-    others += tuple(m for m in _streaming_reserves(state, register) if m not in (target, *others))
+    others += tuple(m for m in _streaming_spares(state, register) if m not in (target, *others))
     # The shutdown checkpoint is the last record; the candidate's promotion will tell its exact end.
     entry = Term(term, target, register.term, end + SHUTDOWN_RECORD_SIZE, why, state.epoch)
     retired, proved = retire_sync_sets(register, {state.me: Position(register.term, end)})
