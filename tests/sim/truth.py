@@ -47,7 +47,8 @@ def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
     # Within the tolerance for network faults, a silent primary may rightly be serving.
     is_given_up = agent.state.suspicion is not None or agent.state.in_election
     # A probe shows that a server without an agent responds, but not whether it accepts writes.
-    is_unattended = primary is not None and primary.node.agent is None
+    host = chaos.cluster.nodes[said.primary]
+    is_unattended = host.server is not None and host.agent is None
     if said.condition is Condition.UNKNOWN and is_given_up and not is_unattended:
         yield "it cannot tell, although it reaches the DCS and all survivors"
     if not said.reason:
