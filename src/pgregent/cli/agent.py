@@ -55,7 +55,7 @@ def agent(config: str | None) -> None:
 def agent_restart(name: str, directory: str | None) -> None:
     """Restart the agent of member NAME in a cluster run by `up`.
 
-    Use it after an upgrade. PostgreSQL keeps running, and sessions stay connected. If the agent's
+    Use it after upgrading pgregent. PostgreSQL keeps running, and sessions continue. If the agent's
     configuration file has an error, the command fails and the agent is not restarted.
     """
     from pgregent.api.client import fetch_statuses

@@ -50,7 +50,7 @@ class _Plugin(click.Command):
     help="Omit the findings of this kind. May be repeated.",
 )
 def command(target: Target, form: str, ignore: tuple[str, ...]) -> None:
-    """Check whether the cluster would survive the night.
+    """Find risks to the cluster's data and availability.
 
     Checks redundancy, lag, the archive, backups, slots, disks, certificates, the DCS, versions,
     pending restarts, settings, access, databases and poolers, and tries whether each member could

@@ -20,7 +20,7 @@ from pgregent.core.errors import Refused, Unavailable
 def command(target: Target, names: tuple[str, ...], action: str, role: str, force: bool) -> None:
     """Cancel scheduled restarts, or the scheduled switchover.
 
-    Without MEMBER, the restarts of all members are canceled. Exit code 1 if an agent does not
+    Without MEMBER, the restarts of all members are cancelled. Exit code 1 if an agent does not
     answer or rejects the request. The request is not signed: it uses `restapi.authentication`.
     """
     statuses = poll_agents_or_fail(target)

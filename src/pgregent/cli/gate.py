@@ -64,7 +64,7 @@ def command(
     install: bool,
     **options: Any,
 ) -> None:
-    """Run an entry point on an application's host.
+    """Run a gate (proxy) on an application's host.
 
     The application connects to localhost. In a failover, the gate closes the old primary's
     sessions, and holds new ones. It needs no password, and finds new members by itself.

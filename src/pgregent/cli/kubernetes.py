@@ -44,10 +44,10 @@ def command() -> None:
     help="A file from `pgregent kubernetes site`. Port 5433 prefers the standbys in that site.",
 )
 def gate(release: str, directory: Path, hold_timeout: float | None, site_file: Path | None) -> None:
-    """Run the entry point of the Helm release RELEASE.
+    """Run a gate (proxy) of the Helm release RELEASE.
 
     Port 5432 leads to the primary, and port 5433 to the standbys. The ports open when the first
-    agent has answered. A new term closes all sessions on the old primary.
+    agent has answered. A change of primary closes all sessions on the old primary.
     """
     from pgregent.kubernetes.gate import run_gate
     from pgregent.kubernetes.node_site import read_site
@@ -60,7 +60,7 @@ def gate(release: str, directory: Path, hold_timeout: float | None, site_file: P
 @click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 @click.option("--node", metavar="NAME", required=True, help="The node that runs this pod.")
 @click.option("--label", metavar="KEY", required=True, help="The node's label that names its site.")
-@click.option("--value", default="", help="The label's value, if known. No right is needed then.")
+@click.option("--value", default="", help="The label's value, so that the node need not be read.")
 def site(file: Path, node: str, label: str, value: str) -> None:
     """Write a node's label to FILE, as an agent's `site`.
 

@@ -27,7 +27,7 @@ COMMANDS = {
     "topology": ("list:topology", "Show the replication topology as a tree."),
     "top": ("top", "Show a live view of members, failovers and events."),
     "why": ("why", "Explain the cluster's state and the effect of a failure."),
-    "doctor": ("doctor", "Check whether the cluster would survive the night."),
+    "doctor": ("doctor", "Find risks to the cluster's data and availability."),
     "ps": ("ps", "Show the process IDs of a cluster run by `up`."),
     "dsn": ("dsn", "Print a connection string."),
     "history": ("history", "Show past failovers and switchovers, with their reasons."),
@@ -54,7 +54,7 @@ COMMANDS = {
     "upgrade": ("upgrade", "Upgrade PostgreSQL on all members, to a new major or minor version."),
     "backup": ("backup", "List, take and test backups."),
     "restore": ("restore", "Bring the whole cluster back to an earlier state, from a backup."),
-    "reinit": ("reinit", "Rebuild standbys from a new base backup."),
+    "reinit": ("reinit", "Reclone standbys: rebuild them from a new base backup."),
     "flush": ("flush", "Cancel scheduled restarts, or the scheduled switchover."),
     "remove": ("remove", "Remove MEMBER from the cluster permanently."),
     "pause": ("pause:pause", "Turn off automatic failover (maintenance mode)."),
@@ -70,7 +70,7 @@ COMMANDS = {
     "adopt": ("adopt:adopt", "Migrate this host's PostgreSQL from Patroni."),
     "release": ("adopt:release", "Return this host's PostgreSQL to Patroni."),
     "wal-archive": ("wal_archive", "Archive WAL in a directory, and restore it from there."),
-    "gate": ("gate", "Run an entry point on an application's host."),
+    "gate": ("gate", "Run a gate (proxy) on an application's host."),
 }
 """Each command's module and function (by default `command`), and its summary. A test compares the
 summary with the first sentence of the command's help."""

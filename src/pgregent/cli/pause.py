@@ -31,8 +31,8 @@ def pause(target: Target, wait: bool) -> None:
 
     Servers that you shut down stay down. Clients are not affected. A server that crashes is
     restarted in place. Replication continues, and switchover, restart and reinit still work. A
-    primary that reaches neither the DCS nor its standbys still stops, because members that missed
-    the pause could elect another primary.
+    primary that reaches neither the DCS nor its standbys is still suspended, because members that
+    missed the pause could elect another primary.
 
     Unlike in Patroni, stopping or restarting an agent's service during a pause stops its
     PostgreSQL, and a primary switches over first. To restart only the agent, send it SIGUSR1.

@@ -29,7 +29,7 @@ _TIMEOUT_S = 7 * 86400.0
 def command(
     target: Target, names: tuple[str, ...], *, from_leader: bool, wait: bool, force: bool
 ) -> None:
-    """Rebuild standbys from a new base backup.
+    """Reclone standbys: rebuild them from a new base backup.
 
     Each MEMBER keeps serving reads and confirming commits until the base backup is complete. It
     then restarts, which ends its sessions. Its old data directory is renamed, not deleted.

@@ -51,12 +51,12 @@ def switchover(
     Unlogged tables are empty afterwards. The command first names those that have rows.
 
     Poolers are paused first, so that their clients only wait. If a long transaction prevents that,
-    the switchover is canceled, unless you use --terminate.
+    the switchover is cancelled, unless you use --terminate.
 
     The default candidate is the standby with the highest failover_priority that is not lagging,
     in the primary's site if there is one.
 
-    A scheduled switchover replaces any earlier one. It is canceled if the primary has changed by
+    A scheduled switchover replaces any earlier one. It is cancelled if the primary has changed by
     then, or if no switchover is possible at that time.
     """
     if candidate and site:

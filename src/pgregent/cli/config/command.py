@@ -25,7 +25,7 @@ def check(files: tuple[str, ...], explain: bool) -> None:
 
     Lists all errors with their line numbers, then warnings such as keys that have no effect. If
     there are no errors, prints the typical write downtime for each kind of failure. On the member's
-    own host, also test-starts PostgreSQL with the settings in a temporary data directory.
+    own host, also makes a trial start of PostgreSQL with the settings, in a temporary directory.
 
     As for `pgregent agent`, FILE may be a directory, and environment variables override it. Exit
     code 2 if a file has errors, or if two members have the same address.
