@@ -66,11 +66,12 @@ def _rows(cases: Sequence[Case], tool: str, way: str) -> list[list[str]]:
 def _setup(results: Results, tool: str) -> str:
     cases = [case for case in results.cases if case.tool == tool]
     failed = ", ".join(case.fault for case in cases if not case.effects)
-    strays = ", ".join(case.fault for case in cases if case.stray_sessions)
+    strays = sum(bool(case.stray_sessions) for case in cases)
+    moved = f" In {strays} of the cases, some sessions were not on the first host before the fault."
     return (
         f"- {_TOOLS[tool]} {results.setups[tool]}, and at most {max(c.load for c in cases)} after"
         f" a fault. Rounds: {sum(case.fault == cases[0].fault for case in cases)}."
-        f"{f' Some sessions had left the first host before: {strays}.' if strays else ''}"
+        f"{moved if strays else ''}"
         f"{f' These cases failed: {failed}.' if failed else ''}\n"
     )
 
