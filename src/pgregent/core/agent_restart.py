@@ -1,9 +1,10 @@
 """Restarts a primary's agent on request, while its PostgreSQL keeps serving.
 
-The agent announces the restart, and each standby confirms that it awaits the next agent: it then
-treats the agent's silence as a failure only if PostgreSQL does not respond either. Once k members
-of the sync set have confirmed, the guard lets the server run longer without an agent (lease.py).
-The seals keep commits safe, however long that is.
+The agent announces the restart, and each standby confirms that it awaits the next agent: for a
+limited time, it then treats the agent's silence as a failure only if PostgreSQL does not respond
+either. Once k synchronous standbys have confirmed, the guard lets the server run longer without an
+agent (lease.py). Commits stay safe, because standbys stop confirming them before they vote. An
+asynchronous primary writes a longer lease into the register instead.
 
 Changes: agent.
 """

@@ -40,7 +40,8 @@ def application_name(state: State, register: Register) -> str:
 
 def choose_upstream(state: State, role: Standby, register: Register) -> Incarnation:
     """The member from which this standby should stream now: the standby that its tag replicatefrom
-    names if that is usable, and otherwise the primary."""
+    names if that is usable, and otherwise the primary. In a standby cluster, the leader takes the
+    primary's place, and itself follows the upstream cluster."""
     record = configured_upstream(state, register)
     if register.is_standby_cluster:
         if record is not None and _cascades_in_standby_cluster(state, record):
@@ -68,7 +69,8 @@ def _cascades_in_standby_cluster(state: State, cascade: Record) -> bool:
 
 
 def _is_needed_as_sync(state: State, register: Register) -> bool:
-    """Whether commits would wait for ever if this standby did not stream from the primary."""
+    """Whether this standby must stream directly from the primary, because too few other standbys
+    can be synchronous to reach the operator's minimum."""
     primary = register.primary.name
     names = (n for n in state.peers if n != primary and is_allowed(state, primary, n))
     others = map(state.recent_record_or_dcs, names)

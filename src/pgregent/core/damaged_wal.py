@@ -3,8 +3,8 @@
 The standby may have confirmed commits that lie after the damage. So it votes with its full end of
 WAL: a lower position would let a member win that lacks those commits. But the standby is not
 promoted, and no other voter takes WAL from it. It repairs its WAL from a member that has replayed
-the same records. It gives up the WAL after the damage only if a primary serves, or if the operator
-accepts the loss.
+the same records. It gives up the WAL after the damage only if a primary serves, if the operator
+accepts the loss, or in a standby cluster.
 
 Changes: durable, rejoining, server.
 """
@@ -74,7 +74,8 @@ def repair_wal(state: State, register: Register) -> float:
 
 
 def is_beyond_repair(state: State, register: Register) -> bool:
-    """Whether this standby's WAL is damaged, and no running member has an intact copy."""
+    """Whether this standby's WAL is damaged, and no running member is known to have a copy that a
+    repair could use."""
     end = state.postgres.position
     return bool(end and state.postgres.damaged_wal and not _intact_copies(state, register, end))
 

@@ -4,11 +4,11 @@ Members save a register before they act on it, so their copies show everything t
 on. The primary of the newest copy restores it once enough members of its sync set confirm the loss
 and hold the same copy: the others alone could not have elected another primary. Only the last sync
 set counts, since the write that drops the older ones may have succeeded without a reply. A primary
-without synchronous standbys needs no confirmation.
+whose sync set lists no standbys needs no confirmation.
 
 If the newest copy is from an election or a switchover, or members have voted early under it, there
-may be a new primary that no reachable member knows of. In that case, and if members are missing,
-only the operator can confirm that nothing is lost, or accept the loss.
+may be a new primary that no reachable member knows of. In that case, and if too many members are
+missing, only the operator can confirm that nothing is lost, or accept the loss.
 
 tests/model/dcs_restore.py checks this argument.
 

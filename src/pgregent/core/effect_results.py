@@ -74,8 +74,8 @@ def handle_server_exit(state: State, why: str, *, data_at_fault: bool = True) ->
 
 
 def note_lasting_start(state: State) -> None:
-    """Forget earlier failed starts, and their retry delay, once PostgreSQL streams, serves clients
-    or has stayed up for RESTART_TIME."""
+    """Forget the retry delay of earlier failed starts once PostgreSQL streams, serves clients or
+    has stayed up for RESTART_TIME."""
     lasts = state.now - state.process.started_at >= RESTART_TIME
     if state.running and (lasts or state.postgres.streaming or state.server.opened):
         state.retries.failed.pop(START, None)

@@ -281,7 +281,7 @@ class Slots:
 
     members: tuple[str, ...]
     downstreams: tuple[str, ...] = ()
-    """The members that stream from this standby."""
+    """The members that are meant to stream from this standby."""
     cascading: tuple[tuple[str, int], ...] = ()
     """The name and replay LSN of each member that is configured to stream from another standby.
     Such a member's unused slot on this server retains WAL only from that LSN on."""
@@ -325,7 +325,7 @@ class Probe:
 class Deadline:
     """Tell the guard, PostgreSQL's parent process, to suspend the server at time `at` (None:
     never), when its lease to serve as the primary ends. The guard kills the suspended server after
-    `grace` more seconds, or when this agent ends."""
+    `grace` more seconds, or sooner if this agent ends or a watchdog is in use."""
 
     at: float | None
     grace: float = 0.0
@@ -344,8 +344,8 @@ class Suspend:
 
 @dataclass(frozen=True, slots=True)
 class Publish:
-    """Send this member's heartbeat, `record`, to every entry point (client proxy), and to all other
-    members except those in `skipped`."""
+    """Send this member's heartbeat, `record`, to the subscribed watchers and client proxies, and to
+    all other members except those in `skipped`."""
 
     record: Record
     skipped: frozenset[str] = frozenset()

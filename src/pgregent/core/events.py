@@ -180,7 +180,8 @@ class Observed:
 
 @dataclass(frozen=True, slots=True)
 class PostgresExited:
-    """The local postmaster has exited, as reported by its parent process, the guard."""
+    """The local postmaster has exited, or the agent has lost its connection to the guard, the
+    postmaster's parent process. In the second case, the server may still be running."""
 
     why: str
     data_at_fault: bool = True

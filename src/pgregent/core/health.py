@@ -64,7 +64,8 @@ def do_sessions_fail(state: State) -> bool:
 
 
 def last_wal_from_primary(state: State, register: Register) -> float:
-    """When this standby last received WAL directly from the primary."""
+    """When this standby last received WAL from the primary; -inf unless it is streaming directly
+    from there."""
     is_direct = state.server.upstream == register.primary and state.postgres.streaming
     return (state.postgres.wal_received_at if is_direct else 0.0) or float("-inf")
 
@@ -123,8 +124,8 @@ def has_healthy_candidate(state: State, register: Register, fault: Fault) -> boo
 
 
 def needs_restart(state: State) -> bool:
-    """Whether to restart PostgreSQL because new sessions keep failing. If all standbys have that
-    fault too, the primary first waits to see whether their restarts cure it."""
+    """Whether to restart PostgreSQL because new sessions keep failing. The primary is not restarted
+    while all standbys that it hears have that fault too."""
     heard = [peer for name, peer in state.peers.items() if state.recent_record(name) is not None]
     if state.is_primary and heard and all(peer.sessions_fail for peer in heard):
         return False

@@ -27,11 +27,12 @@ def lease_end(state: State) -> float | None:
     """When this primary's lease ends. None: never, since no other member can be elected without
     this primary's vote.
 
-    A DCS read that shows this member as the primary renews the lease. Standbys also renew it, by
-    confirming a heartbeat while they are in no election (a grant). With ANY k of n standbys, k
-    grants suffice, since the rest are fewer than the n - k + 1 voters that an election needs. In
-    asynchronous mode one standby can elect itself, so all must grant. Only the newest sync set
-    counts: a write that drops the older sets may have succeeded without a reply (tests/model).
+    A DCS read that shows this member as the primary, and in asynchronous mode no election, renews
+    the lease. Standbys also renew it, by confirming a heartbeat while they are in no election (a
+    grant). With ANY k of n standbys, k grants suffice, since the rest are fewer than the n - k + 1
+    voters that an election needs. In asynchronous mode one standby can elect itself, so all must
+    grant. Only the newest sync set counts: a write that drops the older sets may have succeeded
+    without a reply (tests/model).
     """
     register = state.register
     assert register is not None

@@ -88,8 +88,8 @@ def _cannot_be_refused(operation: Shutdown) -> bool:
 
 
 def _known_poolers(state: State) -> list[str]:
-    """The names of the poolers that report to any member. The peers' lists are included because
-    this agent may have just started."""
+    """The names of the poolers known to this member or to a peer that it hears. The peers' lists
+    are included because this agent may have just started."""
     records = state.recent_records()
     return sorted({*state.poolers.reports, *(name for r in records for name in r.poolers or ())})
 

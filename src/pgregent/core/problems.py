@@ -55,7 +55,7 @@ def _should_accept_logins(state: State, name: str) -> bool:
 
 def note_problems(state: State) -> None:
     """After each observation of PostgreSQL, track how long replication has been stuck or lagging
-    and how long commits have been blocked, and log any new problems."""
+    and how long commits have been blocked, and log new problems of the server or the sites."""
     server, postgres = state.server, state.postgres
     end = max(postgres.replay_lsn, postgres.position.lsn if postgres.position else 0)
     # PostgreSQL reconnects only after it has replayed its local WAL.

@@ -1,4 +1,5 @@
-"""Decides whether a group of members has every acknowledged commit, and so can elect a primary.
+"""Decides whether a group of members has every acknowledged commit, and whether it can elect a
+primary.
 
 There are two proofs for the commits under a synchronous standby set, `ANY k` of n. The first counts
 members: the set's primary has all the commits, and so does at least one of any n - k + 1 of its

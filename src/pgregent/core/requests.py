@@ -1,5 +1,5 @@
-"""Asks the adapters for actions (effects). At most one write of the register, one action on
-PostgreSQL and one barrier commit are in progress at a time.
+"""Asks the adapters for actions (effects). The core awaits at most one write of the register and
+one action on PostgreSQL at a time. Of several test commits (barriers), only the latest counts.
 
 Changes: dcs, durable, peers, postgres, process, running_effect, server.
 """
@@ -95,7 +95,8 @@ def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> b
 
 
 def _ends_seal(effect: PostgresEffect) -> bool:
-    """Whether `effect` would let a sealed server, whose WAL must not grow, stream or write WAL."""
+    """Whether `effect` would make a server that has stopped receiving WAL to vote (a sealed server)
+    follow an upstream or become the primary. Fetching WAL from another voter does not count."""
     if isinstance(effect, Start):
         return effect.upstream is not None or effect.sync_set is not None
     return isinstance(effect, Follow | Promote)
@@ -116,8 +117,8 @@ def address(state: State, member: Incarnation) -> tuple[str, int]:
 
 
 def commit_barrier(state: State, sync_set: SyncSet, term: int) -> None:
-    """Request a barrier: a commit that the standbys of `sync_set` must confirm. A pending barrier
-    for another set is not cancelled, but its result is ignored."""
+    """Request a barrier: a commit that the standbys of `sync_set` must confirm. It replaces a
+    pending barrier for another set or term, whose result is then ignored."""
     barrier = state.server.barrier
     if barrier is None or barrier.sync_set != sync_set or barrier.term != term:
         barrier = Barrier(sync_set, term, state.process.barriers + 1)
@@ -138,8 +139,8 @@ def probe(state: State, name: str) -> None:
 
 
 def new_incarnation(durable: Durable, stage: Stage) -> Durable:
-    """The stored state with a new identity (incarnation) for this member, whose data directory is
-    about to be replaced or rewound, and may then lack commits that the member has confirmed.
+    """The stored state with a new identity (incarnation) for this member, which may lack commits
+    that it has confirmed, for example after the coming clone or rewind.
 
     The number in the new id is at least the register's version. So a member whose stored state was
     restored from an old snapshot does not count up through its former ids again, provided that it

@@ -2,9 +2,9 @@
 
 The agent sends status queries over one persistent monitoring connection. It also opens a new
 connection every few seconds, the login check, since new clients may fail while old sessions work.
-The adapter in monitor/observer.py does both, keeps the facts in `Responses`, and calls the
-functions here directly. A rejected login counts as a response. A late response is excused while
-the CPUs are overloaded or sessions wait for a lock, because a failover would cure neither.
+The adapter in adapters/postgres/monitor/observer.py does both, keeps the facts in `Responses`, and
+calls the functions here directly. A rejected login counts as a response. A late response is excused
+while the CPUs are overloaded or sessions wait for a lock, because a failover would cure neither.
 
 For example, a server last responds at 10 s, and its next query hangs. On an idle machine, the agent
 abandons that query at 11 s and sends another. It reports its last observation until 14 s, and an
@@ -69,7 +69,7 @@ class Responses:
 
 
 def is_unresponsive(facts: Responses, now: float, *, login_pending: bool) -> bool:
-    """True if new clients would get no response, even if the monitoring connection works: the
+    """True if new clients may get no response, even if the monitoring connection works: the
     postmaster is frozen, or a login check got no response, or is late although CPUs are free."""
     late = login_pending and not has_recent_login(facts, now) and not _is_busy(facts, now)
     return late or facts.login_unanswered or now - facts.postmaster_ran_at >= RESPONSE_TIMEOUT

@@ -152,7 +152,7 @@ def _running(state: State) -> set[str]:
 
 def explain_retries(state: State) -> str:
     """Text for `pgregent why`: the last error and the next attempt of each failed action that is
-    still needed. The text changes only when an attempt begins or ends."""
+    still needed. The text has no countdown, so it stays the same while an attempt is awaited."""
     start_failed = bool(state.process.start_error) and not state.running
     text = f"; the last start failed: {state.process.start_error}" if start_failed else ""
     for kind, retry in sorted(state.retries.failed.items(), key=lambda item: item[0] != START):

@@ -58,8 +58,8 @@ def routing_register(register: Register) -> Register:
 
 
 def urgent_part(record: Record) -> tuple[int, bool, bool] | None:
-    """The parts of a record that decide where writes go. A change in them is sent to gates at once;
-    any other change waits for the next keep-alive."""
+    """A record's term, and whether it shows an election and accepts clients as the primary. A
+    change in them is sent to gates at once; any other change waits for the next keep-alive."""
     if (register := record.register) is None:
         return None
     return register.term, register.electing, record.serving or record.admits_clients

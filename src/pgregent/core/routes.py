@@ -67,7 +67,8 @@ def route(
 ) -> Routes:
     """Choose the servers for clients from the members' heartbeats. A member that has been silent
     for `stale_after` seconds gets no new sessions. `newest_seen` is the newest register seen so
-    far; heartbeats from other clusters are ignored. Standbys in `site` are preferred."""
+    far; if it is given, heartbeats from other clusters are ignored. Standbys in `site` are
+    preferred."""
     known = [
         h
         for h in heard

@@ -115,9 +115,10 @@ def promise_validity(register: Register) -> float:
 
 
 def send_suspend_at(state: State, at: float | None) -> None:
-    """Order the guard to suspend PostgreSQL at `at` (None: never), if that time has advanced enough
-    or the last order is unconfirmed. A standby's first promise never requires an earlier time,
-    because that standby counts from a heartbeat that is yet to be sent."""
+    """Order the guard to suspend PostgreSQL at `at` (None: never), if that time is newly set,
+    cleared or sufficiently later, or the last order stays unconfirmed. A standby's first promise
+    never requires an earlier time, because that standby counts from a heartbeat that is yet to be
+    sent."""
     lease = state.server.short_lease
     sent = lease.suspend_at
     if at is not None and sent == float("-inf") and not state.settings.short_lease:

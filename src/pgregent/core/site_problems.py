@@ -70,7 +70,8 @@ def _why_one_site(state: State, register: Register) -> str:
 
 
 def site_refusal(state: State, site: str) -> str:
-    """Why no switchover can go to this site; empty if it has members, or none is requested."""
+    """Why no switchover can go to this site: it has no members, or the primary is not known to
+    support sites. Empty otherwise, or if no site is requested."""
     known, register = members_by_site(state), state.register
     if not site:
         return ""

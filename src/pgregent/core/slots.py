@@ -1,4 +1,4 @@
-"""Maintains the members' replication slots: a primary keeps them, a standby drops them.
+"""Maintains the members' replication slots: a server keeps slots for those that may stream from it.
 
 Changes: role.
 """
@@ -12,8 +12,8 @@ from pgregent.core.timing import OPENING_TIME, PUT_EVERY
 
 def maintain_slots(state: State, role: Primary | Standby) -> None:
     """Tell the server which members to keep replication slots for. A primary keeps slots for the
-    members that were heard recently. A standby keeps slots only for members that stream from it,
-    since idle slots would retain WAL until its disk is full."""
+    members that were heard recently. A standby keeps slots only for members that are meant to
+    stream from it, since idle slots would retain WAL until its disk is full."""
     promoted = isinstance(role, Primary) and role.promotion is not None
     is_early = state.now - state.dcs.register_seen_at < OPENING_TIME
     if promoted and (is_early or isinstance(state.running_effect, ApplySyncSet)):

@@ -1,9 +1,9 @@
 """A standby cluster: its members follow another cluster, and one of them, its leader, streams from
 there.
 
-Nobody writes here, and no commit waits for these members. So any of them may become the leader at
-once when the last one is down, by one write of the register, which has neither a term nor sync
-sets.
+Nobody writes here, and no commit waits for these members. So a failed leader is replaced without an
+election: the candidate with the most WAL takes over by one write of the register, which has neither
+a term nor sync sets.
 
 When the operator promotes the cluster, its leader becomes the primary of a new term. The upstream
 cluster may have had some terms that nobody here has heard of, so the new term skips their numbers:

@@ -199,8 +199,8 @@ def desired_sync_set(state: State, streaming: frozenset[Incarnation]) -> tuple[S
     A standby that announces its shutdown is removed at once. A missing standby that blocks commits
     is removed once it is known to be down, or after `suspect_after`; any other after
     `standby_grace`. None is removed if fewer than the operator's minimum would remain: commits then
-    wait. Only a new primary removes them even then, once they are surely gone, since nobody can
-    clone it before it opens to clients.
+    wait. Only a primary that has yet to open to clients removes them even then, once they are
+    surely gone, since nobody can clone it before it opens.
     """
     register = state.register
     assert register is not None
@@ -244,8 +244,8 @@ def _is_outranked(state: State, member: Incarnation, streaming: frozenset[Incarn
 
 
 def spare_standbys(state: State, register: Register) -> list[Record]:
-    """The other running standbys that their site or their low sync_priority keeps out of the sync
-    set. The next primary may be one of them, or need them for its first sync set."""
+    """The other running standbys that their site or their low sync_priority may be keeping out of
+    the sync set. The next primary may be one of them, or need them for its first sync set."""
     members = register.sync_set.members if register.sync_set.k else ()
     highest = max((_sync_priority(state, m) for m in members), default=0)
     by_site = cross_site_mode(state, register.primary.name) is not CrossSite.ANY
@@ -375,8 +375,9 @@ def with_set_appended(register: Register, sync_set: SyncSet, why: str) -> Regist
 
 
 def with_old_sets_dropped(register: Register, why: str) -> Register:
-    """The register with only its newest synchronous standby set. Call this only after that set has
-    confirmed a commit (the barrier), which proves that it has all earlier commits."""
+    """The register with only its newest synchronous standby set. If commits wait for standbys of
+    that set, they must first have confirmed a test commit (the barrier), which proves that they
+    have all earlier commits."""
     return replace(register, seq=register.seq + 1, sync_sets=register.sync_sets[-1:], why=why)
 
 

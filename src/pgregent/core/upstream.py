@@ -1,4 +1,4 @@
-"""Where a standby's WAL and clones come from.
+"""Where a standby's WAL and clones come from, directly or through another standby.
 
 That is the primary. In a standby cluster it is the leader, and for the leader the upstream cluster.
 """
@@ -38,9 +38,9 @@ def clone_upstream(state: State, register: Register) -> Incarnation:
 
 
 def why_upstream_unavailable(state: State, register: Register) -> Reason | None:
-    """Why a standby cluster's member must postpone a clone or rewind; None if it need not. The
-    leader must be running: if it returned with a new clone, it might lack the WAL that a member
-    rewound in the meantime needs."""
+    """Why a standby cluster's member must postpone a clone or rewind; None if it need not. Unless
+    the source is the upstream cluster, the leader must be running: if it returned with a new clone,
+    it might lack the WAL that a member rewound in the meantime needs."""
     if not has_upstream(state):
         return NO_UPSTREAM
     source = clone_upstream(state, register)

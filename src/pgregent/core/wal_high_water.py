@@ -55,9 +55,9 @@ def note_high_water(state: State, record: Record) -> None:
 
 
 def note_own_vote(state: State) -> None:
-    """Record the WAL position of this member's vote as a high-water mark, so that a loss of WAL in
-    a restart is noticed. A restart cuts the WAL off at any damaged record, and no earlier heartbeat
-    may have reported the last commits."""
+    """When this member votes, record the end of its complete WAL records as a high-water mark, so
+    that a loss of WAL in a restart is noticed. A restart cuts the WAL off at any damaged record,
+    and no earlier heartbeat may have reported the last commits."""
     register, own = state.register, state.heartbeats.published
     if own is not None and own.vote is not None:
         note_high_water(state, own)
