@@ -126,7 +126,8 @@ class AccessFacts:
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What one agent has gathered. For each part that is missing, `unchecked` has the reason."""
+    """What one agent has gathered. `unchecked` lists the parts that it tried and failed to
+    gather."""
 
     access: AccessFacts | None = None
     server: ServerFacts | None = None

@@ -4,7 +4,8 @@ An asynchronous primary can keep acknowledging commits after its standbys have d
 So a member that lacks commits is promoted only after the old primary's lease has expired. That
 lease is renewed by the DCS, or by all standbys together, and a standby that has voted no longer
 renews it (tests/model/lease.py). The short lease (core/short_lease.py) can end the wait earlier. If
-the old primary's agent responds, the members wait for its vote instead, and nothing is lost.
+the old primary's agent responds, the members first wait a limited time for its vote, so that they
+can fetch its last commits.
 
 Changes: wal.
 """

@@ -22,8 +22,8 @@ from pgregent.core.types.register import Register
 
 def watch_primary(state: State, role: Standby, register: Register) -> None:
     """As a standby, look for evidence that the primary has failed. After an evident crash, vote at
-    once. Otherwise, or if those early votes elect nobody, write an election to the register once
-    enough members agree that the primary has failed."""
+    once if enough members can. Otherwise, or if those early votes elect nobody, write an election
+    to the register once enough members agree that the primary has failed."""
     found = _update_suspicion(state, role, register)
     if found is not None:
         is_early = expects_early_votes(state, register)

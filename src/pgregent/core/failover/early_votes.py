@@ -97,8 +97,8 @@ def withdraw_early_votes(state: State, register: Register) -> None:
 
 
 def has_voted_early(record: Record, register: Register) -> bool:
-    """Whether the sender of `record` has stopped accepting the primary in order to vote, although
-    `register` shows no election."""
+    """Whether the sender of `record` has stopped accepting the primary in order to vote. The caller
+    must know that `register` shows no election."""
     is_current = record.register is not None and record.register.seq == register.seq
     return record.knows_early_votes and is_current and not record.grant
 

@@ -23,8 +23,9 @@ def pre_vote(state: State, register: Register, mine: Suspicion) -> frozenset[Inc
 
     In two cases even a majority waits for the heartbeat in the DCS to stop. An asynchronous primary
     can keep serving with only the DCS, so the members wait unless they hear its agent and have
-    evidence of a failure. And if they are all in one other site, only the link between the sites
-    may be cut, so the primary gets DCS_RECONNECT more seconds to reach another DCS server.
+    evidence of a failure. And if a synchronous primary's agent is merely silent, and the members
+    are all in one other site, only the link between the sites may be cut. That primary gets
+    DCS_RECONNECT more seconds to reach another DCS server.
 
     Example: n1 is the primary with ANY 1 (n2, n3), and falls silent at 10.0 s. At 11.0 s only n2
     suspects n1, and waits, because an election needs n3 too. At 11.1 s n3 agrees. Two of three are

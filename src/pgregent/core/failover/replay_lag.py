@@ -9,7 +9,7 @@ from pgregent.core.types.register import Incarnation, Register
 
 BACKLOG = 16 << 20
 """A candidate whose replay is more than this many bytes behind another's is passed over. Replaying
-that much takes longer than letting the other candidate fetch the last commits."""
+that much usually takes longer than letting the other candidate fetch the last commits."""
 
 
 def is_behind(record: Record, others: Iterable[Record]) -> bool:

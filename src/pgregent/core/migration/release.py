@@ -27,8 +27,8 @@ class Stopped:
 @dataclass(frozen=True, slots=True)
 class Release:
     """The decision to give the cluster back to Patroni: write `register` to the DCS if the version
-    there is still `expected` (0: no register). `is_last_primary`: no other member has newer
-    commits."""
+    there is still `expected` (0: no register). `is_last_primary`: this member was verified to be
+    the last primary, and to have shut down cleanly."""
 
     expected: int
     register: Register

@@ -57,7 +57,7 @@ def is_requested(state: State, asked: Switchover, name: str) -> bool:
 
 def possible_candidates(state: State) -> list[Record]:
     """The standbys that a switchover could promote. They are eligible, not shutting down, and
-    either synchronous or streaming from this primary as spares for the synchronous standbys. In
+    either in the register's standby set or streaming from this primary as spares for that set. In
     asynchronous mode, cascading standbys qualify too."""
     register = state.register
     if register is None or not register.sync_sets:

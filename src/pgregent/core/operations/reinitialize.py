@@ -81,9 +81,10 @@ def begin_reinitialize(state: State, from_leader: bool) -> None:
 
 
 def plan_reinitialize(state: State, register: Register) -> bool:
-    """Take the next step of `pgregent reinit`: take a base backup while this standby runs, wait
-    until commits no longer wait for it, then stop PostgreSQL. Returns False if the ordinary standby
-    logic should run now. The old data stays valid for elections until it is replaced."""
+    """Take the next step of `pgregent reinit`: take a base backup while this standby runs, give the
+    primary time to remove it from the synchronous standby set, then stop PostgreSQL. Returns False
+    if the ordinary standby logic should run now. The old data stays valid for elections until it is
+    replaced."""
     if (reinit := state.operations.reinit) is None:
         return False
     why = ELECTED if state.is_primary else _why_not_now(state, register)

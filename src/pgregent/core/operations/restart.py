@@ -100,8 +100,8 @@ def plan_restart(state: State, restart: Restarting) -> bool:
 
 
 def _why_not_to_stop(state: State) -> str:
-    """Why a restart is cancelled just before it stops a primary: the DCS is unavailable, or this
-    member has only just been elected. Empty if the restart can continue."""
+    """Why a restart is cancelled before it stops a primary: the DCS is unavailable, or this member
+    has only just been elected. Empty if the restart can continue."""
     if not state.is_primary or isinstance(state.running_effect, Stop):
         return ""
     if state.server.opened:

@@ -1,5 +1,5 @@
-"""Shuts a member down. A primary first switches over to a standby, and a standby first waits to be
-removed from the synchronous standby set.
+"""Shuts a member down. Unless the whole cluster stops, a primary first tries to switch over to a
+standby, and a standby first waits to be removed from the synchronous standby set.
 
 Changes: agent, operations.
 """

@@ -12,8 +12,8 @@ from pgregent.core.synchronous_standbys import application_names
 from pgregent.core.timing import CATCH_UP_LIMIT, CLIENT_WAIT, RECENT_CHECKPOINT
 
 MAX_LAG = 16 << 20
-"""Bytes of WAL by which the candidate's replay may lag when a switchover stops the primary. The
-limit is no lower because a bulk load flushes that much at a time."""
+"""Bytes of WAL by which the candidate's replay may normally lag when a switchover stops the
+primary. The limit is no lower because a bulk load flushes that much at a time."""
 MAX_CHECKPOINTS = 3
 RECENT_WAL = 1 << 20
 """A switchover repeats its checkpoint only if more than this many bytes of WAL have been written,

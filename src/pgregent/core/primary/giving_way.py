@@ -20,8 +20,8 @@ def others_could_take_over(state: State, register: Register, *voters: Incarnatio
 
 
 def request_failover(state: State, role: Primary, register: Register) -> None:
-    """Mark this primary as down, so that the standbys replace it. If its server runs as a standby
-    and its own vote suffices for an election, start that election here."""
+    """Ask the standbys to replace this primary. If its server runs as a standby and its own vote
+    suffices for an election, start that election here."""
     role.requests_failover = True
     alone = can_elect(register, {state.me: state.postgres.position})
     if alone and state.postgres.state is PgState.STANDBY:

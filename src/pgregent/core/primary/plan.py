@@ -117,9 +117,10 @@ def _stop_if_unresponsive(state: State) -> None:
 
 
 def _handle_fault(state: State, role: Primary, register: Register) -> bool:
-    """React to a lasting fault of the running primary: request a failover if a healthy standby
-    exists, else restart PostgreSQL if new sessions fail. Returns whether it acted. The request
-    writes no event or file, because a hanging disk would then block the agent too."""
+    """React to a lasting fault of the running primary: request a failover if healthy standbys can
+    elect a primary, else restart PostgreSQL if that may cure failing sessions. Returns whether it
+    acted. The request writes no event or file, because a hanging disk would then block the agent
+    too."""
     fault = lasting_fault(state)
     if fault is None or state.settings.paused:
         return False
@@ -136,7 +137,7 @@ def _may_reclaim(state: State, role: Primary, register: Register) -> bool:
 
     A primary that cannot store the cancellation within STEP_TIMEOUT stops and votes, although that
     ends its sessions. The standbys have stopped receiving its asynchronous commits. Only its vote
-    saves those commits, and the standbys wait only RECOVERY_LIMIT for that vote.
+    saves those commits, and the standbys wait only a limited time for that vote.
     """
     if state.operations.leaving is not None or role.requests_failover:
         return False

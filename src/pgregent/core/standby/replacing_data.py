@@ -1,4 +1,4 @@
-"""Carries out a rewind or a clone, once no commit can depend on the WAL that it destroys.
+"""Carries out a rewind or a clone, once no election can need the WAL that it discards.
 
 Changes: durable, operations, rejoining.
 """

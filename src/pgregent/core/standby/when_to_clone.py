@@ -102,7 +102,7 @@ def _leader_has_diverged_too(state: State, register: Register, lsn: int) -> bool
 
 def _rejoin_method(state: State, lsn: int) -> tuple[Rejoin, str]:
     """Whether to rewind or to clone a standby cluster's member that can no longer replicate, and
-    the reason. `lsn` is where its WAL diverged, or NEEDS_CLONE if the WAL that it needs is gone."""
+    the reason. `lsn` is where its WAL diverged, or NEEDS_CLONE if a rewind cannot help."""
     if lsn == NEEDS_CLONE:
         return Rejoin.CLONE, LACKS_WAL
     how = Rejoin.REWIND if state.settings.use_pg_rewind else Rejoin.CLONE
@@ -176,8 +176,8 @@ def stop_if_past_fork(state: State, register: Register, needed: Rejoin) -> None:
 
 
 def clone_if_stuck(state: State, role: Standby, register: Register) -> None:
-    """Restart, and later clone, a standby that neither receives nor replays WAL although the
-    primary is serving. The primary may have removed the WAL that the standby needs."""
+    """Restart or clone a standby that neither receives nor replays WAL although the primary is
+    serving. The primary may have removed the WAL that the standby needs."""
     postgres = state.postgres
     end = postgres.position.lsn if postgres.position else 0
     lsn = max(postgres.replay_lsn, end)

@@ -14,8 +14,9 @@ class RegisterLoss:
     seq: int
     """The version (`seq`) of the outdated register in the DCS; 0 if the DCS has no register."""
     beat: int
-    """The number of this member's first heartbeat after it noticed that the DCS had lost data. A
-    peer's heartbeat that confirms this number was certainly sent after the loss."""
+    """The number of this member's first heartbeat after it noticed that the DCS had lost data, or
+    last failed to write the register back. A peer's heartbeat that confirms this number was
+    certainly sent after the loss."""
     blocker: str = ""
     """Why this member does not write its copy of the register back to a DCS that has lost it."""
 

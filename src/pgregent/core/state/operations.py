@@ -54,7 +54,7 @@ class Leaving(Shutdown):
 
 @dataclass(slots=True, kw_only=True)
 class SwitchingOver(Shutdown):
-    """The progress of a switchover, in which this primary shuts down and a standby takes over."""
+    """The progress of a switchover from this primary, or standby leader, to a standby."""
 
     request: Switchover
     first_replayed: dict[str, int] = field(default_factory=dict[str, int])

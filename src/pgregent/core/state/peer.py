@@ -28,7 +28,8 @@ class Peer:
     """When this agent first received the peer's vote for the peer's latest election round."""
     heard_at: float = float("-inf")
     returned_at: float = float("-inf")
-    """When a heartbeat of the peer last arrived after a silence of `suspect_after` or more."""
+    """When a heartbeat of the peer last ended a silence of `suspect_after` or more, during which
+    the peer's host had not closed the connection."""
     closed: bool = False
     """Whether the peer's host has closed the connection between the agents, as after a crash, and
     no heartbeat has arrived directly since."""

@@ -31,12 +31,12 @@ class Rejoining:
     clone_ready: PrepareClone | None = None
     """The base backup that is complete, and has not replaced the data directory yet."""
     clone_from_primary: bool = False
-    """A base backup of a standby has failed: take the next one from the primary."""
+    """Whether the next base backup must come from the primary, because a clone has failed."""
     clone_failure: str = ""
     """Why the last clone failed and left the old data directory in use; empty if it did not."""
     clone_unproven: bool = False
-    """Whether this standby has not streamed since it was cloned. Another clone would not help
-    then."""
+    """Whether this standby has not streamed since it was cloned. Failed starts then lead to no
+    further clone."""
     stuck_clones: int = 0
     """How often this standby was cloned for lack of WAL since it last streamed."""
     restarted_for_damage_at: int = -1

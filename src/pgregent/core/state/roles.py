@@ -62,7 +62,7 @@ class Primary:
     """Whether this primary cannot serve, and asks another member to take over."""
     promotion: Promoted | None = None
     restarted: bool = False
-    """Whether this primary's PostgreSQL was started again during the current term."""
+    """Whether this agent has tried to start PostgreSQL as the primary during the current term."""
     fenced_on: int = -1
     """The timeline on which this primary's server was found running instead of its term's timeline,
     so that the agent stopped the server; -1: none."""

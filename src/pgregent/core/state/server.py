@@ -100,7 +100,7 @@ class ServerRun:
     effect."""
     confirmed: SyncSet | None = None
     """The synchronous standby set that an acknowledged test commit (barrier) has shown to be in
-    effect."""
+    effect. A set that blocks all commits needs no such test."""
     missing_since: dict[Incarnation, float] = field(default_factory=dict[Incarnation, float])
     """Since when each member of this primary's sync set has not been streaming."""
     opened: bool = False
@@ -138,8 +138,8 @@ class ServerRun:
     shows "streaming" briefly at each attempt, even if the primary has removed the WAL."""
     stuck_lsn: int = -1
     stuck_since: float = float("inf")
-    """When this standby, which does not stream, last got more WAL. Its WAL then ended at
-    `stuck_lsn`."""
+    """Since when this standby has neither received nor replayed WAL although it should. Its WAL
+    ends at `stuck_lsn`."""
     repair: WalRepair | None = None
     replay_lsn: int = 0
     """The replay position at the last observation."""
@@ -161,8 +161,8 @@ class ServerRun:
     """In a standby cluster, whether this member fetched all WAL from the upstream cluster's archive
     before it voted."""
     catching_up: bool = False
-    """Whether this voter has fetched WAL from another one since it voted, so that it may have more
-    WAL than its vote says."""
+    """Whether this voter may have fetched WAL from another one since it voted, so that it may have
+    more WAL than its vote says."""
     wal_end_unreadable: bool = False
     """Whether the end of this stopped server's WAL could not be read from disk."""
 
@@ -173,8 +173,8 @@ class Process:
     role. For example, a primary that was replaced may still be running."""
 
     effects_done: int = 0
-    """How many actions (effects) on PostgreSQL have completed. An observation that began at a lower
-    count is outdated."""
+    """A counter that grows when an action (effect) on PostgreSQL ends, or the server exits. An
+    observation that began at a lower count is outdated."""
     started_at: float = float("-inf")
     exited_at: float = float("-inf")
     """When this agent last saw the server exit."""
@@ -196,7 +196,8 @@ class Process:
     """How often PostgreSQL has failed to promote this member since the last success."""
     promotion_failed_at: float = float("-inf")
     names_were_empty: bool = True
-    """Whether synchronous_standby_names may have been empty since the last checkpoint."""
+    """Whether synchronous_standby_names may have been empty, so that setting it needs a
+    checkpoint."""
     barriers: int = 0
     suspends: int = 0
     """`suspends` numbers the suspension orders to the guard, and `barriers` the test commits, so

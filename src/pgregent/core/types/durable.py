@@ -38,14 +38,15 @@ class Durable(Stored):
     rewound: int = 0
     """While the stage is REWOUND, the term of the primary that the data was rewound from."""
     handover_seq: int = field(default=0, metadata=stored_as("handing"))
-    """The version (`seq`) of the register that this primary last tried to overwrite for a
-    switchover; 0: never. That write may have succeeded even if no reply came."""
+    """The version (`seq`) of the register that this member last tried to overwrite to begin a new
+    term without an election, as in a switchover or an upgrade; 0: never. That write may have
+    succeeded even if no reply came."""
     sealed_seq: int = 0
     """The version (`seq`) of the register under which this member has voted early, that is, before
     the register showed an election; 0: none."""
     incarnation_count: int = field(default=0, metadata=stored_as("remade"))
-    """The counter in the incarnation's id. It grows whenever the member gets a new identity, as
-    after a clone or a rewind, and is 0 for the first identity."""
+    """The highest counter used or reserved for the incarnation's id. It grows whenever the member
+    gets a new identity, as after a clone or a rewind, and is 0 for the first identity."""
     dcs_restore_seq: int = field(default=0, metadata=stored_as("rewritten"))
     """The number that this member used as `seq` and `round` when it last tried to restore a
     register that the DCS had lost; 0: never. The next attempt uses a higher number."""
@@ -56,7 +57,8 @@ class Durable(Stored):
     it, or the operator wants it started."""
     followed_while_starting: int = field(default=0, metadata=stored_as("told"))
     """The last term in which the agent configured the server to stream from another member while
-    the server did not accept connections yet; 0: never, or an older release did it."""
+    the server did not accept connections yet; 0: the server was last started without an upstream,
+    or by an older release."""
     cascaded_from: Incarnation = field(default=NOBODY, metadata=stored_as("relayed"))
     """The standby from which this standby has streamed (cascading replication), until the WAL from
     there is verified to be the cluster's own; else NOBODY."""

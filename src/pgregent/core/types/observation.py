@@ -113,7 +113,8 @@ class Postgres:
     """Whether the stopped server last ran as a primary. False for a fresh base backup of a
     primary."""
     checkpoint_lsn: int = 0
-    """For a stopped primary, the LSN of its shutdown checkpoint, its last WAL record; else 0."""
+    """For a cleanly stopped primary, the LSN of its shutdown checkpoint, its last WAL record; else
+    0."""
     answered_at: float = 0.0
     """When the server last answered its agent. For a starting server, when it last made
     progress."""

@@ -31,7 +31,7 @@ class Vote:
     reason: str = ""
     system_id: str = ""
     priority: int = 1
-    """Among voters with the same end of WAL, the one with the highest priority is promoted."""
+    """Decides between otherwise equal candidates with the same end of WAL: the highest wins."""
 
 
 def early_round(seq: int) -> int:
@@ -81,8 +81,8 @@ class PoolerReport:
 
 @large_value
 class Record:
-    """A heartbeat: the state of one member, the sender. It goes to the other agents up to ten times
-    a second and at every important change, and less often to the sender's key in the DCS."""
+    """A heartbeat: the state of one member, the sender. It goes to the other agents up to about ten
+    times a second and at every important change, and less often to the sender's key in the DCS."""
 
     incarnation: Incarnation
     """The sender's name, and the identity of its current data directory."""
@@ -110,7 +110,8 @@ class Record:
     """The term whose primary the sender still accepts; 0 while the sender takes part in an
     election. The primary renews its lease, its time-limited right to serve, from these grants."""
     heard: Mapping[str, int] = field(default_factory=dict[str, int])
-    """The number of the last heartbeat that the sender has received from each member, by name."""
+    """The number of the last heartbeat that the sender has received from each connected member, by
+    name."""
     requests_failover: bool = field(default=False, metadata=stored_as("down"))
     """Whether this primary cannot serve, and asks another member to take over."""
     serving: bool = False
@@ -125,7 +126,7 @@ class Record:
     eligible: bool = True
     """Whether the sender offers to become the primary in a failover."""
     sync: bool = True
-    """Whether the sender may be a synchronous standby, that is, has no nosync tag."""
+    """Whether the sender's tags allow it to be a synchronous standby."""
     priority: int = 1
     """The sender's failover priority: among candidates with equal WAL, the highest wins. It is 0
     while the sender lacks a copy of a logical slot."""
@@ -202,7 +203,7 @@ class Record:
     """A counter that grows while the sender's promotion, script or upgrade step makes progress, so
     that the other members keep waiting for the sender."""
     restarts: bool = False
-    """Whether this primary is starting its server after a planned stop."""
+    """Whether this primary's server is down for a planned restart or a major upgrade."""
     knows_short_lease: bool = False
     """Whether the sender's release supports the short lease, and its settings enable it. The short
     lease speeds up asynchronous failovers; see core/short_lease.py."""
@@ -212,7 +213,7 @@ class Record:
     short_lease_for: tuple[str, ...] = ()
     """The incarnation ids of the standbys to which this primary promises its `short_lease`."""
     suspended: bool = False
-    """Whether this asynchronous primary's standbys have not answered within its short lease, so
+    """Whether a standby of this asynchronous primary has not answered within the short lease, so
     that its guard (the watchdog process) has to freeze PostgreSQL."""
     poolers: tuple[str, ...] | None = None
     """The names of the connection poolers whose watchers report to the sender. None: the sender's
@@ -248,6 +249,6 @@ class Record:
     """Whether the sender is copying bulk data: it takes or sends a base backup, is being rewound,
     or has a replication client that is catching up."""
     is_stopping: bool = field(default=False, metadata=stored_as("stops"))
-    """Whether the sender's PostgreSQL is shutting down while the entry point still routes to it."""
+    """Whether this primary's PostgreSQL is shutting down although `serving` is still set."""
     blocked_for: int = 0
     """For how many whole seconds too few standbys have confirmed this primary's commits."""

@@ -70,8 +70,8 @@ class SyncSet(Stored):
     synchronous_standby_names then gets a name that matches no standby, so commits block.
 
     If k = 0 and there are members, replication is asynchronous. Any member may be promoted although
-    it may lack commits, but only after the primary's lease has expired, `lease` seconds after its
-    last renewal. Early 0.1.0 agents drop the field `lease`; an election then needs the old
+    it may lack commits, but only after the primary must have stopped, at most `lease` seconds after
+    its last renewal. Early 0.1.0 agents drop the field `lease`; an election then needs the old
     primary's vote.
     """
 
@@ -158,8 +158,8 @@ class Term(Stored):
     by_failback: bool = False
     acknowledged_end: Position | None = None
     """A WAL position that includes every acknowledged commit of all earlier terms, as proved by the
-    election or switchover that began this term. None if the term began in another way, or if an
-    older release recorded it."""
+    election or switchover that began this term. Commits that a failover gave up are excepted. None
+    if the term began in another way, or if an older release recorded it."""
 
 
 PREPARING, UPGRADING, CANCELLED = "preparing", "upgrading", "cancelled"
@@ -245,8 +245,8 @@ class Register(Stored):
     terms: tuple[Term, ...]
     why: str = ""
     released: bool = False
-    """Whether agents must promote no member: the cluster was handed back to Patroni, or is a
-    standby cluster."""
+    """Whether agents must hold no election: the cluster was handed back to Patroni, or is a standby
+    cluster."""
     is_standby_cluster: bool = field(default=False, metadata=stored_as("follows"))
     """Whether this is a standby cluster, which replicates from another cluster and has no term.
     `primary` then names its leader. `released` is also set, so that older releases promote
@@ -289,8 +289,8 @@ class Register(Stored):
 
     @property
     def acknowledged_end(self) -> Position | None:
-        """A WAL position that includes every commit acknowledged before the current term; None if
-        no such position was recorded."""
+        """A WAL position that includes every commit acknowledged before the current term, except
+        those that a failover gave up; None if no such position was recorded."""
         return next((t.acknowledged_end for t in reversed(self.terms) if t.term == self.term), None)
 
     @property

@@ -39,8 +39,8 @@ class Settings:
     lease: float = 5.0
     short_lease: bool = True
     silence_timeout: float = 0.0
-    """For how many seconds an asynchronous primary must at least be silent before it is
-    replaced."""
+    """For how many seconds an asynchronous primary may be silent, with no sign of a crash, before
+    it is replaced."""
     isolation_timeout: float = float("inf")
     """The longest that an asynchronous primary serves without the DCS or a majority of members."""
     kill_after: float = 30.0

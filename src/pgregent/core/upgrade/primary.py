@@ -1,4 +1,4 @@
-"""The primary's part in a major upgrade, which alone changes `Register.upgrade`.
+"""The primary's part in a major upgrade. It records each phase in `Register.upgrade`.
 
 One compare-and-swap commits the upgrade: it stores the new system identifier, term and sync set.
 Until then no server has written to the files that both versions share, so the old cluster can
@@ -272,8 +272,9 @@ def _committed(
     system_id: str,
     counted: tuple[Incarnation, ...],
 ) -> Register:
-    """The register that commits the upgrade, with the new term and system identifier. `counted`
-    become the synchronous standbys. They have every commit, so the older sets are dropped."""
+    """The register that commits the upgrade, with the new term and system identifier. The new
+    standby set is chosen from the standbys `counted`. They have every commit, so the older sets are
+    dropped."""
     why = f"upgraded to PostgreSQL {upgrade.major}"
     term = upgrade.term
     return replace(
