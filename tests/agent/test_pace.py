@@ -42,7 +42,9 @@ def test_a_routine_heartbeat_is_noted_without_a_decision(settled: State) -> None
     assert settled.peers["n1"].heard_at == NOW + 0.05
 
 
-@pytest.mark.parametrize("news", [{"down": True}, {"serving": False}, {"answered_ago": 3.0}])
+@pytest.mark.parametrize(
+    "news", [{"requests_failover": True}, {"serving": False}, {"answered_ago": 3.0}]
+)
 def test_news_is_acted_on_at_once(settled: State, news: dict[str, Any]) -> None:
     hear_primary(settled, 0.05, **news)
     assert settled.why != UNDECIDED

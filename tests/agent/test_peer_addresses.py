@@ -2,7 +2,7 @@
 
 from pgregent.agent.peer_addresses import TRY_S, PeerAddresses
 
-OLD, NEW, NAME = ("192.0.2.1", 8008), ("192.0.2.2", 8008), ("pg-1.running_effect", 8008)
+OLD, NEW, NAME = ("192.0.2.1", 8008), ("192.0.2.2", 8008), ("pg-1.pg", 8008)
 
 
 def configured() -> PeerAddresses:

@@ -32,9 +32,7 @@ def sentences(node: ast.AST) -> Iterator[str]:
 def test_sentences(tmp_path: Path, release: str, calls_for_loss: int, repeatable: int):
     files = (source_of(release, tmp_path) / "pgregent/core").rglob("*.py")
     texts = (file.read_text() for file in files if file.name != "verdict.py")
-    relevant = (
-        text for text in texts if "accept-loss" in text or "def why_loss_cannot_be_accepted" in text
-    )
+    relevant = (text for text in texts if "accept-loss" in text or "def why_no_loss" in text)
     said = [one for text in relevant for one in sentences(ast.parse(text))]
     losses: list[Any] = [{"refusal": text, "given_up": text} for text in said]
     assert sum(is_loss_needed(loss, loss["refusal"]) for loss in losses) == calls_for_loss

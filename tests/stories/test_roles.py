@@ -23,7 +23,7 @@ def test_a_standby_that_takes_over_in_a_switchover_suspects_nobody() -> None:
         seq=OFFICE.seq + 1,
         term=2,
         primary=N2,
-        sync_sets=(*OFFICE.rules, SyncSet(N2, 1, (N1,))),
+        sync_sets=(*OFFICE.sync_sets, SyncSet(N2, 1, (N1,))),
         terms=(*OFFICE.terms, Term(2, N2, 1, 9000)),
     )
     effects = step(state, RegisterRead(switched, 100.2), 100.2)
