@@ -275,6 +275,7 @@ class Story:
 
     def _look(self, step: str, primary: str) -> None:
         self._until(f"the cluster is healthy after the {step}", lambda: self._is_whole(primary))
+        self._until_set("wal_init_zero", "on")  # It is off for a few seconds after a promotion.
         for name in MEMBERS:
             at, host = f"{step}, {name}", self._base / name
             for parameter, value in self._sql(name, "SELECT name, setting FROM pg_settings"):
