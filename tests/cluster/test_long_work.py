@@ -90,7 +90,7 @@ def test_the_agent_works_while_the_check_of_a_restore_hangs(cluster: ConfiguredC
     os.setpriority(os.PRIO_PROCESS, cluster.postmaster("a"), nicer)
 
     with ThreadPoolExecutor(1) as commands:
-        source = ("--backup", str(backup), "--archive", str(archive))
+        source = ("--member", "a", "--backup", str(backup), "--archive", str(archive))
         check = commands.submit(cluster.cli, "restore", "--check", *source)
         # While cp is held, its copy is replaced, so that the agent itself hangs next.
         with _hold_reader(history):
