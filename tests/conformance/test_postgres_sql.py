@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres import conf_format, sql
+from pgregent.adapters.postgres import conf_format, promotion, sql
 from pgregent.adapters.postgres.atomic_files import remove_file
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.queries import barrier as barrier_queries
@@ -394,3 +394,30 @@ async def test_failover_to_term_4_over_stubs(servers: Servers) -> None:
     remove_trailing_stubs(follower.data_dir)
     await servers.start_standby(follower, winner)
     assert await follower.execute("SELECT i FROM t") == [(1,)]
+
+
+async def test_a_cancelled_checkpoint_does_not_outlive_its_connection(servers: Servers) -> None:
+    """Its query would read libpq's freed memory, and watch a descriptor that others reuse."""
+    a = await servers.primary("a")
+    pids = "SELECT pid FROM pg_stat_activity WHERE "
+    [(checkpointer,)] = await a.execute(pids + "backend_type = 'checkpointer'")
+    was_watched: list[bool] = []
+
+    async def work() -> None:
+        try:
+            async with sql.session(a.server, ADMIN, timeout=LIMIT_S) as conn:
+                descriptor = conn.fileno()
+                await promotion.checkpoint(conn, None)
+        finally:
+            was_watched.append(asyncio.get_running_loop().remove_reader(descriptor))
+
+    os.kill(checkpointer, signal.SIGSTOP)
+    try:
+        task = asyncio.create_task(work())
+        await eventually("it waits", lambda: a.execute(pids + "query = 'CHECKPOINT'"))
+        task.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await task
+    finally:
+        os.kill(checkpointer, signal.SIGCONT)
+    assert was_watched == [False]

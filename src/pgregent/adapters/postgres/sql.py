@@ -269,8 +269,13 @@ async def _disable_transaction_timeout(conn: Connection) -> None:
 
 
 async def close(conn: Connection | None) -> None:
-    """Close the connection, if there is one, without waiting for the server."""
-    if conn is not None:
+    """Close the connection, if there is one, without waiting for the server. If another task's
+    query still uses it, end that query first: it would read memory that libpq has freed."""
+    if conn is None:
+        return
+    if conn.lock.locked():
+        hang_up(conn)
+    async with conn.lock:
         with suppress(psycopg.Error):
             await conn.close()
 

@@ -275,5 +275,5 @@ async def _hold_wal(
         await sql.close(conn)
         return None
     except asyncio.CancelledError:
-        conn.pgconn.finish()
+        await sql.close(conn)
         raise
