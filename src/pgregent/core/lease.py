@@ -56,9 +56,9 @@ def lease_end(state: State) -> float | None:
 
 
 def lease_duration(state: State, register: Register) -> float:
-    """For how many seconds a renewal of the lease lasts. Asynchronous sync sets state the duration
-    in the register, since standbys rely on it. The shortest duration counts, because any of the
-    sets may already have been dropped from the register."""
+    """For how many seconds the primary may serve after renewing its lease. In asynchronous mode,
+    the register stores this duration with each set of standbys, which wait that long before a
+    promotion. The shortest duration counts, because a newer register may list only that set."""
     leases = [sync_set.lease for sync_set in register.sync_sets if sync_set.lease]
     if not register.sync_set.lease:
         leases.append(state.settings.lease)

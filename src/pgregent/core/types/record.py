@@ -74,7 +74,8 @@ class PoolerReport:
     """Identifies the watcher's process, so that two watchers with the same name can be told
     apart."""
     checked: int = 0
-    """The number of the last check (`Record.pooler_check`) that the watcher has answered."""
+    """The number of the last request (`Record.pooler_check`) for which the watcher has checked
+    whether its pooler serves clients."""
     blocked: str = ""
     """Why the pooler did not serve clients at the watcher's last check; empty if it did."""
 
