@@ -31,6 +31,7 @@ from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED
 from pgregent.ports.postgres import Upstream
+from pgregent.ports.time_limits import time_limit
 
 MAX_FETCHED_BYTES = 1 << 30
 """The most WAL that is fetched for one slot."""
@@ -243,12 +244,13 @@ class LogicalCopies:
         if not source.host or config.nostream or not await self._has_work(config, source):
             return
         held: list[sql.Connection] = []
+        limit = time_limit(INSTALL_TIMEOUT)
         async with AsyncExitStack() as sessions:
             try:
-                async with asyncio.timeout(INSTALL_TIMEOUT):
+                async with asyncio.timeout(limit):
                     await self._install_missing(config, source, held, sessions)
             except TimeoutError:
-                log.warning("could not copy all logical slots within %g s", INSTALL_TIMEOUT)
+                log.warning("could not copy all logical slots within %g s", limit)
             except (Refused, Unavailable) as error:
                 log.warning("could not copy logical slots: %s", error)
             if held:
