@@ -12,6 +12,7 @@ def test_a_commit_that_waits_for_replay_counts_as_blocked(bin_dir: Path) -> None
     with ThreadPoolExecutor() as pool, hosts as cluster:
         cluster.start("n1").wait_passing("/primary")
         cluster.start("n2").wait_healthy()
+        cluster.wait_passing("/sync", "n2")
 
         def condition() -> str:
             return cluster.status("n2")["verdict"]["condition"]
