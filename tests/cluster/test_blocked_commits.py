@@ -13,6 +13,7 @@ def test_a_commit_that_waits_for_replay_counts_as_blocked(bin_dir: Path) -> None
         cluster.start("n1").wait_passing("/primary")
         cluster.start("n2").wait_healthy()
         cluster.wait_passing("/sync", "n2")
+        until("the change is complete", lambda: len(cluster.status("n1")["register"]["rules"]) == 1)
 
         def condition() -> str:
             return cluster.status("n2")["verdict"]["condition"]
