@@ -42,6 +42,8 @@ def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
         return
     if chaos.on or chaos.cluster.checker.forgotten is not None or not said.primary:
         return
+    if any(node.agent and node.agent.proc.frozen for node in nodes):
+        return  # A sync that began on a slow disk outlasts the faults, and keeps that agent silent.
     servers = {node.name: node.server for node in nodes if node.server is not None}
     primary = servers.get(said.primary)
     # Within the tolerance for network faults, a silent primary may rightly be serving.
