@@ -16,7 +16,9 @@ from pgregent.core.effects import (
     Stop,
 )
 from pgregent.core.events import AbortUpgrade, Event, FinishUpgrade, PoolerHeard, StartUpgrade
+from pgregent.core.requests import new_incarnation
 from pgregent.core.state import State
+from pgregent.core.types.durable import Stage
 from pgregent.core.types.record import PoolerReport
 from pgregent.core.types.register import CANCELLED, FINISHED, UPGRADED, Upgrade
 from tests.stories.story import Story
@@ -358,6 +360,15 @@ def test_an_unanswered_commit_blocks_the_restore_of_the_dcs() -> None:
     assert story.dcs.register is None, f"restored without the commit\n{story.transcript()}"
     story.heal()
     ends_with(story, NEW)
+
+
+def test_the_stopped_primary_does_not_wait_for_a_standby_that_needs_a_clone() -> None:
+    story = Story(2)
+    begin(story, until="old server runs privately")
+    state(story, "n2").durable = new_incarnation(state(story, "n2").durable, Stage.CLONE)
+    story["n2"].kill_server()
+    story.until("the cancellation", lambda: stored(story).phase == CANCELLED, 20.0)
+    ends_with(story, OLD)
 
 
 def test_the_stopped_primary_does_not_wait_for_a_standby_without_data() -> None:

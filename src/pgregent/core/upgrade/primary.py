@@ -224,12 +224,14 @@ def _commit_when_ready(
     enough have and the rest take too long. A standby that stays on the old version for a rollback
     must have all old WAL first, and does not count as upgraded."""
     ready, working, failures = list[Incarnation](), dict[str, tuple[int, int]](), list[str]()
+    listed, could_count = (*operation.standbys.members, *register.sync_set.members), False
     for name in sorted(state.peers):
         record = state.recent_record(name)
         if record is None or record.leaving or record.state is PgState.ABSENT:
             failures.append(f"{name} is unavailable")
         elif (report := record.upgrade) is None or report.id != upgrade.id:
             working[name] = record.replay_lsn, record.promotion_steps
+            could_count = could_count or record.incarnation in listed or name == upgrade.kept
         elif report.failure:
             failures.append(f"{name}: {report.failure}")
         else:
@@ -240,11 +242,13 @@ def _commit_when_ready(
     before, waited = operation.standbys, state.now - operation.progressed_at
     is_kept = not upgrade.kept or any(m.name == upgrade.kept for m in ready)
     ready = [m for m in ready if m.name != upgrade.kept]
-    counted = tuple(m for m in ready if m in (*before.members, *register.sync_set.members))
+    counted = tuple(m for m in ready if m in listed)
     needed = min(max(1, before.k), sum(m.name != upgrade.kept for m in before.members))
     enough = is_kept and len(counted) >= needed
     operation.enough_at = min(operation.enough_at, state.now) if enough else float("inf")
-    if working and waited < UPGRADE_WAIT and state.now < operation.enough_at + CATCH_UP_LIMIT:
+    # A standby that would not count, such as one that is being recloned, cannot save the upgrade.
+    is_worthwhile = state.now < operation.enough_at + CATCH_UP_LIMIT if enough else could_count
+    if working and waited < UPGRADE_WAIT and is_worthwhile:
         state.explain(
             "upgrading",
             f"upgrade: waiting for {', '.join(working)} to link the new cluster's files",
@@ -255,7 +259,7 @@ def _commit_when_ready(
             )
         return
     if not enough:
-        causes = "; ".join([*failures, *(f"{name} takes too long" for name in working)])
+        causes = "; ".join([*failures, *(f"{name} is not ready" for name in working)])
         operation.failure = f"too few standbys could be upgraded: {causes}"
         if not is_kept:
             operation.failure = f"the old version cannot be kept: {causes}"
