@@ -19,9 +19,9 @@ RULE = SyncSet(ME, 1, (N2, N3))
 REGISTER = Register(9, 4, 1, ME, (RULE,), False, "42", (Term(1, ME, 0, 0),))
 
 
-def _lost(register: Register = REGISTER, *, handing: int = 0) -> State:
+def _lost(register: Register = REGISTER, *, handover_seq: int = 0) -> State:
     """The primary n1 has found the DCS empty at 10 s, and has reported that to the others."""
-    durable = Durable(ME, register, promoted=1, handover_seq=handing)
+    durable = Durable(ME, register, promoted=1, handover_seq=handover_seq)
     state = State(Settings("n1"), durable, started_at=0.0, now=9.9)
     state.postgres = Postgres(PgState.PRIMARY, Position(1, 20), answered_at=9.9)
     step(state, Tick(), 9.95)
