@@ -262,7 +262,15 @@ def test_too_few_standbys_are_ready() -> None:
     story["n3"].failing_steps = (CopyUpgrade,)
     begin(story)
     ends_with(story, OLD)
-    assert stored(story).why == "too few standbys could be upgraded: n3: a fault of the simulator"
+    assert "n3: a fault of the simulator" in stored(story).why
+
+
+def test_the_stopped_primary_does_not_wait_once_too_many_standbys_have_failed() -> None:
+    story = Story(synchronous_node_count=2)
+    story["n2"].linking_takes, story["n3"].failing_steps = 30.0, (CopyUpgrade,)
+    begin(story, "standbys link")
+    story.until("the cancellation", lambda: stored(story).phase == CANCELLED, 10.0)
+    ends_with(story, OLD)
 
 
 @pytest.mark.parametrize("progress", [1, 0])

@@ -225,6 +225,7 @@ def _commit_when_ready(
     must have all old WAL first, and does not count as upgraded."""
     ready, working, failures = list[Incarnation](), dict[str, tuple[int, int]](), list[str]()
     listed, could_count = (*operation.standbys.members, *register.sync_set.members), False
+    failed = set[str]()
     for name in sorted(state.peers):
         record = state.recent_record(name)
         if record is None or record.leaving or record.state is PgState.ABSENT:
@@ -234,6 +235,7 @@ def _commit_when_ready(
             could_count = could_count or record.incarnation in listed or name == upgrade.kept
         elif report.failure:
             failures.append(f"{name}: {report.failure}")
+            failed.add(name)
         else:
             ready.append(record.incarnation)
     if any(mark > operation.progress.get(name, mark) for name, mark in working.items()):
@@ -247,7 +249,10 @@ def _commit_when_ready(
     enough = is_kept and len(counted) >= needed
     operation.enough_at = min(operation.enough_at, state.now) if enough else float("inf")
     # A standby that would not count, such as one that is being recloned, cannot save the upgrade.
-    is_worthwhile = state.now < operation.enough_at + CATCH_UP_LIMIT if enough else could_count
+    # Neither can any other, once too many have reported a failure. An unavailable one may return.
+    remaining = {m.name for m in listed} - failed - {upgrade.kept}
+    can_succeed = could_count and len(remaining) >= needed and upgrade.kept not in failed
+    is_worthwhile = state.now < operation.enough_at + CATCH_UP_LIMIT if enough else can_succeed
     if working and waited < UPGRADE_WAIT and is_worthwhile:
         state.explain(
             "upgrading",
