@@ -225,3 +225,13 @@ def test_data_is_replaced_only_after_a_confirmed_divergence(found: Divergence, a
     state = member(led_by(A, 5, 1, "7", ""))
     state.postgres = Postgres(PgState.STANDBY, Position(1, 100), divergence=found)
     assert bool(Stop(immediate=False) in plan(state) or state.rejoining.clone_in_progress) == acts
+
+
+@pytest.mark.parametrize("other", [PgState.STANDBY, PgState.STOPPED])
+def test_an_unfit_member_replaces_the_leader_only_if_no_other_can(other: PgState) -> None:
+    state = member(led_by(B, 5, 1, "7", "b leads"))
+    state.postgres = Postgres(PgState.STANDBY, Position(1, 100), replay_paused=True)
+    hear(state, B, PgState.STOPPED)
+    hear(state, C, other)
+    plan(state)
+    assert (state.dcs.cas is not None) == (other is PgState.STOPPED)

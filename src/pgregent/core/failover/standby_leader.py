@@ -6,6 +6,7 @@ Changes: role.
 from dataclasses import replace
 
 from pgregent.core.divergence import diverged_at
+from pgregent.core.health import is_eligible
 from pgregent.core.requests import write_register
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
@@ -62,6 +63,8 @@ def replace_leader(state: State, role: Standby, register: Register) -> None:
         gone = silent >= limit or (record is not None and record.leaving)
     if not gone or state.settings.paused or state.operations.leaving is not None:
         return
+    if not is_eligible(state) and ends.keys() - {state.me.name, name}:
+        return  # The other candidates do not count this member, so one of them takes over.
     others = [n for n in state.peers if n != name and state.recent_record_or_dcs(n) is not None]
     first = max(sorted(ends), key=lambda n: ends[n]) if ends else min([state.me.name, *others])
     if first == state.me.name:
@@ -71,7 +74,8 @@ def replace_leader(state: State, role: Standby, register: Register) -> None:
 
 def leader_candidates(state: State) -> dict[str, tuple[int, int, int]]:
     """The members that could lead the standby cluster or be promoted. Each name maps to the
-    timeline and LSN of the member's end of WAL, and its priority."""
+    timeline and LSN of the member's end of WAL, and its priority. This member is listed even if it
+    has a fault, so that a promotion does not discard WAL that only it has."""
     found: dict[str, tuple[int, int, int]] = {}
     own, settings = state.postgres, state.settings
     if own.state is PgState.STANDBY and own.position is not None and not settings.nofailover:
