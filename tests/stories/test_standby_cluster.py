@@ -22,6 +22,7 @@ from pgregent.core.problems import note_problems, problems
 from pgregent.core.standby_cluster import plan_demotion, plan_standby_cluster
 from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import make_sync_set
+from pgregent.core.timing import GONE_AFTER, RESTART_TIME
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import NEEDS_CLONE, Divergence, PgState, Postgres
 from pgregent.core.types.record import Record, Vote
@@ -227,11 +228,22 @@ def test_data_is_replaced_only_after_a_confirmed_divergence(found: Divergence, a
     assert bool(Stop(immediate=False) in plan(state) or state.rejoining.clone_in_progress) == acts
 
 
-@pytest.mark.parametrize("other", [PgState.STANDBY, PgState.STOPPED])
-def test_an_unfit_member_replaces_the_leader_only_if_no_other_can(other: PgState) -> None:
+@pytest.mark.parametrize(
+    ("other", "lsn", "waited", "leads"),
+    [
+        (PgState.STANDBY, 100, 0.0, False),
+        (PgState.STOPPED, 100, 0.0, True),
+        (PgState.STANDBY, 200, 0.0, True),
+        (PgState.STANDBY, 100, GONE_AFTER, True),
+    ],
+)
+def test_an_unfit_member_lets_a_healthy_one_with_as_much_wal_replace_the_leader(
+    other: PgState, lsn: int, waited: float, leads: bool
+) -> None:
     state = member(led_by(B, 5, 1, "7", "b leads"))
-    state.postgres = Postgres(PgState.STANDBY, Position(1, 100), replay_paused=True)
+    state.postgres = Postgres(PgState.STANDBY, Position(1, lsn), replay_paused=True)
+    state.role.leader_ran_at = NOW - RESTART_TIME - waited
     hear(state, B, PgState.STOPPED)
     hear(state, C, other)
     plan(state)
-    assert (state.dcs.cas is not None) == (other is PgState.STOPPED)
+    assert (state.dcs.cas is not None) == leads

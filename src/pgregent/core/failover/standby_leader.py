@@ -63,8 +63,11 @@ def replace_leader(state: State, role: Standby, register: Register) -> None:
         gone = silent >= limit or (record is not None and record.leaving)
     if not gone or state.settings.paused or state.operations.leaving is not None:
         return
-    if not is_eligible(state) and ends.keys() - {state.me.name, name}:
-        return  # The other candidates do not count this member, so one of them takes over.
+    if not is_eligible(state) and state.now - ran_at < RESTART_TIME + GONE_AFTER:
+        # A healthy candidate with as much WAL goes first, but it may be unable to take over.
+        own = ends.get(state.me.name, (0, 0))[:2]
+        if any(ends[n][:2] >= own for n in ends.keys() - {state.me.name, name}):
+            return
     others = [n for n in state.peers if n != name and state.recent_record_or_dcs(n) is not None]
     first = max(sorted(ends), key=lambda n: ends[n]) if ends else min([state.me.name, *others])
     if first == state.me.name:
@@ -75,7 +78,7 @@ def replace_leader(state: State, role: Standby, register: Register) -> None:
 def leader_candidates(state: State) -> dict[str, tuple[int, int, int]]:
     """The members that could lead the standby cluster or be promoted. Each name maps to the
     timeline and LSN of the member's end of WAL, and its priority. This member is listed even if it
-    has a fault, so that a promotion does not discard WAL that only it has."""
+    has a fault, so that it does not leave the lead to a member with less WAL."""
     found: dict[str, tuple[int, int, int]] = {}
     own, settings = state.postgres, state.settings
     if own.state is PgState.STANDBY and own.position is not None and not settings.nofailover:
