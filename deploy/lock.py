@@ -17,6 +17,7 @@ _HEADER = (
     "# `make lock` writes this file from pyproject.toml, and deploy/lock.py installs from it.\n"
 )
 _ENTRY = re.compile(r"^\w.*\n(?: .*\n)*", re.MULTILINE)
+_MARKER = re.compile(r"; [^\\]+")
 
 
 def wanted() -> dict[str, list[str]]:
@@ -27,7 +28,8 @@ def wanted() -> dict[str, list[str]]:
         "build": file["build-system"]["requires"],
         "runtime": [*file["project"]["dependencies"], *extras["zookeeper"]],
         "embedded": extras["embedded"],
-        "dev": extras["dev"],
+        "test": extras["test"],
+        "dev": [one for one in extras["dev"] if one != "pgregent[test]"],
     }
 
 
@@ -72,7 +74,8 @@ def write(options: list[str]) -> None:
         earlier = set[str]()
         for name, requirements in required.items():
             entries = _ENTRY.findall(_resolve(requirements, folder, "--constraint", versions))
-            text += f"\n# [{name}]\n" + "".join(one for one in entries if one not in earlier)
+            added = (one for one in entries if not earlier & {one, _MARKER.sub("", one)})
+            text += f"\n# [{name}]\n" + "".join(added)
             # The Debian package has `runtime` without `build`.
             earlier.update(entries if name != "build" else ())
     LOCK.write_text(text)

@@ -12,7 +12,12 @@ from deploy import lock
 
 _ENTRY = re.compile(r"([\w.-]+==\S+(?: ; [^\\]+)?)(?: \\\n +--hash=sha256:[0-9a-f]{64})+\n")
 _REMEDY = "run `make lock UPGRADE=`, and then `make dev`"
-INSTALLED_TOGETHER = ("runtime", "runtime embedded", "runtime embedded dev")
+INSTALLED_TOGETHER = (
+    "runtime",
+    "runtime embedded",
+    "runtime embedded test",
+    pytest.param("runtime embedded test dev", marks=pytest.mark.slow),  # `make test` lacks `dev`.
+)
 
 
 def locked(sections: Iterable[str]) -> list[Requirement]:

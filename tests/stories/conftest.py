@@ -8,14 +8,17 @@ import pytest
 
 from tests.stories.story import Story
 
+_BASIC_FILES = ("test_transcripts", "test_failover", "test_switchover", "test_sync_sets")
+
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """`make test` plays the first variant of each story, and `.ci/run` the others."""
+    """`make test` plays the first variant of each basic story, and `.ci/run` all the rest."""
     stories = (item for item in items if item.path.parent == Path(__file__).parent)
     for _, variants in groupby(stories, _story_of):
-        for item in list(variants)[1:]:
-            item.add_marker(pytest.mark.slow)
+        for number, item in enumerate(variants):
+            if number > 0 or item.path.stem not in _BASIC_FILES:
+                item.add_marker(pytest.mark.slow)
 
 
 def _story_of(item: pytest.Item) -> object:

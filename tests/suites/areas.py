@@ -48,7 +48,7 @@ NOT_IN_CI = frozenset({"debian-13"})
 """Building this area's root would take too much of the time of `.ci/run`."""
 
 IN_CI = (
-    # Fixed seeds, the stories' further variants, and the mutants of the safety rules.
+    # Fixed seeds, the remaining stories, and the mutants of the safety rules.
     "sim/test_schedules.py::test_the_first_200",
     "stories/",
     "mutants/test_mutants.py::test_a_broken_safety_rule_is_caught",
