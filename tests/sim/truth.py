@@ -7,6 +7,8 @@ from typing import Any
 
 from pgregent.api.status import verdict_fields
 from pgregent.core.heartbeat import record_of
+from pgregent.core.short_lease import promised_seconds
+from pgregent.core.state import State
 from pgregent.core.verdict import Condition, Verdict, verdict
 from tests.sim.agent import SimAgent
 from tests.sim.chaos import Chaos
@@ -33,6 +35,16 @@ def _gives_forecasts(agent: SimAgent) -> bool:
     return bool(fields["sites"]) or any("would" in text for text in fields["if_dies"].values())
 
 
+def _keeps_promise(state: State) -> bool:
+    """Whether this standby still waits for the silent primary, as it promised for the short lease.
+    A standby that has made no promise suspects the primary sooner."""
+    register = state.register
+    if register is None or state.suspicion is not None:
+        return False
+    silent = state.now - state.peer(register.primary.name).heard_at
+    return silent < promised_seconds(state, register)
+
+
 def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
     """What this agent says wrongly, given that no commit is being acknowledged. While faults are
     injected it may not reach the others, so it only has to admit the outage."""
@@ -47,7 +59,8 @@ def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
     servers = {node.name: node.server for node in nodes if node.server is not None}
     primary = servers.get(said.primary)
     # Within the tolerance for network faults, a silent primary may rightly be serving.
-    is_given_up = agent.state.suspicion is not None or agent.state.in_election
+    is_tolerated = any(node.agent and _keeps_promise(node.agent.state) for node in nodes)
+    is_given_up = agent.state.in_election or (agent.state.suspicion and not is_tolerated)
     # A probe shows that a server without an agent responds, but not whether it accepts writes.
     host = chaos.cluster.nodes[said.primary]
     is_unattended = host.server is not None and host.agent is None
