@@ -7,8 +7,10 @@ import sys
 from collections.abc import Generator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from importlib.metadata import version
 from pathlib import Path
 
+from pgregent import __version__
 from pgregent.drill.downtime import figures
 from tests.cluster.nodes import Nodes
 
@@ -47,6 +49,11 @@ def markdown(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     """Return a Markdown table, numbers right-aligned."""
     lines = [header, ["---"] + ["--:"] * (len(header) - 1), *rows]
     return "".join(f"| {' | '.join(line)} |\n" for line in lines)
+
+
+def version_of(tool: str) -> str:
+    """The version that runs. A checkout's package metadata has the version of its installation."""
+    return __version__ if tool == "pgregent" else version(tool)
 
 
 def describe_machine(bin_dir: Path) -> str:

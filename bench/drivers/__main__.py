@@ -4,14 +4,13 @@ import argparse
 import tempfile
 import time
 from datetime import UTC, datetime
-from importlib.metadata import version
 from pathlib import Path
 
 from bench.drivers import table
 from bench.drivers.results import FAULTS, FILE, Results
 from bench.drivers.run import measure
 from bench.harm.results import COMPETITORS
-from bench.tables import describe_machine, print_progress
+from bench.tables import describe_machine, print_progress, version_of
 from tests.applications.drivers import install
 from tests.cluster import servers
 from tests.page import PAGE, fill
@@ -62,7 +61,7 @@ def _measure(options: argparse.Namespace, results: Results) -> None:
     for tool in (tool for tool in options.rounds if options.rounds[tool]):
         results.cases = [case for case in results.cases if case.tool != tool]
         date = datetime.now(UTC).date()
-        results.setups[tool] = f"{version(tool)} on {date}: {describe_machine(bin_dir)}"
+        results.setups[tool] = f"{version_of(tool)} on {date}: {describe_machine(bin_dir)}"
         for case in measure(tool, options.faults * options.rounds[tool], bin_dir, logs, _WAIT_S):
             results.cases.append(case)
             results.save(options.json)

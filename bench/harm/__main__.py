@@ -8,14 +8,13 @@ import sys
 import tempfile
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from importlib.metadata import version
 from pathlib import Path
 
 from bench.harm import results, table
 from bench.harm.faults import BY_NAME, faults_of
 from bench.harm.results import COMPETITORS, LAYOUTS, MEMBERS, MODES, SITES, Results
 from bench.harm.run import Run
-from bench.tables import describe_machine
+from bench.tables import describe_machine, version_of
 from tests.cluster import servers
 from tests.page import PAGE, fill
 
@@ -77,7 +76,7 @@ def _measure(options: argparse.Namespace) -> None:
     if missing := [program for program in _PROGRAMS if not shutil.which(program)]:
         sys.exit(f"the harm table needs these programs in PATH: {', '.join(missing)}")
     bin_dir = (options.bin_dir or servers.preferred()).resolve()
-    tools = " and ".join(f"{table.TITLES[name]} {version(name)}" for name in COMPETITORS)
+    tools = " and ".join(f"{table.TITLES[name]} {version_of(name)}" for name in COMPETITORS)
     found = Results(f"{tools}; {describe_machine(bin_dir)}")
     logs = (options.logs or Path(tempfile.mkdtemp(prefix="pgregent-harm-"))).resolve()
     logs.mkdir(parents=True, exist_ok=True)
