@@ -530,7 +530,10 @@ class Operations:
         copies.backup(self._system, "last_backup", "run", "--type", kind)
 
     def backup_test(self) -> None:
-        copies.backup(self._system, "last_successful_test", "test")
+        """The command tests on the primary only if it is told to."""
+        system = self._system
+        member = () if self._standbys(system.active) else ("--member", system.primary())
+        copies.backup(system, "last_successful_test", "test", *member)
 
     def swap(self) -> None:
         """The clusters change places, as docs/operations.md describes it."""
