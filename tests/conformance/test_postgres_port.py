@@ -315,6 +315,15 @@ async def test_a_standby_fetches_wal_from_a_stopped_primary(trio: Trio) -> None:
     await follow(trio, "n1", "n2")
 
 
+async def test_a_running_primary_reports_no_end_of_wal(trio: Trio) -> None:
+    """Its vote would lack the commits that it acknowledges afterwards."""
+    await make_cluster(trio, "n2")
+    with pytest.raises(Unavailable):
+        await trio.servers["n1"].read_wal_end(1)
+    later = await trio.write("n1")
+    await trio.eventually("it is acknowledged", lambda: acknowledged(later))
+
+
 async def test_a_diverged_primary_is_rewound_and_follows(trio: Trio) -> None:
     await make_cluster(trio, "n2")
     n1, n2, _ = trio.servers.values()

@@ -436,6 +436,9 @@ class Port:
         node = self.node
         yield from self.connect_guard()
         yield self.world.between(0.001, 0.05)
+        if node.server is not None and node.server.told:
+            # The real guard sends SIGKILL to all sessions before it reports the postmaster's exit.
+            node.server.die("killed by its guard")
         if node.server is not None:
             node.checker.broken(f"S8: {node.name} sets the data of a running server aside")
         if node.disk.exists:

@@ -215,10 +215,17 @@ class Supervisor:
             save_pid_file(config.data_dir, config.state_dir, started.pid)
 
     async def stop_unguarded(self, guard: Guard | None = None) -> int | None:
-        """Shut down a manually started server before its files change. Return its pid, or None."""
-        if (await (guard or await self.connect()).status()).descendants:
-            return None
-        return await unmanaged.shut_down_manually_started(self._config())
+        """Shut down a manually started server before its files change. Return its pid, or None.
+
+        Raises Unavailable if the guard's server is running: the core mistakes a lost connection to
+        the guard for an exit. Killed processes can commit nothing, and may never end on a hanging
+        disk, so this does not wait for them."""
+        status = await (guard or await self.connect()).status()
+        if not status.descendants:
+            return await unmanaged.shut_down_manually_started(self._config())
+        if not status.killing:
+            raise Unavailable("postgres", "the server is still running")
+        return None
 
     async def stop(self, guard: Guard, immediate: bool, hands_over: bool) -> None:
         """Kill the server, or do a fast shutdown. See ports.postgres.PostgresServer."""

@@ -106,6 +106,8 @@ class GuardStatus:
     last: ExitStatus | None
     deadline: float | None
     descendants: int
+    killing: bool
+    """True from the first SIGKILL, or the postmaster's exit, until no process is left."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,6 +242,7 @@ class Guard:
             last=None if last is None else _ended(last),
             deadline=answer["deadline"],
             descendants=answer["descendants"],
+            killing=answer["killing"],
         )
 
     async def start(
