@@ -40,9 +40,8 @@ def run(target: Target, bin_dir: str, plan: Plan, terminate: bool) -> None:
             name = min(waiting, key=lambda one: one == leader)
             _require_others(statuses, name, counted)
             _update(target, name, statuses, bin_dir, terminate)
-            _wait_until_rejoined(
-                target, name, require_status(name, statuses.by_node[name]), plan.version
-            )
+            before = require_status(name, statuses.by_node[name])
+            _wait_until_rejoined(target, name, before, plan.version, counted)
             waiting.remove(name)
     except (Refused, Unavailable) as error:
         todo = f"run the command again for {', '.join(waiting)}"
@@ -70,15 +69,20 @@ def _update(target: Target, name: str, statuses: Statuses, bin_dir: str, termina
         restart_member(target, name, status, _TIMEOUT_S, terminate=terminate)
 
 
-def _wait_until_rejoined(target: Target, name: str, before: Status, version: str) -> None:
-    """Wait until the member runs the new version, and the cluster can spare the next one."""
+def _wait_until_rejoined(
+    target: Target, name: str, before: Status, version: str, first_sync_set: set[str]
+) -> None:
+    """Wait until the member runs the new version, and the cluster can spare the next one.
+
+    Only members of the sync set from before the update must return to that set. Another standby
+    may have stood in for a restarting one, despite its site, priority or cascading upstream."""
     major, minor = map(int, version.split("."))
     own, tags = find_member(before, name), before["tags"]
     # A delayed standby streams only after its delay. Neither commits nor a failover need it.
     needed = own["role"] == "quorum_standby" or name in before["candidates"]
     was_primary = before["primary"] == name and not tags.get("nostream")
     streamed = was_primary or (needed and own["state"] == "streaming")
-    counted = needed and name in _sync_set(before)
+    counted = needed and name in first_sync_set & _sync_set(before)
 
     def has_rejoined(status: Status) -> bool:
         is_new = status["processes"]["postmaster"] not in (None, before["processes"]["postmaster"])
