@@ -17,7 +17,8 @@ _PACE = Pace(rate=20, connect_timeout=60, query_timeout=10 * WITHIN_S, pause_whe
 
 
 class LocalGate(ExitStack):
-    """Use as a context manager. One process runs until the clusters exchange their roles."""
+    """Use as a context manager. One process runs until the clusters exchange their roles, or the
+    active one is adopted again."""
 
     def __init__(self, system: System) -> None:
         super().__init__()
@@ -29,8 +30,10 @@ class LocalGate(ExitStack):
         return Client(number, f"host={HOST} port={self._port} {login}", _PATH, _PACE)
 
     def follow_active_cluster(self) -> None:
-        if self._cluster is self._system.active:
-            return
+        if self._cluster is not self._system.active:
+            self.restart()
+
+    def restart(self) -> None:
         self.close()
         self._cluster = self._system.active
         # It has to learn of the other members.

@@ -213,6 +213,8 @@ def _operate(
             operations.apply(name)
         if plan.pooler:
             pooled.follow_active_cluster()
+            if name == "patroni":
+                gate.restart()
             gate.check_serves(writers)
         is_due = number % _RESTORE_EVERY == 0 or name in USING_BACKUPS
         checks.run(restore=is_due and number < len(plan.operations))

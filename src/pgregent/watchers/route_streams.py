@@ -31,7 +31,8 @@ _NETWORK_ERRORS = (aiohttp.ClientError, HttpProcessingError, OSError, ValueError
 _STATUS_CAUSES = {
     404: "its release of pgregent has no stream for gates; upgrade it. Until then, this member "
     "gets clients only as the primary, and only if another agent is upgraded",
-    503: "it already serves as many gates as it can; let several applications share a gate",
+    503: "Patroni answers there, or it already serves as many gates as it can; in that case, let "
+    "several applications share a gate",
 }
 
 
@@ -126,8 +127,8 @@ class RouteStreams:
         if url not in ours:
             raise Refused(
                 f"it belongs to another cluster (scope {self._reports[url].scope}) than the one "
-                f"that this gate follows (scope {known.scope}). If the cluster was recreated, "
-                "stop the gate, delete its --state-file if it has one, and start it again"
+                f"that this gate follows (scope {known.scope}). If the cluster was recreated or "
+                "adopted again, stop the gate, delete its --state-file if it has one, and start it"
             )
         if self._problems.pop(url, None):
             log.info("connected to the agent at %s", url)
