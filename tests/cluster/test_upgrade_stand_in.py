@@ -1,4 +1,4 @@
-"""A minor update with a standby that is synchronous only for a while."""
+"""A minor update in which another standby takes the place of a synchronous one."""
 
 from pathlib import Path
 from typing import Any
@@ -14,6 +14,16 @@ from tests.cluster.configured import ConfiguredCluster
 from tests.cluster.servers import copy_programs
 from tests.cluster.test_sync_priority import CONFIRMS
 from tests.waiting import LIMIT_S
+
+
+def assert_updates(cluster: ConfiguredCluster, new: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(minor, "_REJOIN_S", LIMIT_S)
+    command = ["upgrade", "--to", str(new), "--force", "-c", str(cluster.file("n1"))]
+    done = CliRunner().invoke(main, command, catch_exceptions=False)
+
+    assert done.exit_code == 0, done.output
+    for name in cluster.names:
+        assert Path(f"/proc/{cluster.postmaster(name)}/exe").resolve().parent == new
 
 
 @pytest.mark.postgresql(18)
@@ -39,10 +49,20 @@ def test_a_minor_update_does_not_wait_for_a_stand_in_to_be_synchronous_again(
             restart_member(target, name, *arguments, **options)
 
         monkeypatch.setattr(minor, "restart_member", restart)
-        monkeypatch.setattr(minor, "_REJOIN_S", LIMIT_S)
-        command = ["upgrade", "--to", str(new), "--force", "-c", str(cluster.file("n1"))]
-        done = CliRunner().invoke(main, command, catch_exceptions=False)
+        assert_updates(cluster, new, monkeypatch)
 
-        assert done.exit_code == 0, done.output
-        for name in names:
-            assert Path(f"/proc/{cluster.postmaster(name)}/exe").resolve().parent == new
+
+@pytest.mark.postgresql(18)
+def test_a_minor_update_ends_although_a_standby_has_lost_its_place_in_the_sync_set(
+    bin_dir: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """`balanced` wants one standby here, and keeps the one that has replaced a restarting one."""
+    names = ("n1", "n2", "n3")
+    dynamic = {"synchronous_mode": "quorum", "synchronous_cross_site": "balanced"}
+    with ConfiguredCluster(bin_dir, names, dynamic) as cluster:
+        cluster.sites = dict(zip(names, "abc", strict=True))
+        new = copy_programs(bin_dir, cluster.base / "new")
+        cluster.start("n1").wait_passing("/primary")
+        cluster.start("n2").wait_sql("n1", CONFIRMS, [("n2",)])
+        cluster.start("n3").wait_passing("/replica", "n2", "n3")
+        assert_updates(cluster, new, monkeypatch)

@@ -1,5 +1,6 @@
 """A minor update: a rolling restart of the standbys, and one switchover."""
 
+from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.api.client import Statuses
 from pgregent.api.signing import BIN_DIR
 from pgregent.client.agent_requests import call_agent
@@ -12,7 +13,7 @@ from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.client.unlogged import warn_of_unlogged_tables
 from pgregent.client.upgrade.checks import Plan
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types.status import Status
+from pgregent.core.types.status import MemberStatus, Status
 
 _TIMEOUT_S = 86400.0
 _REJOIN_S = 600.0
@@ -41,7 +42,7 @@ def run(target: Target, bin_dir: str, plan: Plan, terminate: bool) -> None:
             _require_others(statuses, name, counted)
             _update(target, name, statuses, bin_dir, terminate)
             before = require_status(name, statuses.by_node[name])
-            _wait_until_rejoined(target, name, before, plan.version, counted)
+            _wait_until_rejoined(target, name, before, plan.version, len(counted))
             waiting.remove(name)
     except (Refused, Unavailable) as error:
         todo = f"run the command again for {', '.join(waiting)}"
@@ -70,19 +71,32 @@ def _update(target: Target, name: str, statuses: Statuses, bin_dir: str, termina
 
 
 def _wait_until_rejoined(
-    target: Target, name: str, before: Status, version: str, first_sync_set: set[str]
+    target: Target, name: str, before: Status, version: str, first_size: int
 ) -> None:
     """Wait until the member runs the new version, and the cluster can spare the next one.
 
-    Only members of the sync set from before the update must return to that set. Another standby
-    may have stood in for a restarting one, despite its site, priority or cascading upstream."""
+    A member of the sync set must return to that set, unless another standby keeps its place, as
+    sites, priorities and cascading can require. Then the member must have caught up, and the set
+    must be as large as before this restart, or as at the start of the update (`first_size`)."""
     major, minor = map(int, version.split("."))
     own, tags = find_member(before, name), before["tags"]
     # A delayed standby streams only after its delay. Neither commits nor a failover need it.
     needed = own["role"] == "quorum_standby" or name in before["candidates"]
     was_primary = before["primary"] == name and not tags.get("nostream")
     streamed = was_primary or (needed and own["state"] == "streaming")
-    counted = needed and name in first_sync_set & _sync_set(before)
+    counted = needed and name in _sync_set(before)
+    size = min(first_size, len(_sync_set(before)))
+    catch_up_to: int | None = None
+
+    def has_caught_up(member: MemberStatus) -> bool:
+        """Whether the member has the WAL that the primary had at the first call. The lag itself
+        may never be zero on a busy cluster."""
+        nonlocal catch_up_to
+        if member["receive_lsn"] is None or member["receive_lag"] is None:
+            return False
+        received = parse_lsn(member["receive_lsn"])
+        catch_up_to = catch_up_to or received + member["receive_lag"]
+        return received >= catch_up_to
 
     def has_rejoined(status: Status) -> bool:
         is_new = status["processes"]["postmaster"] not in (None, before["processes"]["postmaster"])
@@ -90,9 +104,10 @@ def _wait_until_rejoined(
             return False
         if status["primary"] == name:
             return bool(status["serving"])
-        streams = find_member(status, name)["state"] == "streaming" or not streamed
-        settled = len(status["register"]["rules"]) <= 1
-        return streams and settled and (name in _sync_set(status) or not counted)
+        member, members = find_member(status, name), _sync_set(status)
+        if (streamed and member["state"] != "streaming") or len(status["register"]["rules"]) > 1:
+            return False
+        return not counted or name in members or (len(members) >= size and has_caught_up(member))
 
     next(filter(has_rejoined, Operation(target, name, _REJOIN_S)))
     found = require_status(name, poll_agents_or_fail(target).by_node.get(name))["server_version"]
