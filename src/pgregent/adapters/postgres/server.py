@@ -117,7 +117,13 @@ class LocalServer:
         self.request_restart: Callable[[str], None] = lambda why: None
         """Called with the reason when the running standby needs a restart."""
         self.slots = MemberSlots(self._observer, self._files)
-        self.upgrade = Upgrader(self._config, self._observer, self._live, self.use_bin_dir)
+        self.upgrade = Upgrader(
+            self._config,
+            self._observer,
+            self._live,
+            self.use_bin_dir,
+            self._supervisor.stop_unguarded,
+        )
         self._password_tried_at = float("-inf")
         self._corrected_timeline = 1
 

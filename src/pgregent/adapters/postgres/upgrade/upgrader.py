@@ -74,9 +74,10 @@ class Upgrader:
         observer: Observer,
         live: LiveConfig,
         use_bin_dir: Callable[[Path], Awaitable[None]],
+        stop_unguarded: Callable[[], Awaitable[object]],
     ) -> None:
         self._config, self._observer, self._live = config, observer, live
-        self._use_bin_dir = use_bin_dir
+        self._use_bin_dir, self._stop_unguarded = use_bin_dir, stop_unguarded
         self.fetch: FetchBundle = _no_peer_client
         self.step = ""
         """What the running step has last done, for people."""
@@ -246,6 +247,7 @@ class Upgrader:
         async with self._lock:
             config = self._config()
             await _stop_programs(config)
+            await self._stop_unguarded()
             bin_dir = await asyncio.to_thread(_new_bin_dir, config, upgrade)
             if keep:
                 await self._files(directories.install, config, upgrade.id)
