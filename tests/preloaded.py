@@ -1,7 +1,8 @@
 """Starts `pgregent` and `patronictl` without the CPU time of their imports, which is most of a
 command's. A fork server has imported them, and each command is a real process forked from it.
 
-Any other command starts as usual. So do these outside pytest, and with `--no-preload`.
+Any other command starts as usual. So do these outside pytest and `make scenario`, and with
+`--no-preload`.
 """
 
 import json

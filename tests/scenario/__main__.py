@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 
 from pgregent.adapters.postgres.process.installation import postgres_version
-from tests import places, releases
+from tests import places, preloaded, releases
 from tests.scenario import versions
 from tests.scenario.operations import NOT_IN_RELEASES, OPERATIONS, WITH_SITES
 from tests.scenario.run import Plan, draw, run
@@ -87,11 +87,14 @@ def main() -> int:
             sites,
             given.wal_segment_size,
         )
+        preloaded.enabled = True
         try:
             run(plan)
         except AssertionError as error:
             print(f"FAILED: {error}")
             return 1
+        finally:
+            preloaded.stop_servers()
     return 0
 
 
