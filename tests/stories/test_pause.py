@@ -6,7 +6,8 @@ import pytest
 
 from pgregent.core.effects import Stop
 from pgregent.core.errors import Unavailable
-from pgregent.core.events import Reinitialize, Restart, Switchover
+from pgregent.core.events import PostgresExited, Reinitialize, Restart, Switchover
+from pgregent.core.standby.when_to_clone import START_ATTEMPTS
 from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story
@@ -162,6 +163,47 @@ def test_a_standby_without_data_is_recloned_on_request() -> None:
     agent.post(Reinitialize())
     story.until("n2 runs", lambda: story["n2"].server is not None, 15.0)
     story.well()
+
+
+@pytest.mark.parametrize("request_", ["resume", "reinit"])
+def test_a_manually_promoted_standby_is_stopped_but_keeps_its_data(request_: str) -> None:
+    story = Story()
+    pause(story)
+    node = story["n3"]
+    server, agent, data = node.server, node.agent, node.disk
+    assert server is not None and agent is not None
+    server.by_hand = data.foreign = True
+    server.request_promotion()
+    story.run(30.0)
+    assert node.server is None and node.disk is data and agent.state.why.code == "paused"
+    if request_ == "resume":
+        pause(story, False)
+    else:
+        agent.post(Reinitialize())
+    story.well()
+    assert "clone" in story.checker.ways
+
+
+def test_a_standby_that_fails_to_start_can_be_repaired(monkeypatch: pytest.MonkeyPatch) -> None:
+    story = Story()
+    pause(story)
+    agent, data = story["n2"].agent, story["n2"].disk
+    assert agent is not None
+
+    def start(*_: object) -> Work:
+        yield 0.1
+        agent.post(PostgresExited("a file is missing"))
+        yield 0.1
+        raise Unavailable("postgres", "the server exited during startup")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Port, "start", start)
+        story["n2"].kill_server()
+        process = agent.state.process
+        story.until("more starts fail", lambda: process.start_failures > START_ATTEMPTS, 120.0)
+    story.well(120.0)
+    assert story["n2"].disk is data
+    story.silent("rejoin")
 
 
 def test_a_node_that_is_cut_off_is_fenced_though_paused() -> None:

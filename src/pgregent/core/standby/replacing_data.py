@@ -60,8 +60,13 @@ def try_restore_backup(state: State, register: Register) -> bool:
 
 def replace_data(state: State, register: Register, how: Rejoin, because: str) -> None:
     """Rewind or clone this member's data directory, as `how` says. First wait until the upstream is
-    available, and no election could need the WAL that is discarded."""
+    available, and no election could need the WAL that is discarded. While the cluster is paused,
+    only `pgregent reinit` replaces a data directory by a clone."""
     if isinstance(state.running_effect, Clone):
+        return
+    has_data = state.postgres.state is not PgState.ABSENT
+    if how is Rejoin.CLONE and has_data and state.settings.paused and not state.operations.reinit:
+        state.explain("paused", f"{because}; will clone once the cluster is resumed")
         return
     source, term = clone_upstream(state, register), register.term
     cause = Reason("rewinding" if how is Rejoin.REWIND else "cloning", because)
@@ -75,7 +80,7 @@ def replace_data(state: State, register: Register, how: Rejoin, because: str) ->
     if not ready or state.operations.leaving is not None or state.running_effect is not None:
         return
     before = state.durable
-    keeps = before.stage is Stage.NONE and state.postgres.state is not PgState.ABSENT
+    keeps = before.stage is Stage.NONE and has_data
     if how is Rejoin.CLONE and keeps and not ensure_clone(state, register):
         state.explain("cloning", f"{because}; taking a base backup of {source.name}")
         return

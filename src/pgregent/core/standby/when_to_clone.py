@@ -230,8 +230,11 @@ def keep_data_without_upstream(state: State, register: Register) -> None:
 
 
 def new_data_needed(state: State, register: Register) -> tuple[Rejoin, str] | None:
-    """Whether the stopped server has to be rewound or cloned, and why; None: it can be started."""
-    stage, fails = state.durable.stage, state.process.start_failures >= START_ATTEMPTS
+    """Whether the stopped server has to be rewound or cloned, and why; None: it can be started.
+    While the cluster is paused, failed starts are repeated, so that an operator can repair the
+    cause."""
+    stage = state.durable.stage
+    fails = state.process.start_failures >= START_ATTEMPTS and not state.settings.paused
     found = state.rejoining.cannot_follow
     diverged = found if found is not None and found.term == register.term else None
     if state.operations.reinit:
