@@ -1,7 +1,8 @@
 """Decides whether a standby cluster's member can still follow the upstream cluster.
 
-The adapter only reports what its comparisons find. Acting on a finding rewinds or replaces a data
-directory, so one comparison, or one failure of restore_command, is not enough.
+The PostgreSQL adapter compares this member's WAL with the upstream cluster's, and only reports the
+result. Acting on a finding rewinds or replaces a data directory, so one comparison, or one failure
+of restore_command, is not enough.
 """
 
 from pgregent.core.timing import LONG_WAIT

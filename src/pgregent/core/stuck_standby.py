@@ -31,5 +31,6 @@ def restart_if_stuck(state: State, after: float) -> bool:
 
 
 def is_locked(record: Record) -> bool:
-    """Whether logins to this member wait for a lock, also those for replication."""
+    """Whether this member reports a locked system catalog, which can block all logins, also those
+    for replication."""
     return any(problem.kind == CATALOG_LOCKED for problem in record.problems)

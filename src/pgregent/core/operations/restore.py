@@ -112,8 +112,9 @@ def _unfenced(register: Register) -> tuple[SyncSet, ...]:
 
 
 def _named(sync_set: SyncSet, names: Collection[str]) -> frozenset[Incarnation]:
-    """Those of the set's primary and standbys whose names are in `names`. The name suffices: if a
-    member's data has been replaced since, its old server cannot be running either."""
+    """Those of the set's primary and standbys that are in `names`, the members that have stopped
+    or will stop for the restore. Incarnations are not compared, because a member whose data was
+    replaced no longer runs its old server."""
     return frozenset(m for m in (sync_set.primary, *sync_set.members) if m.name in names)
 
 
