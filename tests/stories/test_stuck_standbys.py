@@ -8,6 +8,7 @@ from tests.sim.cluster import Cluster
 from tests.sim.fake_postgres import Server
 from tests.sim.sick_port import SickPort
 from tests.stories.story import Story
+from tests.stories.test_accepted_loss import ask
 
 
 @pytest.fixture(autouse=True)
@@ -83,6 +84,33 @@ def test_a_locked_voter_that_may_not_be_promoted_passes_its_wal_on() -> None:
     replace_agent(story, "n3")
     assert story["n2"].disk.end < story["n3"].disk.end
     ends_well(story)
+
+
+def lone_survivor() -> Story:
+    """Return a cluster in which only n3 is left, and has been restarted because it was stuck."""
+    story = locked(3)
+    standby = server_of(story, "n3")
+    story["n1"].kill()
+    story["n2"].kill()
+    replace_agent(story, "n3")
+    story.until("n3 is restarted", lambda: story["n3"].server not in (None, standby), 40.0)
+    story.run(20.0)
+    return story
+
+
+def test_a_loss_can_be_accepted_on_a_survivor_that_keeps_its_agent_out() -> None:
+    """No election begins, because the vote of n2 is missing."""
+    story = lone_survivor()
+    assert ask(story, "n3") == ""
+    story.primary_is("n3", within=15.0)
+
+
+def test_a_restarted_survivor_streams_when_the_primary_returns() -> None:
+    story = lone_survivor()
+    story["n1"].start_agent()
+    story.until("n1 or n3 serves", lambda: story.serves("n1") or story.serves("n3"), 60.0)
+    story["n2"].start_agent()
+    story.well()
 
 
 def test_a_restart_does_not_hide_the_commits_behind_damaged_wal() -> None:

@@ -4,12 +4,14 @@ That happens if the startup process is stopped, or if a replayed lock blocks the
 lock returns after the restart. But a server that starts without an upstream receives no WAL, so the
 agent needs no session to vote for it or to promote it.
 
-Changes: process.
+Changes: process, role.
 """
 
 from pgregent.core.effects import Follow, Stop
 from pgregent.core.requests import request
 from pgregent.core.state import State
+from pgregent.core.state.roles import Standby
+from pgregent.core.timing import LONG_WAIT, STEP_TIMEOUT
 from pgregent.core.types.problem_kinds import CATALOG_LOCKED
 from pgregent.core.types.record import Record
 from pgregent.core.wal_high_water import raise_high_water
@@ -28,6 +30,28 @@ def restart_if_stuck(state: State, after: float) -> bool:
         state.process.restarted_for_fault_at = state.now
         state.announce("restart", state.why)
     return True
+
+
+def restart_if_stuck_in_outage(state: State, role: Standby) -> bool:
+    """Restart a stuck standby that has suspected the primary for a while, although no election has
+    begun. Too few members may be left for one, and `failover --accept-loss` can promote only a
+    server that its agent controls. Returns whether the server is being stopped."""
+    stuck = state.postgres.stuck
+    is_outage = role.suspicion is not None and state.now - role.suspected_at >= STEP_TIMEOUT
+    lately = state.now - role.restarted_in_outage_at < LONG_WAIT
+    if stuck is None or stuck.streams or not is_outage or lately:
+        return False
+    if not restart_if_stuck(state, STEP_TIMEOUT):
+        return False
+    if isinstance(state.running_effect, Stop):
+        role.restarted_in_outage_at = state.now
+    return True
+
+
+def stays_detached(role: Standby) -> bool:
+    """Whether this standby must run without an upstream: it was restarted because it was stuck, and
+    still suspects the primary. With an upstream, its agent would need a session again."""
+    return role.suspicion is not None and role.restarted_in_outage_at >= role.suspected_at
 
 
 def is_locked(record: Record) -> bool:

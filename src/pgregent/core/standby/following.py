@@ -9,6 +9,7 @@ from pgregent.core.slots import maintain_slots
 from pgregent.core.standby.when_to_clone import clone_if_stuck, repair_or_clone, stop_if_past_fork
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
+from pgregent.core.stuck_standby import stays_detached
 from pgregent.core.timelines import Rejoin, fork_from, is_takeover_complete, rejoin
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register
@@ -20,7 +21,7 @@ def follow(state: State, role: Standby, register: Register) -> None:
     if state.postgres.damaged_wal:
         repair_or_clone(state, register)
         return
-    if not register.is_standby_cluster and not _may_follow_primary(state, register):
+    if not register.is_standby_cluster and not _may_follow_primary(state, role, register):
         return
     if needs_parameter_restart(state):
         state.explain(
@@ -68,7 +69,7 @@ def follow(state: State, role: Standby, register: Register) -> None:
         state.why += f"; taking a base backup of {state.rejoining.clone_in_progress.source.name}"
 
 
-def _may_follow_primary(state: State, register: Register) -> bool:
+def _may_follow_primary(state: State, role: Standby, register: Register) -> bool:
     """Whether this standby may stream from the primary now, which requires that its WAL has not
     diverged from the primary's. Stops the server if it has to be rewound."""
     position = state.postgres.position
@@ -83,6 +84,9 @@ def _may_follow_primary(state: State, register: Register) -> bool:
             "primary_unknown",
             f"waiting to learn the address of the primary {register.primary.name}",
         )
+        return False
+    if stays_detached(role):
+        state.explain("connecting", f"waiting for the primary {register.primary.name} to return")
         return False
     needed = rejoin(register, position)
     is_early = _history_may_be_wrong(state, register) or _wal_may_be_damaged(state, register)

@@ -21,7 +21,12 @@ from pgregent.core.standby.when_to_clone import (
 )
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
-from pgregent.core.stuck_standby import is_locked, restart_if_stuck
+from pgregent.core.stuck_standby import (
+    is_locked,
+    restart_if_stuck,
+    restart_if_stuck_in_outage,
+    stays_detached,
+)
 from pgregent.core.timelines import Rejoin
 from pgregent.core.timing import CLIENT_WAIT, CLIENTS_RECONNECT, LONG_WAIT, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
@@ -45,7 +50,8 @@ def plan_standby(state: State, role: Standby, register: Register) -> None:
     watch_primary(state, role, register)
     if not state.votes_early:
         state.server.vote = None
-        run_standby(state, role, register)
+        if not restart_if_stuck_in_outage(state, role):
+            run_standby(state, role, register)
 
 
 def run_standby(state: State, role: Standby, register: Register) -> None:
@@ -152,7 +158,7 @@ def _start_standby(state: State, role: Standby, register: Register) -> None:
     elif (
         register.is_standby_cluster
         or stage is Stage.REWOUND
-        or state.postgres.disk_timeline == register.term
+        or (state.postgres.disk_timeline == register.term and not stays_detached(role))
     ):
         source = (
             choose_upstream(state, role, register)

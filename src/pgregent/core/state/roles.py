@@ -98,6 +98,8 @@ class Standby:
 
     suspicion: Suspicion | None = None
     suspected_at: float = float("-inf")
+    restarted_in_outage_at: float = float("-inf")
+    """When this standby was last restarted because it was stuck while it suspected the primary."""
     cascade_seen_at: float = float("-inf")
     """When the cascading upstream was last known to be streaming itself."""
     cascade_avoided_until: float = float("-inf")
