@@ -8,9 +8,11 @@ from pgregent.core.effects import Stop
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import PostgresExited, Reinitialize, Restart, Switchover
 from pgregent.core.standby.when_to_clone import START_ATTEMPTS
+from tests.sim.agent import SimAgent
 from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story
+from tests.stories.test_retries import break_work
 
 
 def pause(story: Story, paused: bool = True) -> None:
@@ -165,16 +167,21 @@ def test_a_standby_without_data_is_recloned_on_request() -> None:
     story.well()
 
 
+def promote_manually(story: Story, name: str) -> SimAgent:
+    server, agent = story[name].server, story[name].agent
+    assert server is not None and agent is not None
+    server.by_hand = server.disk.foreign = True
+    server.request_promotion()
+    story.run(30.0)
+    return agent
+
+
 @pytest.mark.parametrize("request_", ["resume", "reinit"])
 def test_a_manually_promoted_standby_is_stopped_but_keeps_its_data(request_: str) -> None:
     story = Story()
     pause(story)
     node = story["n3"]
-    server, agent, data = node.server, node.agent, node.disk
-    assert server is not None and agent is not None
-    server.by_hand = data.foreign = True
-    server.request_promotion()
-    story.run(30.0)
+    data, agent = node.disk, promote_manually(story, "n3")
     assert node.server is None and node.disk is data and agent.state.why.code == "paused"
     if request_ == "resume":
         pause(story, False)
@@ -182,6 +189,18 @@ def test_a_manually_promoted_standby_is_stopped_but_keeps_its_data(request_: str
         agent.post(Reinitialize())
     story.well()
     assert "clone" in story.checker.ways
+
+
+def test_a_failed_reinit_is_reported_since_it_is_not_repeated(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    story = Story()
+    pause(story)
+    agent = promote_manually(story, "n3")
+    attempts = break_work(monkeypatch, "clone")
+    agent.post(Reinitialize())
+    story.run(30.0)
+    assert len(attempts) == 1 and agent.state.rejoining.clone_failure
 
 
 def test_a_standby_that_fails_to_start_can_be_repaired(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -288,7 +288,9 @@ def handle_failed(state: State, answer: Failed) -> None:
         # If the old directory is usable, a start shows again what it needs.
         state.rejoining.cannot_follow = state.rejoining.clone_ready = None
         state.rejoining.clone_from_primary = True
-        state.rejoining.clone_failure = answer.reason if state.durable.stage is Stage.NONE else ""
+        waits = state.settings.paused and state.postgres.state is not PgState.ABSENT
+        is_final = state.durable.stage is Stage.NONE or waits
+        state.rejoining.clone_failure = answer.reason if is_final else ""
     if isinstance(answer.effect, Rewind):
         # A rewind that failed leaves a directory that cannot be used.
         state.durable = replace(state.durable, stage=Stage.CLONE)

@@ -87,7 +87,8 @@ def finish(target: Target, confirm: Callable[[str], None]) -> None:
                 say(f"{name} does not answer, and will remove its own when it is back")
             say("The old version's data directories are removed")
             if kept := upgrade.get("kept"):
-                say(f"{kept} sets its old data aside as <data_dir>.aside-…, and is cloned")
+                when = " once the cluster is resumed" if status.get("paused") else ""
+                say(f"{kept} sets its old data aside as <data_dir>.aside-…, and is cloned{when}")
             return
         steps.show(f"waiting for {', '.join(waiting)}")
 
