@@ -9,6 +9,7 @@ from tests.sim.fake_postgres import Server
 from tests.sim.sick_port import SickPort
 from tests.stories.story import Story
 from tests.stories.test_accepted_loss import ask
+from tests.stories.test_pause import pause
 
 
 @pytest.fixture(autouse=True)
@@ -93,7 +94,7 @@ def lone_survivor() -> Story:
     story["n1"].kill()
     story["n2"].kill()
     replace_agent(story, "n3")
-    story.until("n3 is restarted", lambda: story["n3"].server not in (None, standby), 40.0)
+    story.until("n3 is restarted", lambda: story["n3"].server not in (None, standby), 60.0)
     story.run(20.0)
     return story
 
@@ -111,6 +112,27 @@ def test_a_restarted_survivor_streams_when_the_primary_returns() -> None:
     story.until("n1 or n3 serves", lambda: story.serves("n1") or story.serves("n3"), 60.0)
     story["n2"].start_agent()
     story.well()
+
+
+def test_a_pause_does_not_lock_the_agent_of_a_restarted_survivor_out_again() -> None:
+    story = lone_survivor()
+    pause(story)
+    story.run(15.0)
+    assert ask(story, "n3") == ""
+    story.primary_is("n3", within=15.0)
+
+
+def test_a_stuck_standby_is_not_restarted_while_the_dcs_shows_a_running_primary() -> None:
+    story = locked(2)
+    standby = server_of(story, "n2")
+    story.block("peers", "n1", "n2")
+    story.run(10.0)
+    story.block("sql", "n1", "n2")
+    assert standby.receiver is not None
+    standby.receiver.end_receiver()
+    replace_agent(story, "n2")
+    story.run(40.0)
+    assert story["n2"].server is standby
 
 
 def test_a_restart_does_not_hide_the_commits_behind_damaged_wal() -> None:

@@ -11,9 +11,11 @@ from pgregent.core.effects import Follow, Stop
 from pgregent.core.requests import request
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
-from pgregent.core.timing import LONG_WAIT, STEP_TIMEOUT
+from pgregent.core.timing import CATCH_UP_LIMIT, LONG_WAIT, STEP_TIMEOUT
+from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import CATALOG_LOCKED
 from pgregent.core.types.record import Record
+from pgregent.core.types.register import Register
 from pgregent.core.wal_high_water import raise_high_water
 
 
@@ -32,26 +34,32 @@ def restart_if_stuck(state: State, after: float) -> bool:
     return True
 
 
-def restart_if_stuck_in_outage(state: State, role: Standby) -> bool:
-    """Restart a stuck standby that has suspected the primary for a while, although no election has
+def restart_if_stuck_in_outage(state: State, role: Standby, register: Register) -> bool:
+    """Restart a stuck standby whose primary has been gone for a while, although no election has
     begun. Too few members may be left for one, and `failover --accept-loss` can promote only a
     server that its agent controls. Returns whether the server is being stopped."""
     stuck = state.postgres.stuck
+    if (stuck is None and role.detached_in_term is None) or _primary_runs(state, register):
+        role.detached_in_term = None
+        return False
     is_outage = role.suspicion is not None and state.now - role.suspected_at >= STEP_TIMEOUT
-    lately = state.now - role.restarted_in_outage_at < LONG_WAIT
-    if stuck is None or stuck.streams or not is_outage or lately:
+    lately = state.now - state.process.restarted_for_fault_at < LONG_WAIT
+    # Without the DCS, no loss can be accepted, and the primary may be running unseen.
+    if stuck is None or stuck.streams or not is_outage or lately or not state.dcs.ok:
         return False
     if not restart_if_stuck(state, STEP_TIMEOUT):
         return False
-    if isinstance(state.running_effect, Stop):
-        role.restarted_in_outage_at = state.now
+    role.detached_in_term = register.term
     return True
 
 
-def stays_detached(role: Standby) -> bool:
-    """Whether this standby must run without an upstream: it was restarted because it was stuck, and
-    still suspects the primary. With an upstream, its agent would need a session again."""
-    return role.suspicion is not None and role.restarted_in_outage_at >= role.suspected_at
+def _primary_runs(state: State, register: Register) -> bool:
+    """Whether the primary has lately reported that it runs as one. Its heartbeats in the DCS count
+    too, because a firewall may separate the agents, and they can be several seconds apart."""
+    peer = state.peers.get(register.primary.name)
+    if peer is None or peer.record is None or peer.record.state is not PgState.PRIMARY:
+        return False
+    return state.now - peer.seen_at < CATCH_UP_LIMIT
 
 
 def is_locked(record: Record) -> bool:

@@ -9,7 +9,6 @@ from pgregent.core.slots import maintain_slots
 from pgregent.core.standby.when_to_clone import clone_if_stuck, repair_or_clone, stop_if_past_fork
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
-from pgregent.core.stuck_standby import stays_detached
 from pgregent.core.timelines import Rejoin, fork_from, is_takeover_complete, rejoin
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register
@@ -85,7 +84,7 @@ def _may_follow_primary(state: State, role: Standby, register: Register) -> bool
             f"waiting to learn the address of the primary {register.primary.name}",
         )
         return False
-    if stays_detached(role):
+    if role.detached_in_term == register.term:
         state.explain("connecting", f"waiting for the primary {register.primary.name} to return")
         return False
     needed = rejoin(register, position)

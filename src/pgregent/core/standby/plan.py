@@ -21,12 +21,7 @@ from pgregent.core.standby.when_to_clone import (
 )
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
-from pgregent.core.stuck_standby import (
-    is_locked,
-    restart_if_stuck,
-    restart_if_stuck_in_outage,
-    stays_detached,
-)
+from pgregent.core.stuck_standby import is_locked, restart_if_stuck, restart_if_stuck_in_outage
 from pgregent.core.timelines import Rejoin
 from pgregent.core.timing import CLIENT_WAIT, CLIENTS_RECONNECT, LONG_WAIT, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
@@ -50,7 +45,7 @@ def plan_standby(state: State, role: Standby, register: Register) -> None:
     watch_primary(state, role, register)
     if not state.votes_early:
         state.server.vote = None
-        if not restart_if_stuck_in_outage(state, role):
+        if not restart_if_stuck_in_outage(state, role, register):
             run_standby(state, role, register)
 
 
@@ -144,6 +139,7 @@ def _start_standby(state: State, role: Standby, register: Register) -> None:
         return
     cascade, stage = state.durable.cascaded_from.name, state.durable.stage
     reached = max(state.postgres.disk_timeline, state.postgres.newest_history)
+    is_detached = role.detached_in_term == register.term
     keep_data_without_upstream(state, register)
     if stage is Stage.NONE and not verify_timeline(state, reached):
         state.explain(
@@ -158,7 +154,7 @@ def _start_standby(state: State, role: Standby, register: Register) -> None:
     elif (
         register.is_standby_cluster
         or stage is Stage.REWOUND
-        or (state.postgres.disk_timeline == register.term and not stays_detached(role))
+        or (state.postgres.disk_timeline == register.term and not is_detached)
     ):
         source = (
             choose_upstream(state, role, register)

@@ -98,8 +98,9 @@ class Standby:
 
     suspicion: Suspicion | None = None
     suspected_at: float = float("-inf")
-    restarted_in_outage_at: float = float("-inf")
-    """When this standby was last restarted because it was stuck while it suspected the primary."""
+    detached_in_term: int | None = None
+    """The term in which this standby was restarted because it was stuck while the primary was gone.
+    It runs without an upstream until that primary is back, or a new term begins."""
     cascade_seen_at: float = float("-inf")
     """When the cascading upstream was last known to be streaming itself."""
     cascade_avoided_until: float = float("-inf")
