@@ -3,6 +3,7 @@
 from collections.abc import AsyncGenerator, Callable
 from contextlib import AbstractAsyncContextManager
 from functools import partial
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
@@ -10,6 +11,7 @@ import pytest
 
 from pgregent.adapters.postgres import server as real
 from pgregent.adapters.postgres.monitor.walreceiver import Walreceiver
+from pgregent.adapters.postgres.process.guard_client import Guard
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.synchronous_standbys import placeholder_names
 from pgregent.core.types.observation import PgState
@@ -322,6 +324,29 @@ async def test_a_running_primary_reports_no_end_of_wal(trio: Trio) -> None:
         await trio.servers["n1"].read_wal_end(1)
     later = await trio.write("n1")
     await trio.eventually("it is acknowledged", lambda: acknowledged(later))
+
+
+@pytest.mark.postgresql(18)
+async def test_a_server_is_found_although_the_reply_to_its_start_was_lost(
+    bin_dir: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The request times out on a stalled host, or the core cancels it."""
+    start = Guard.start
+
+    async def start_without_reply(*arguments: Any, **options: Any) -> None:
+        await start(*arguments, **options)
+        raise Unavailable("guard", "start: no response")
+
+    async with real_trio(bin_dir) as trio:
+        await make_cluster(trio, "n2")
+        await trio.servers["n2"].stop(immediate=True)
+        with monkeypatch.context() as patch, pytest.raises(Unavailable):
+            patch.setattr(Guard, "start", start_without_reply)
+            await start_standby(trio, "n2", "n1")
+        with pytest.raises(Unavailable):
+            await start_standby(trio, "n2", "n1")
+        assert (await trio.servers["n2"].observe()).state is not PgState.STOPPED
+        await trio.eventually("n2 streams", lambda: streams(trio, "n2", "n1"))
 
 
 async def test_a_diverged_primary_is_rewound_and_follows(trio: Trio) -> None:

@@ -220,10 +220,14 @@ class Supervisor:
         Raises Unavailable if the guard's server is running: the core mistakes a lost connection to
         the guard for an exit. Killed processes can commit nothing, and may never end on a hanging
         disk, so this does not wait for them."""
-        status = await (guard or await self.connect()).status()
+        guard = guard or await self.connect()
+        status = await guard.status()
         if not status.descendants:
             return await unmanaged.shut_down_manually_started(self._config())
         if not status.killing:
+            # A start that was cancelled or timed out has not recorded its server.
+            self._start_number = status.start
+            self._set_postmaster(guard, status.postmaster)
             raise Unavailable("postgres", "the server is still running")
         return None
 
