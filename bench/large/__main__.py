@@ -23,9 +23,7 @@ from bench.large.results import Column, Results, read
 from bench.managed import ManagedCluster
 from bench.tables import describe_machine, print_progress, show_logs_on_failure
 from tests.cluster.servers import bin_dir_of
-from tests.docs.config_tables import fill_page
 
-_DOCS = Path(__file__).resolve().parents[2] / "docs"
 _DATABASES = ("size", "tables")
 _STEPS = ("failover", "switchover", "clone", "doctor", "upgrade")
 _COPIES = 4
@@ -38,13 +36,6 @@ _PARAMETERS = {"max_slot_wal_keep_size": "-1", "max_wal_size": "512MB"}
 def main() -> None:
     parser = _parser()
     given = parser.parse_args()
-    if given.report:
-        if not given.json.exists():
-            parser.error(f"{given.json} does not exist: run without --report first")
-        page, table = _DOCS / "benchmarks.md", read(given.json).table()
-        page.write_text(fill_page(page.read_text(), {"large": table}))
-        print(table)
-        return
     databases = _choose_databases(parser, given)
     date = datetime.now(UTC).strftime("%Y-%m-%d")
     earlier = read(given.json).databases if given.json.exists() else {}
@@ -69,8 +60,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--without", choices=_STEPS, action="append", default=[], help="leave out this step")
     add("--bin-dir", type=Path, default=bin_dir_of(15), help="default: %(default)s")
     add("--upgrade-to", type=Path, default=bin_dir_of(18), help="default: the embedded version 18")
-    add("--json", type=Path, default=_DOCS / "proof" / "large.json", help="default: %(default)s")
-    add("--report", action="store_true", help="only put the stored results into benchmarks.md")
+    add("--json", type=Path, default=Path("large.json"), help="the results; default: %(default)s")
     return parser
 
 
