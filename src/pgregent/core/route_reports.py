@@ -85,7 +85,8 @@ def choose_cluster(reports: Collection[RouteReport], asked: int) -> RouteReport 
 
 def newest_report(reports: Collection[RouteReport], known: RouteReport) -> RouteReport:
     """The report with the newest register, with the API addresses from all reports that have that
-    register. If all reports are older than `known`, they can add addresses, but remove none."""
+    register. If all reports are older than `known`, they can add or change a member's address, but
+    remove no member."""
     newest = max((*reports, known), key=lambda r: r.register.seq)
     current = [r for r in reports if r.register.seq == newest.register.seq] or [known, *reports]
     return replace(newest, api_urls={n: url for r in current for n, url in r.api_urls.items()})

@@ -116,9 +116,9 @@ def promise_validity(register: Register) -> float:
 
 def send_suspend_at(state: State, at: float | None) -> None:
     """Order the guard to suspend PostgreSQL at `at` (None: never), if that time is newly set,
-    cleared or sufficiently later, or the last order stays unconfirmed. A standby's first promise
-    never requires an earlier time, because that standby counts from a heartbeat that is yet to be
-    sent."""
+    cleared or sufficiently later, or the last order stays unconfirmed. The time need not move
+    earlier when another standby gets its first promise: that standby's wait begins only with a
+    heartbeat that this primary has yet to send."""
     lease = state.server.short_lease
     sent = lease.suspend_at
     if at is not None and sent == float("-inf") and not state.settings.short_lease:
@@ -149,9 +149,11 @@ def handle_suspend_confirmed(state: State, event: SuspendConfirmed) -> None:
 
 
 def note_promise(state: State, peer: Peer, record: Record, echo_sent_at: float) -> None:
-    """Store the short lease that the primary's heartbeat promises to this standby, if any. The
-    promise's validity counts from `echo_sent_at`: when this standby sent the last heartbeat that
-    the primary had received. That was certainly before the promise was made."""
+    """If the primary's heartbeat promises to suspend PostgreSQL soon after losing contact with this
+    standby, store that promise, and until when this standby may rely on it. That period counts from
+    `echo_sent_at`, when this standby sent the last heartbeat that the primary had received. This
+    was before the promise was made, so the standby stops relying on the promise before the primary
+    stops keeping it."""
     register = record.register
     if register is not None and state.me.id in record.short_lease_for:
         until = echo_sent_at + promise_validity(register)

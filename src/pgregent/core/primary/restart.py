@@ -109,9 +109,9 @@ def restart_server(state: State, role: Primary, register: Register) -> None:
 
 
 def _awaits_standbys(state: State, register: Register) -> bool:
-    """Whether a newly started agent delays the primary's start until the synchronous standbys
-    report their WAL positions. Those reveal whether this host has lost WAL by a snapshot restore;
-    the positions in the DCS may be too old for that."""
+    """Whether a newly started agent delays the primary's start, for at most NEWS_WITHIN, until the
+    synchronous standbys report their WAL positions. Those reveal whether this host has lost WAL by
+    a snapshot restore; the positions in the DCS may be too old for that."""
     unheard = any(state.peer(m.name).heard_at < state.started_at for m in register.sync_set.members)
     return unheard and not state.process.has_served and state.now - state.started_at < NEWS_WITHIN
 

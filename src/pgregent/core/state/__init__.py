@@ -176,9 +176,9 @@ class State:
 
     @property
     def priority(self) -> int:
-        """This member's failover priority, which decides between candidates with equal WAL. It is 0
-        while the member lacks a logical slot, whose consumer would miss commits after a
-        promotion."""
+        """This member's failover priority, which in an election decides between candidates with
+        equal WAL. It is 0 while the member lacks a logical slot, whose consumer would miss commits
+        after a promotion. Candidates that have the slots are then preferred."""
         return 0 if self.postgres.lacks_slots else self.settings.priority
 
     @property

@@ -300,7 +300,8 @@ def _committed(
 
 def plan_conclusion(state: State, register: Register, upgrade: Upgrade) -> None:
     """After a committed upgrade, have the current primary gather planner statistics and prepare the
-    WAL archive for the new version. Then record in the register that the upgrade is complete."""
+    WAL archive for the new version. Then record in the register that the upgrade is complete. After
+    CONCLUDE_ATTEMPTS failures, record that anyway, with the error."""
     own, effect = state.operations.upgrade_work, ConcludeUpgrade(upgrade)
     gives_up = own.failed == effect and own.failures >= CONCLUDE_ATTEMPTS
     if not serving(state):
