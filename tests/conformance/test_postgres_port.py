@@ -343,9 +343,9 @@ async def test_a_server_is_found_although_the_reply_to_its_start_was_lost(
         with monkeypatch.context() as patch, pytest.raises(Unavailable):
             patch.setattr(Guard, "start", start_without_reply)
             await start_standby(trio, "n2", "n1")
+        assert (await trio.servers["n2"].observe()).state is not PgState.STOPPED
         with pytest.raises(Unavailable):
             await start_standby(trio, "n2", "n1")
-        assert (await trio.servers["n2"].observe()).state is not PgState.STOPPED
         await trio.eventually("n2 streams", lambda: streams(trio, "n2", "n1"))
 
 

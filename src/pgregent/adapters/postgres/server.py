@@ -150,6 +150,8 @@ class LocalServer:
         if not supervisor.closing and (supervisor.guard is None or watchdog.failure):
             with contextlib.suppress(Refused, Unavailable):
                 await watchdog.set_up(await supervisor.connect(), self.config.watchdog)
+        with contextlib.suppress(Unavailable):
+            await supervisor.find_started_server()
         observed = await self._observer.observe()
         if observed.state is PgState.PRIMARY and observed.position is not None:
             await self._correct_history(observed.position.timeline)

@@ -66,6 +66,8 @@ class Supervisor:
         """True if this agent started the server as a standby and has not begun to promote it."""
         self._is_starting = False
         """True while a server is starting and has not responded yet."""
+        self._is_start_unanswered = False
+        """True from a request to start until the guard has said whether the server runs."""
         self._log_mark = server_log.Mark()
         self._failure_report: asyncio.Task[None] | None = None
         self._guard: Guard | None = None
@@ -175,6 +177,7 @@ class Supervisor:
         argv = [program, *config.path_arguments, "--update_process_title=on"]
         env = {**server_environment(config.owner), **OOM_ADJUST, "PGDATA": str(config.data_dir)}
         self._log_mark, self.is_standby, self._is_starting = log_mark, standby, True
+        self._is_start_unanswered = True
         try:
             started = await guard.start(
                 argv,
@@ -183,12 +186,23 @@ class Supervisor:
                 log_file=config.log_file,
                 deadline=self.watchdog.guard_deadline(deadline),
             )
-            self._start_number = started.start
+            self._start_number, self._is_start_unanswered = started.start, False
             self._set_postmaster(guard, started.pid)
             self._observer.started_sealed = sealed
             await self._wait_until_responsive(started, config, keep_waiting)
         finally:
             self._is_starting = False
+
+    async def find_started_server(self) -> None:
+        """Record the server that the guard has started although the request was cancelled or timed
+        out. Raises Unavailable."""
+        if self._is_start_unanswered and not self._is_starting and (guard := self.guard):
+            status = await guard.status()
+            # The guard answers in order, so this status does not cover a start that began since.
+            self._is_start_unanswered = self._is_starting
+            if status.descendants and not status.killing:
+                self._start_number = status.start
+                self._set_postmaster(guard, status.postmaster)
 
     async def _wait_until_responsive(
         self, started: Started, config: ServerConfig, keep_waiting: Callable[[], bool]
@@ -220,14 +234,10 @@ class Supervisor:
         Raises Unavailable if the guard's server is running: the core mistakes a lost connection to
         the guard for an exit. Killed processes can commit nothing, and may never end on a hanging
         disk, so this does not wait for them."""
-        guard = guard or await self.connect()
-        status = await guard.status()
+        status = await (guard or await self.connect()).status()
         if not status.descendants:
             return await unmanaged.shut_down_manually_started(self._config())
         if not status.killing:
-            # A start that was cancelled or timed out has not recorded its server.
-            self._start_number = status.start
-            self._set_postmaster(guard, status.postmaster)
             raise Unavailable("postgres", "the server is still running")
         return None
 
