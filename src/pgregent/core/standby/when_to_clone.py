@@ -33,7 +33,7 @@ from pgregent.core.upstream import primary_serves, why_upstream_unavailable
 START_ATTEMPTS = 5
 """The number of failed starts after which a standby's data directory is set aside, and replaced by
 a new base backup."""
-ONLY_COPY = "local WAL may be the only copy of commits whose loss the operator accepted"
+ONLY_COPY = "local WAL may be the only copy of commits that a failover gave up"
 LACKS_WAL = "the upstream has removed WAL that this standby needs"
 DAMAGED_WAL = "local WAL is damaged, and could not be repaired"
 

@@ -182,7 +182,7 @@ class LogicalSlots:
         # Even `failover` slots wait for nobody while no standby runs.
         if noted.accepts_loss and slots:
             text = (
-                f"the operator accepted the loss of WAL after {format_lsn(fork)}: consumers of "
+                f"a failover or a restore gave up the WAL after {format_lsn(fork)}: consumers of "
                 f"logical slots {format_names(slots)} may have received lost commits, and may "
                 "miss later ones; compare their data with the primary's"
             )
