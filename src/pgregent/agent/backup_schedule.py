@@ -90,7 +90,7 @@ class BackupScheduler:
         await self.jobs.run_on(max(standbys, key=lambda p: p.incarnation.name).api_url, "test")
 
     async def _supervise_tests(self) -> None:
-        """End a test when its standby is promoted, and fetch the results of other members."""
+        """End a test when its standby is promoted, and fetch what other members know of backups."""
         try:
             await self.jobs.remove_leftovers()
         except (Refused, Unavailable, OSError) as error:
@@ -105,3 +105,4 @@ class BackupScheduler:
                 exchange_at = time.monotonic() + _EXCHANGE_S
                 with suppress(Refused):
                     await self.jobs.exchange_results()
+                await self.jobs.fetch_directories()

@@ -5,6 +5,7 @@ import contextlib
 import time
 from dataclasses import replace
 
+from pgregent.adapters.postgres.backup.mounts import remember_directory
 from pgregent.adapters.postgres.backup.results import load_tests
 from pgregent.adapters.postgres.backup.stanza import read_stanza, uses_pgbackrest
 from pgregent.adapters.postgres.own_thread import in_own_loop
@@ -85,5 +86,6 @@ async def _status(config: ServerConfig, system_id: str) -> BackupStatus:
         return replace(found, error=str(error))
     if not stanza.system_id:
         return replace(found, error=f"it is not mounted, or has no stanza {stanza.name}")
+    await remember_directory(config, stanza)
     times = (backup.finished_at for backup in stanza.backups_of(system_id))
     return replace(found, last_backup=max(times, default=0.0))

@@ -60,7 +60,7 @@ def list_backups(target: Target, form: str) -> None:
     help="The first backup is always full. A full backup can make the oldest one expire.",
 )
 def run(target: Target, kind: str) -> None:
-    """Take a backup on the primary now, and create the stanza if there is none."""
+    """Take a backup on the primary now, and create the stanza in a new repository."""
     if (primary := poll_agents_or_fail(target).primary) is None:
         raise Unavailable("backup", "the cluster has no primary: see `pgregent why`")
     backup = _run_job(target, primary, kind)

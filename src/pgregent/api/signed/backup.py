@@ -20,6 +20,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from pgregent.adapters.postgres.archive.flush import archive_all
 from pgregent.adapters.postgres.atomic_files import file_errors
+from pgregent.adapters.postgres.backup.mounts import add_directories, seen_directories
 from pgregent.adapters.postgres.backup.results import BackupTest, BackupTests, add_tests, load_tests
 from pgregent.adapters.postgres.backup.spans import restorable_spans
 from pgregent.adapters.postgres.backup.stanza import TYPES, read_stanza, require_call
@@ -85,6 +86,9 @@ class SignedBackup:
             return web.json_response({"ticket": ticket})
         if action == "results":
             return web.json_response(asdict(await self._save(body)))
+        if action == "directories":
+            seen = await asyncio.to_thread(seen_directories, self._server.config)
+            return web.json_response({"directories": seen})
         if action not in (*self._work, "cancel"):
             raise invalid_value("action", action, ", ".join(self._work))
         job = self._jobs.get(ticket)
@@ -133,6 +137,15 @@ class SignedBackup:
                     known = await self._save(answer)
         return known
 
+    async def fetch_directories(self) -> None:
+        """Save where the others have seen the stanza: this host may never have had the mount."""
+        found: list[str] = []
+        for peer in self._node.peer_records:
+            if not is_silent(self._node.state, peer):
+                with suppress(Unavailable):
+                    found += (await self._post(peer.api_url, action="directories"))["directories"]
+        await asyncio.to_thread(add_directories, self._server.config, found)
+
     async def _save(self, document: Mapping[str, object]) -> BackupTests:
         try:
             new = TypeAdapter(BackupTests).validate_python(document)
@@ -164,6 +177,7 @@ class SignedBackup:
         config = self._server.config
         if not self._node.serving:
             raise Refused(f"{config.name} is not a running primary", "not_primary")
+        await self.fetch_directories()
         work = partial(take_backup, config, self.system_id, kind, progress)
         backup = await in_own_loop(config.data_dir, work)
         log.info("took the backup %s", backup.label)

@@ -2,6 +2,7 @@
 
 import re
 
+from pgregent.adapters.postgres.backup.mounts import remember_directory, require_new
 from pgregent.adapters.postgres.backup.stanza import (
     StoredBackup,
     read_own_stanza,
@@ -22,7 +23,7 @@ _COPIED = re.compile(r"DETAIL: .*, (\d+)[.\d]*%\)")
 async def take_backup(
     config: ServerConfig, system_id: str, kind: str, progress: Progress
 ) -> StoredBackup:
-    """Create the stanza if there is none, and back up. Raises Refused, Unavailable."""
+    """Create the stanza if the repository is new, and back up. Raises Refused, Unavailable."""
     async with config.local_session() as conn:
         # A copy that does not archive may have its original's system identifier and stanza.
         if (await archive_queries.status(conn)).mode == "off":
@@ -31,9 +32,11 @@ async def take_backup(
                 "WAL archive: set it up as docs/backup.md describes"
             )
     if not (stanza := await read_own_stanza(config, system_id)).system_id:
+        await require_new(config, stanza)
         progress(f"creating the stanza {stanza.name}")
         argv = [*require_call(config), "stanza-create"]
         await run(config, argv, "could not create the stanza", timeout=READ_TIMEOUT_S)
+    await remember_directory(config, stanza)
 
     def on_line(line: str) -> None:
         if copied := _COPIED.search(line):
