@@ -2,7 +2,6 @@
 
 import argparse
 import math
-import signal
 import sys
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
@@ -10,6 +9,7 @@ from pathlib import Path
 
 from bench import idle, workloads
 from bench.hosts.network import why_unavailable
+from bench.signals import exit_on_sigterm
 from bench.tables import describe_machine
 from bench.targets import overview, plan, results, table
 from bench.targets.cases import CASES
@@ -84,8 +84,6 @@ def main() -> None:
         fill(PAGE, "downtime", overview.table(stored))
         emit(table.text(stored))
         return
-    # Exit as on Ctrl-C, so that every cluster is stopped.
-    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     bin_dir, wanted = options.bin_dir, options.parts
     command = " ".join(["python -m bench", *sys.argv[1:]])
     emit(f"# Benchmarks\n\nMade by `{command}` on: {describe_machine(bin_dir)}.\n")
@@ -128,4 +126,5 @@ def emit(text: str) -> None:
 
 
 if __name__ == "__main__":
+    exit_on_sigterm()
     main()

@@ -11,6 +11,7 @@ from pathlib import Path
 from bench.race.packages import Packages
 from bench.race.patroni import OnEtcd, PatroniByDefault
 from bench.race.pgregent import Pgregent
+from bench.signals import exit_on_sigterm
 from bench.tables import markdown, print_progress
 
 WARM_UP_S = 60.0
@@ -68,4 +69,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    exit_on_sigterm()
     main()

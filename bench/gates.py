@@ -22,6 +22,7 @@ from urllib.parse import urlsplit
 import uvloop
 
 from bench.damping import stop_damping
+from bench.signals import exit_on_sigterm
 from bench.tables import Figures, markdown, print_progress, show_logs_on_failure
 from pgregent.adapters.entry.sockets import raise_descriptor_limit
 from pgregent.api.route_stream import MAX_GATES
@@ -162,4 +163,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    exit_on_sigterm()
     main()

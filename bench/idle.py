@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pgregent
+from bench.signals import exit_on_sigterm
 from bench.tables import markdown, print_progress, show_logs_on_failure
 from tests.cluster import servers
 from tests.cluster.cluster import Cluster
@@ -225,4 +226,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    exit_on_sigterm()
     main()

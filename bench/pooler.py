@@ -20,6 +20,7 @@ import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from bench.damping import stop_damping
+from bench.signals import exit_on_sigterm
 from bench.tables import Figures, describe_machine, markdown, print_progress, show_logs_on_failure
 from pgregent.drill.writers import Client, Pace, Writers, create_table
 from pgregent.up.cluster_dir import APP, open_cluster
@@ -198,4 +199,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    exit_on_sigterm()
     main()

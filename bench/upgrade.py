@@ -16,6 +16,7 @@ from typing import Any
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
+from bench.signals import exit_on_sigterm
 from bench.tables import describe_machine, show_logs_on_failure
 from tests.cluster.cluster import Cluster
 from tests.cluster.command import clean_environment
@@ -172,4 +173,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    exit_on_sigterm()
     main()

@@ -10,6 +10,7 @@ from bench.drivers import table
 from bench.drivers.results import FAULTS, FILE, Results
 from bench.drivers.run import measure
 from bench.harm.results import COMPETITORS
+from bench.signals import exit_on_sigterm
 from bench.tables import describe_machine, print_progress, version_of
 from tests.applications.drivers import install
 from tests.cluster import servers
@@ -83,4 +84,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    exit_on_sigterm()
     main()

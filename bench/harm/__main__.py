@@ -3,7 +3,6 @@
 import argparse
 import os
 import shutil
-import signal
 import sys
 import tempfile
 from collections.abc import Callable, Sequence
@@ -14,6 +13,7 @@ from bench.harm import results, table
 from bench.harm.faults import BY_NAME, faults_of
 from bench.harm.results import COMPETITORS, LAYOUTS, MEMBERS, MODES, SITES, Results
 from bench.harm.run import Run
+from bench.signals import exit_on_sigterm
 from bench.tables import describe_machine, version_of
 from tests.cluster import servers
 from tests.page import PAGE, fill
@@ -80,8 +80,6 @@ def _measure(options: argparse.Namespace) -> None:
     found = Results(f"{tools}; {describe_machine(bin_dir)}")
     logs = (options.logs or Path(tempfile.mkdtemp(prefix="pgregent-harm-"))).resolve()
     logs.mkdir(parents=True, exist_ok=True)
-    # Exit as on Ctrl-C, so that every cluster is stopped.
-    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     try:
         Run(bin_dir, found, options.json, logs, keep_logs=bool(options.logs)).play(
             layouts(options), [BY_NAME[n] for n in options.faults], options.jobs
@@ -102,4 +100,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    exit_on_sigterm()
     main()

@@ -4,7 +4,6 @@ make race ROUNDS=3
 """
 
 import argparse
-import signal
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -17,6 +16,7 @@ from bench.race.plan import COMPETITORS, Plan
 from bench.race.rounds import FAULTS, WORKLOADS
 from bench.race.run import run
 from bench.race.table import excerpt, headline, mode_name, text
+from bench.signals import exit_on_sigterm
 from bench.workloads import DELAYS, EMPTY, SCALE, Workload
 from tests.page import PAGE, fill
 
@@ -85,7 +85,6 @@ def _positive(what: str, number: str) -> int:
 def main() -> None:
     options, plan = parse(sys.argv[1:])
     if not options.report:
-        signal.signal(signal.SIGTERM, _exit_on_signal)
         try:
             run(plan, options.json)
         except RuntimeError as error:
@@ -97,11 +96,6 @@ def main() -> None:
         print(text(results.read(options.json)), end="")
 
 
-def _exit_on_signal(number: int, _frame: object) -> None:
-    """Exit as on Ctrl-C, so that every cluster is stopped."""
-    sys.exit(128 + number)
-
-
 def report(file: Path, page: Path, picture: Path) -> None:
     """Print all tables, write an excerpt into the page, and draw the chart."""
     found = results.read(file)
@@ -111,4 +105,5 @@ def report(file: Path, page: Path, picture: Path) -> None:
 
 
 if __name__ == "__main__":
+    exit_on_sigterm()
     main()
