@@ -20,6 +20,8 @@ TABLE = "ledger"
 _LOGICAL = {"type": "logical", "database": "postgres", "plugin": "pgoutput"}
 _INSERT = re.compile(rb"N\x00\x02t\x00\x00\x00.(-?\d+)t\x00", re.DOTALL)
 """The first of two columns in an Insert message of pgoutput."""
+_CANNOT_FOLLOW = re.compile(r"""not in this server's history|"START_REPLICATION": $""", re.M)
+"""The errors of a pg_receivewal that starts after the end of its timeline, or exactly there."""
 
 
 class Subscriber:
@@ -168,9 +170,8 @@ class WalReceiver(_Service):
         return sorted(p for p in self._wal.iterdir() if p.suffix in ("", ".partial"))
 
     def _ended(self) -> None:
-        # PostgreSQL cannot hold WAL back from a physical consumer. One that is past the fork of a
-        # new timeline has to discard segments.
-        if "not in this server's history" in last_lines(self._host / "tools.log", 3):
+        """Apply the remedy of docs/troubleshooting.md."""
+        if _CANNOT_FOLLOW.search(last_lines(self._host / "tools.log", 3)):
             complete = [file for file in self._files() if not file.suffix]
             for file in self._files():
                 if complete and file.name >= complete[-1].name:
