@@ -217,8 +217,9 @@ class Checks:
     def _not_on_primary(self, keys: set[int]) -> set[int]:
         """A commit that waits for a standby is not visible yet, so wait for those under way."""
         began = time.monotonic()
-        if keys - self._keys():
-            self._until("a write is acknowledged", lambda: self._writers.acknowledged_since(began))
+        if not (keys := keys - self._keys()):
+            return keys
+        self._until("a write is acknowledged", lambda: self._writers.acknowledged_since(began))
         return keys - self._keys()
 
     def _receiver(self, mark: _Mark) -> None:
