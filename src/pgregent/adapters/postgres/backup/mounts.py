@@ -21,7 +21,8 @@ from pgregent.core.errors import Refused, Unavailable
 
 _FILE = "stanza-directories.json"
 _SAVING = threading.Lock()
-_VALUE = re.compile(r"^(?:current|default):\s+(?:repo\d+: )?(.+)$", re.MULTILINE)
+_VALUE = re.compile(r"^(?:current|default):(?: |\n +repo1: )(.+)$", re.MULTILINE)
+"""With several repositories, pgBackRest 2.55 has a line for each that does not use the default."""
 
 
 def seen_directories(config: ServerConfig) -> list[str]:
