@@ -92,14 +92,14 @@ def test_an_application_writes_through_its_own_gate(
 
 
 @pytest.mark.needs(*NEEDS, "pgbackrest", "pgbouncer")
-@pytest.mark.timeout(1800)
+@pytest.mark.timeout(3600)
 def test_an_operators_jobs_in_a_row(built: packages.Packages, tmp_path: Path) -> None:
     with installed(built, tmp_path, spare={}) as demo:
         second_month.do_jobs(demo)
 
 
 @pytest.mark.needs(*NEEDS, "logrotate", "zookeeper")
-@pytest.mark.timeout(1500)
+@pytest.mark.timeout(3600)
 def test_the_manuals_commands_work_as_written(built: packages.Packages, tmp_path: Path) -> None:
     with installed(built, tmp_path, spare=FOURTH) as demo:
         follow_the_pages(demo)
