@@ -315,8 +315,8 @@ class Executor:
             await self._server.set_deadline(effect.at, effect.grace)
             self._post(DeadlineConfirmed(effect.at, asked_at))
         except Exception as error:
-            log.warning(
-                "could not extend the primary's lease, so it may be stopped soon: %s", error
+            self._warn_if_running(
+                f"could not extend the primary's lease, so it may be stopped soon: {error}"
             )
 
     async def _suspend(self, effect: Suspend) -> None:
@@ -324,7 +324,13 @@ class Executor:
             if await self._server.suspend_at(effect.at):
                 self._post(SuspendConfirmed(effect))
         except Exception as error:
-            log.warning("could not renew the primary's short lease: %s", error)
+            self._warn_if_running(f"could not renew the primary's short lease: {error}")
+
+    def _warn_if_running(self, message: str) -> None:
+        """The guard refuses a renewal for a server that has just exited, which does no harm."""
+        _, postmaster = self._server.processes()
+        if postmaster is not None:
+            log.warning("%s", message)
 
     async def _run_script(self, effect: RunScript | KillScript) -> None:
         """KillScript has nothing to do but to replace the script's task."""
