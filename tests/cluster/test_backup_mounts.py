@@ -43,6 +43,9 @@ def test_no_backup_goes_into_an_empty_mount_point(bin_dir: Path) -> None:
         cluster.run("switchover", "--force")
         cluster.stop("a")
         assert str(mount_point) in cluster.run("backup", "run", code=2)
+        (saved,) = cluster.base.glob("b/*/stanza-directories.json")
+        saved.write_text("[")
+        assert str(saved) in cluster.run("backup", "run", code=2)
         cluster.start("a").wait_healthy()
         assert not any(mount_point.iterdir())
 

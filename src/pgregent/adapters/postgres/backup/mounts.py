@@ -14,6 +14,7 @@ from pathlib import Path
 
 from pgregent.adapters.failure_log import warn_once
 from pgregent.adapters.postgres import state_files
+from pgregent.adapters.postgres.atomic_files import exists
 from pgregent.adapters.postgres.backup.stanza import Stanza, require_call
 from pgregent.adapters.postgres.restore.repository import READ_TIMEOUT_S, run, scratch_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -45,14 +46,21 @@ async def remember_directory(config: ServerConfig, stanza: Stanza) -> None:
 
 
 async def require_new(config: ServerConfig, stanza: Stanza) -> None:
-    """Refuse a missing stanza that a member has seen. Blocks. Raises Refused, Unavailable."""
-    seen = seen_directories(config)
-    if seen and (directory := await _directory(config, stanza)) in seen:
-        raise Refused(
-            f"{config.name} does not find the stanza that was in {directory}: mount the backup "
-            "repository again; if you have emptied or replaced it, run `pgbackrest stanza-create` "
-            f"on {config.name} as PostgreSQL's user, with the options of archive_command"
-        )
+    """Refuse a missing stanza that a member may have seen. Blocks. Raises Refused, Unavailable,
+    OSError."""
+    if not exists(path := config.state_dir / _FILE):
+        return
+    if not (seen := seen_directories(config)):
+        problem = f"finds no stanza, and cannot read in {path} whether there was one"
+    elif (directory := await _directory(config, stanza)) in seen:
+        problem = f"does not find the stanza that was in {directory}"
+    else:
+        return
+    raise Refused(
+        f"{config.name} {problem}: mount the backup repository again; if you have emptied or "
+        f"replaced it, run `pgbackrest stanza-create` on {config.name} as PostgreSQL's user, with "
+        "the options of archive_command"
+    )
 
 
 @contextmanager
