@@ -150,7 +150,7 @@ async def test_a_promoted_standby_that_crashed_archives_its_backlog_as_a_standby
     await n2.keep_slots(("n3",))
     await n3.clone(trio.upstream("n2"))
     await follow(trio, "n3", "n2")
-    await n3.keep_slots(("n2",))
+    await n3.keep_slots(("n2",), downstreams=("n2",))
     (archive / "down").touch()
     name = await switch_wal(n2)
     await trio.acknowledged("n2", 1)

@@ -50,7 +50,14 @@ async def follow(trio: RealTrio, name: str, of: str) -> None:
     await server.start(label(name), NOBODY, trio.upstream(of), True, trio.deadline)
 
     async def streams() -> bool:
-        return (await server.observe()).streaming
+        # A walreceiver shows as streaming before the upstream has accepted it.
+        query = (
+            "SELECT FROM pg_stat_replication WHERE application_name = %s"
+            " AND state IN ('catchup', 'streaming')"
+        )
+        async with member(trio, of).config.local_session() as conn:
+            is_accepted = (await conn.execute(query, (label(name),))).rowcount > 0
+        return (await server.observe()).streaming and is_accepted
 
     await pg.eventually(f"{name} streams", streams)
 
@@ -156,6 +163,7 @@ async def test_an_interrupted_clone_does_not_count_as_complete(trio: RealTrio) -
     configure(n2, {})
     await n2.clone(trio.upstream("n1"))
     assert label_of(n2) not in (earlier, cut_short)
+    await member(trio, "n1").keep_slots(("n2",))
     await follow(trio, "n2", "n1")
 
 

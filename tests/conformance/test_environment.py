@@ -7,7 +7,6 @@ import pytest
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.process import tools
-from tests.conformance import pg
 from tests.conformance.test_clone import follow, member, session
 from tests.conformance.trio import RealTrio, real_trio
 
@@ -55,8 +54,3 @@ async def test_a_shells_password_does_not_reach_the_walreceiver(trio: RealTrio) 
     n2 = member(trio, "n2")
     await n2.clone(trio.upstream("n1"))
     await follow(trio, "n2", "n1")
-
-    async def streams() -> bool:
-        return (await n2.observe()).streaming
-
-    await pg.eventually("n2 streams", streams)

@@ -114,6 +114,7 @@ async def test_a_slot_that_is_new_takes_one_restart(trio: RealTrio) -> None:
     for server in (n1, n2):
         server.config = replace(server.config, parameters={"wal_level": "logical"})
     await trio.make_primary("n1")
+    await n1.keep_slots(("n2",))
     await n2.clone(trio.upstream("n1"))
     await follow(trio, "n2", "n1")
     for server in (n1, n2):

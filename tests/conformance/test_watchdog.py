@@ -145,6 +145,7 @@ async def test_no_promotion_without_the_device(trio: RealTrio, tmp_path: Path) -
     n2 = member(trio, "n2")
     await trio.make_primary("n1")
     await n2.clone(trio.upstream("n1"))
+    await member(trio, "n1").keep_slots(("n2",))
     await follow(trio, "n2", "n1")
     n2.config = replace(n2.config, watchdog=tmp_path / "missing")
     with pytest.raises(Unavailable, match=r"No such file or directory: .*missing"):
