@@ -205,7 +205,12 @@ class Chaos:
             node.expected = True
             if node.agent is not None and node.agent.state.operations.leaving is not None:
                 node.kill()
+        # Members that are off stay cut off: the WAL that they could not send must not arrive now.
+        off = {node.name for node in self.lost}
+        cut = {way for way in self._cut_for_good if off.intersection(way[1:])}
         self.heal({node.name: node for node in self.nodes()})
+        if cut:
+            self.block(cut, for_good=True)
 
     def lose_for_good(self, node: Node, how: str = "") -> None:
         """Kill, silence, freeze, cut off or shut down the node permanently."""
