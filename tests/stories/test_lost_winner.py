@@ -108,6 +108,48 @@ def test_the_old_primary_succeeds_a_winner_whose_server_does_not_start() -> None
     story.well(60.0)
 
 
+def lone_asynchronous_winner(*, is_behind: bool) -> Story:
+    """n2 is elected while n1 and n3 are off. With `is_behind`, n3 lacks commits that n2 has."""
+    story = Story(clients=False, synchronous=False, lease=2.0)
+    if is_behind:
+        story.isolate("n3", "sql")
+    commit(story)
+    story["n1"].kill()
+    story["n3"].kill()
+    assert await_winner(story) == "n2" and not story.register.sync_set.members
+    story.heal()
+    return story
+
+
+@pytest.mark.parametrize("is_behind", [False, True])
+def test_an_asynchronous_winner_without_data_is_replaced_if_no_more_is_lost(
+    is_behind: bool,
+) -> None:
+    story = lone_asynchronous_winner(is_behind=is_behind)
+    winner = story.register.primary
+    story["n2"].lose_data(state_too=False)
+    story["n3"].start_agent()
+    if is_behind:
+        story.run(15.0)
+        assert story.register.primary == story["n2"].store.incarnation == winner
+    else:
+        story.primary_is("n3", 15.0)
+    story["n1"].start_agent()
+    story.well(60.0)
+
+
+def test_an_asynchronous_winner_that_cannot_start_serves_once_it_is_repaired() -> None:
+    story = lone_asynchronous_winner(is_behind=False)
+    fail_starts(story["n2"])
+    story["n2"].kill_server()
+    story.run(3.0)
+    story["n3"].start_agent()
+    story.run(1.5)
+    story["n3"].kill()
+    del story["n2"].run_server
+    story.primary_is("n2", 60.0)
+
+
 def test_a_winner_that_crashes_once_is_started_again() -> None:
     story = two_members_with_a_winner(damaged=False)
     winner, agent = story.register.primary, story["n2"].agent

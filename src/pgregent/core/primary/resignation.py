@@ -11,7 +11,7 @@ Changes: durable, role.
 from dataclasses import replace
 
 from pgregent.core.failover.election import with_election
-from pgregent.core.primary.giving_way import others_could_take_over
+from pgregent.core.primary.giving_way import others_could_elect, others_could_take_over
 from pgregent.core.requests import renew_incarnation, why_dcs_unavailable, write_register
 from pgregent.core.state import State
 from pgregent.core.types.durable import Stage
@@ -34,16 +34,29 @@ def plan_resignation(state: State, register: Register) -> None:
         replace(r, retired=True) if r.primary == winner else r for r in register.sync_sets
     )
     resigned = replace(register, sync_sets=sync_sets)
-    if state.is_primary and _cannot_vote(state) and not why_dcs_unavailable(state):
-        is_needed = not others_could_take_over(state, register)
-        if is_needed and others_could_take_over(state, resigned):
-            renew_incarnation(state)
-            state.update_role()
+    may_resign = state.is_primary and _cannot_vote(state) and not why_dcs_unavailable(state)
+    if may_resign and _would_help(state, register, resigned):
+        renew_incarnation(state)
+        state.update_role()
     if not state.is_primary:
         if state.durable.resigned != winner:
             state.durable = replace(state.durable, resigned=winner)
         why = f"{winner.name} cannot become the primary, and has acknowledged no commit"
         write_register(state, with_election(resigned, why))
+
+
+def _would_help(state: State, register: Register, resigned: Register) -> bool:
+    """Whether the standbys can elect a primary under the register `resigned`, but not under the
+    present one. After an asynchronous failover they may be unable to prove that they have the old
+    primary's last commits. The winner then resigns only if its data is gone: once repaired, it
+    could serve alone, but not under a new identity."""
+    if others_could_take_over(state, resigned):
+        return not others_could_take_over(state, register)
+    return (
+        state.postgres.state is PgState.ABSENT
+        and others_could_elect(state, resigned)
+        and not others_could_elect(state, register)
+    )
 
 
 def _has_never_served(state: State, register: Register) -> bool:
