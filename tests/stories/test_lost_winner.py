@@ -142,9 +142,8 @@ def test_an_asynchronous_winner_that_cannot_start_serves_once_it_is_repaired() -
     story = lone_asynchronous_winner(is_behind=False)
     fail_starts(story["n2"])
     story["n2"].kill_server()
-    story.run(3.0)
     story["n3"].start_agent()
-    story.run(1.5)
+    story.cluster.run(15.0, lambda: story.register.sync_set.retired)
     story["n3"].kill()
     del story["n2"].run_server
     story.primary_is("n2", 60.0)
