@@ -48,8 +48,8 @@ def plan_resignation(state: State, register: Register) -> None:
 def _would_help(state: State, register: Register, resigned: Register) -> bool:
     """Whether the standbys can elect a primary under the register `resigned`, but not under the
     present one. After an asynchronous failover they may be unable to prove that they have the old
-    primary's last commits. The winner then resigns only if its data is gone: once repaired, it
-    could serve alone, but not under a new identity."""
+    primary's last commits. The winner then resigns only if its data is gone. A winner that still
+    has its data can serve alone after a repair, and would lose that right by resigning."""
     if others_could_take_over(state, resigned):
         return not others_could_take_over(state, register)
     return (
