@@ -206,8 +206,7 @@ class Executor:
                 names = synchronous_standby_names(rule)
                 await server.apply_names(names, checkpoint, every, _names(rule))
             case Checkpoint():
-                operations = self._state.operations
-                await server.checkpoint(bool(operations.switchover or operations.leaving))
+                await server.checkpoint()
             case _:
                 return await self._replace_data(effect)
         return None
