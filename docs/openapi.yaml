@@ -649,6 +649,28 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
         "409": {$ref: "#/components/responses/Error"}
+  /pgregent/accept-storage:
+    post:
+      tags: [signed]
+      summary: let this member run on the storage that it has; sent by `pgregent disks --accept-loss`
+      security: [{signature: []}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [started_at]
+              properties:
+                started_at: {type: string, description: as in /pgregent/status}
+      responses:
+        "200": {description: the member no longer waits for its missing tablespaces}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
   /pgregent/schedule:
     post:
       tags: [signed]

@@ -103,6 +103,29 @@ groups:
           summary: "{{ $labels.scope }}: {{ $labels.name }} cannot be promoted in a failover"
           runbook: docs/troubleshooting.md#a-member-is-unfit
 
+      - alert: PgregentStorageMissing
+        expr: pgregent_storage_missing == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.scope }}: a disk of {{ $labels.name }} is missing"
+          runbook: docs/troubleshooting.md#a-disk-is-missing
+
+      - alert: PgregentStorageIncomplete
+        expr: pgregent_storage_incomplete == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.scope }}: {{ $labels.name }} has run without one of its disks"
+          runbook: docs/troubleshooting.md#a-member-has-run-without-a-disk
+
+      - alert: PgregentChecksumFailure
+        expr: pgregent_checksum_failure == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.scope }}: pages on {{ $labels.name }} have failed their checksums"
+          runbook: docs/troubleshooting.md#a-checksum-fails
+
       - alert: PgregentTablespaceStalled
         expr: pgregent_tablespace_stalled == 1
         for: 1m

@@ -78,6 +78,7 @@ def test_the_document_lists_the_agents_routes(document: Any) -> None:
         processes=dict,
         reload=lambda: None,
         read_wal=read_wal,
+        accept_storage_loss=cast(Any, None),
         gather_facts=reload,
         find_unlogged=cast(Any, None),
         run_probes=reload,

@@ -55,6 +55,9 @@ CONDITIONS: dict[str, tuple[State, str]] = {
             kinds.CPU_THROTTLED,
             kinds.LOCALE_MISSING,
             kinds.TABLESPACE_STALLED,
+            kinds.STORAGE_MISSING,
+            kinds.STORAGE_INCOMPLETE,
+            kinds.CHECKSUM_FAILURE,
         )
     },
 }

@@ -166,6 +166,21 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
         "2m",
         {"TablespaceStalled"},
     ),
+    "a disk is missing": (
+        of("pgregent_storage_missing", NEVER, ALWAYS, NEVER),
+        "2m",
+        {"StorageMissing"},
+    ),
+    "a member has run without a disk": (
+        of("pgregent_storage_incomplete", NEVER, ALWAYS, NEVER),
+        "2m",
+        {"StorageIncomplete"},
+    ),
+    "a checksum fails": (
+        of("pgregent_checksum_failure", NEVER, ALWAYS, NEVER),
+        "2m",
+        {"ChecksumFailure"},
+    ),
     "a clone fails": (of("pgregent_work_failing", NEVER, ALWAYS, NEVER), "2m", {"WorkFailing"}),
     "wraparound": (of("pgregent_wraparound", ALWAYS, NEVER, NEVER), "2m", {"Wraparound"}),
     "a role waits for no standby": (

@@ -66,8 +66,39 @@ SETTINGS = "tests/stories/test_settings.py::"
 BARRIER = "tests/conformance/test_postgres_sql.py::test_barrier[pg18]"
 LOST_WINNER = "tests/stories/test_lost_winner.py::"
 ADMISSION = "tests/stories/test_admission.py::"
+MISSING_DISKS = "tests/stories/test_missing_disks.py::"
 
 MUTANTS: tuple[Mutant, ...] = (
+    # Missing disks
+    Mutant(
+        name="a server starts without a disk",
+        file="core/requests.py",
+        old="isinstance(effect, Start | Rewind | Seal | Promote)",
+        new="isinstance(effect, Rewind | Seal | Promote)",
+        why="Replay fills the mount point, and the disk lacks those rows.",
+        caught_by=MISSING_DISKS
+        + "test_the_only_member_with_all_commits_continues_once_its_disk_is_back[a tablespace]",
+        says="S12",
+    ),
+    Mutant(
+        name="a member votes with an unmounted pg_wal",
+        file="core/requests.py",
+        old="        return not storage.has_wal",
+        new="        return False",
+        why="The vote hides the commits on the missing disk.",
+        caught_by=MISSING_DISKS
+        + "test_an_asynchronous_primary_without_a_disk_keeps_its_commits[pg_wal-8.0]",
+        says="S12",
+    ),
+    Mutant(
+        name="a standby keeps running without a disk",
+        file="core/step.py",
+        old="elif stop_without_storage(state):",
+        new="elif False:",
+        why="It serves reads that lack rows.",
+        caught_by=MISSING_DISKS + "test_a_standby_is_stopped_at_once_although_the_primary_is_gone",
+        says="n2 is stopped",
+    ),
     # The recorded end of acknowledged WAL
     Mutant(
         name="acknowledged WAL ends at the lowest vote",

@@ -2,7 +2,7 @@
 
 import subprocess
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from tests.cluster.command import clean_environment
@@ -29,10 +29,13 @@ class Machine:
     """The tablespace's location, as every host sees it. It has to be short: pg_basebackup allows
     99 characters, and a clone adds 23."""
     segment_size: int = 16 << 20
+    unmounted: set[Path] = field(default_factory=set[Path])
+    """The hosts that see only an empty mount point at the tablespace's location."""
 
     def on(self, host: Path) -> list[str]:
         """The prefix that runs a command in a mount namespace with this host's tablespace."""
-        source = directory(directory(host) / "tablespace")
+        shown = "mount-point" if host in self.unmounted else "tablespace"
+        source = directory(directory(host) / shown)
         return ["unshare", "-m", "sh", "-c", _BIND, "sh", str(source), str(self.tablespace)]
 
     def spawn(

@@ -19,6 +19,7 @@ from tests.scenario import copies
 from tests.scenario.backups import PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.contents import stored_keys
+from tests.scenario.missing_disk import reboot_without_disk
 from tests.scenario.system import CLUSTER_SLOT, TAGS, Cluster, System, say, wait_through_errors
 from tests.scenario.upgrades import Upgrades
 from tests.waiting import until
@@ -179,6 +180,13 @@ class Operations:
         self._kill(cluster, name)
         self._wait_for_successor(cluster, name)
         cluster.start(name)
+
+    def missing_disk(self) -> None:
+        self._start_absent()
+        cluster, name = self._victim()
+        say(f"    the host of {name}")
+        self._kill(cluster, name)
+        reboot_without_disk(self._system, name)
 
     def freeze(self) -> None:
         cluster, name = self._victim()
@@ -620,6 +628,7 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "lose-successor": (Operations.lose_successor, 1),
     "agent-without-dcs": (Operations.agent_without_dcs, 1),
     "kill": (Operations.kill, 5),
+    "missing-disk": (Operations.missing_disk, 2),
     "freeze": (Operations.freeze, 2),
     "stall": (Operations.stall, 2),
     "lock": (Operations.lock, 1),

@@ -110,6 +110,7 @@ class Chaos:
         """Whether the node's WAL exists, is as long as it ever was, and counts."""
         disk, me = node.disk, node.store.incarnation
         there = disk.exists and disk.usable and not disk.foreign and disk.damaged < 0
+        there = there and not disk.lacks_changes
         upgrade = self.register.committed_upgrade if self.register is not None else None
         if upgrade is not None and disk.system_id == upgrade.old_system_id:
             there = there and me in upgrade.members and node.files.bundle is not None

@@ -244,8 +244,8 @@ def lose_data(chaos: Chaos) -> bool:
     return lose_data_of(chaos, chaos.node())
 
 
-def lose_data_of(chaos: Chaos, node: Node) -> bool:
-    """Only if the sync sets tolerate it: every other member that they name has its WAL."""
+def may_lose_data(chaos: Chaos, node: Node) -> bool:
+    """Whether the sync sets tolerate that: every other member that they name has its WAL."""
     register = chaos.cluster.checker.forgotten or chaos.register
     if register is None or not register.sync_sets or register.sync_set.k == 0:
         return False
@@ -255,9 +255,15 @@ def lose_data_of(chaos: Chaos, node: Node) -> bool:
         return False
     voted = register.electing and chaos.cluster.checker.voted.get(node.name) == register.round
     voted = voted or node.store.sealed_seq == register.seq
-    if chaos.cluster.dcs.in_flight or voted or (node.agent and node.agent.state.server.vote):
-        # Its vote can appoint this member, even if its agent has died since. Then no election can
-        # do without its log.
+    # Its vote can appoint this member, even if its agent has died since. Then no election can do
+    # without its log.
+    voted = voted or bool(node.agent and node.agent.state.server.vote)
+    return not (chaos.cluster.dcs.in_flight or voted)
+
+
+def lose_data_of(chaos: Chaos, node: Node) -> bool:
+    register = chaos.cluster.checker.forgotten or chaos.register
+    if register is None or not may_lose_data(chaos, node):
         return False
     if node.name == register.primary.name:
         # Else it could still make the rule weaker: then this is more than the rule tolerates.

@@ -358,6 +358,7 @@ class Checker:
         restore = node.store.register.restore if node.store.register else None
         if restore is not None and restore.term == term and term not in self.opened_at:
             self.gives_up(node)
+        self.needs_storage(node, "serves")
         self.openings.append((self.world.now, term, node.name))
         if not self._is_stale(term):
             if lost := self._missing(node, self.newest_acked, term):
@@ -437,6 +438,11 @@ class Checker:
     def announced(self, node: "Node", effect: Announce) -> None:
         if effect.how:
             self.ways.add(effect.how)
+
+    def needs_storage(self, node: "Node", does: str) -> None:
+        """The node is about to do something that needs all its disks (S12)."""
+        if node.unmounted or node.disk.lacks_changes:
+            self.broken(f"S12: {node.name} {does} on a part of its storage")
 
     # --- major upgrades (S9) -------------------------------------------------------------------
 

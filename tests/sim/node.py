@@ -143,6 +143,8 @@ class Node:
         """Since when the disk of its WAL completes no writes."""
         self.disk_is_full = False
         """Too full for a new WAL segment, which a promotion needs."""
+        self.unmounted = ""
+        """The part of its storage whose disk is not mounted; see mounts.py."""
         self.out_of_processes = False
         """The whole host is, so a restart of PostgreSQL does not help."""
         self.clones_fail = False
@@ -213,6 +215,7 @@ class Node:
         """The guard starts a server."""
         assert self.guard is not None
         self.checker.uses_data(self)
+        self.checker.needs_storage(self, "starts PostgreSQL")
         self.starts += 1
         self.server = Server(self, self.starts)
         self.server.paused = self.paused

@@ -25,6 +25,7 @@ from pgregent.core.types.problem_kinds import MEMBER_UNFIT
 from pgregent.core.types.register import Position
 from tests.sim.fake_postgres import Server
 from tests.sim.fake_wal import CATCH_UP, Conf, Disk, extends
+from tests.sim.storage import TABLESPACE, require_storage, with_storage
 from tests.sim.world import Signal, Work
 
 if TYPE_CHECKING:
@@ -71,6 +72,9 @@ class Port:
             self.node.new_guard()
 
     def look(self) -> Postgres:
+        return with_storage(self.node, self._look_at_server())
+
+    def _look_at_server(self) -> Postgres:
         """See adapters/postgres/monitor/observer.py."""
         node, server = self.node, self.node.server
         if server is None or server.told or node.guard is None:
@@ -274,6 +278,7 @@ class Port:
             if gone and server.settled:
                 disk = self.node.disk
                 disk.hole = -1
+                require_storage(self.node)
                 return Sealed(round_, disk.position, max(disk.histories, default=1), True)
             yield POLL
         raise Unavailable("postgres", "the walreceiver did not stop")
@@ -292,6 +297,8 @@ class Port:
         if self.node.server is not None or not disk.usable or not disk.exists:
             raise Unavailable("postgres", "the server is running, or has no data")
         self.node.checker.uses_data(self.node)
+        if self.node.unmounted != TABLESPACE:
+            self.node.checker.needs_storage(self.node, "reads its WAL")
         return Sealed(round_, disk.position, max(disk.histories, default=1))
 
     def complete_wal(self, round_: int, names: str, source: str, until: int) -> Work:
@@ -332,6 +339,7 @@ class Port:
 
     def promote(self, term: int, names: str, standbys: tuple[str, ...] = ()) -> Work:
         disk = self.node.disk
+        require_storage(self.node)
         if any(n >= term for n in disk.histories):
             raise Refused(f"term {term} is taken: {disk.histories}")
         yield self.world.between(0.0005, 0.005)
@@ -469,6 +477,7 @@ class Port:
         if server.disk.system_id != disk.system_id or node.server is not None:
             raise Refused("pg_rewind refuses")
         node.checker.uses_data(node)
+        node.checker.needs_storage(node, "runs pg_rewind")
         self.checkpoint_at(server)
         yield self.world.between(0.01, 0.5)
         self._source(source, server)
@@ -547,5 +556,5 @@ class Port:
             raise Refused("the disk was lost meanwhile")
         if node.disk.exists:
             node.checker.destroyed(node, "clone")
-        node.disk = copied
+        node.disk, node.unmounted = copied, ""
         yield 0.001

@@ -11,6 +11,7 @@ from pgregent.config.schema import Pgregent
 from pgregent.config.timers import timing_settings
 from tests.sim import (
     faults,
+    mounts,
     operators,
     restores,
     sickness,
@@ -43,6 +44,7 @@ _OF_ONE_THEME = {
     **sickness.FAULTS,
     **successors.FAULTS,
     **restores.FAULTS,
+    **mounts.FAULTS,
     **without_dcs.FAULTS,
 }
 _OUTCOMES = {**sickness.OUTCOMES, **sites.OUTCOMES, **without_dcs.OUTCOMES}
@@ -145,6 +147,8 @@ SUCCESSORS = "lost successors"
 """The theme in which a new primary is lost permanently before it opens."""
 RESTORES = "restores"
 """The theme in which the operator restores backups."""
+MOUNTS = "missing disks"
+"""The theme in which members boot without a disk, or lose one while they run."""
 WITHOUT_DCS = "restart without the DCS"
 """The theme in which the DCS stays away, an agent restarts, and writes must go on."""
 _MEANWHILE = (
@@ -158,7 +162,7 @@ _MEANWHILE = (
     "switchover",
     without_dcs.RESTART,
 )
-"""Two of these accompany lost successors and restores."""
+"""Two of these accompany lost successors, restores and missing disks."""
 _TIMERS = ("suspect_after", "lease", "silence_timeout", "isolation_timeout")
 _KILLS = ("kill agent", "kill node", "kill primary's node", "leave")
 _SLOW = ("false alarms", "slow DCS", "hanging disks", SHORT_LEASES)
@@ -176,6 +180,7 @@ ALL_THEMES = (
     *_SITE_THEMES,
     SUCCESSORS,
     RESTORES,
+    MOUNTS,
     WITHOUT_DCS,
     ONE_FAULT,
     "anything",
@@ -184,6 +189,7 @@ _RARE_THEMES = {
     SICK: (*[""] * 58, *_SICK_THEMES),
     SITES: (*[""] * 27, SITES, *_SITE_THEMES),
     SUCCESSORS: (*[""] * 42, *[SUCCESSORS] * 3, *[RESTORES] * 2, WITHOUT_DCS),
+    MOUNTS: (*[""] * 19, MOUNTS),
 }
 """Choices that may set the theme. A further one leaves the themes of most seeds as they are."""
 RESTART_AGENT = "restart agent"
@@ -271,7 +277,7 @@ class Schedule:
             self.chaos.longest, self.pace, self.pause = TOLERANCE, 1.0, 6.0
         if self.theme == UPGRADE:
             self.pounces, self.pace = self.draws.choice((0.2, 0.5)), 1.0
-        if self.theme == SICK:
+        if self.theme in (SICK, MOUNTS):
             self.chaos.longest = 15.0
         if self.theme in _LASTING_THEMES:
             self.chaos.shortest = self.chaos.longest = HEAL_LIMIT
@@ -297,6 +303,8 @@ class Schedule:
             names = [*draws.sample([*successors.FAULTS], 2), *draws.sample(_MEANWHILE, 2)]
         elif self.theme == RESTORES:
             names = [*restores.FAULTS, *draws.sample(_MEANWHILE, 2)]
+        elif self.theme == MOUNTS:
+            names = [*mounts.FAULTS, "kill primary's node", *draws.sample(_MEANWHILE, 2)]
         elif self.theme == WITHOUT_DCS:
             names = [without_dcs.RESTART]
         elif self.theme == UPGRADE:
@@ -424,7 +432,7 @@ class Schedule:
             if (rate := tape.choose(f"rate of {name}", *[0.0] * 3, *rates))
         }
         lengths = (10.0, 15.0, 20.0) if self.is_long else (1.5, 3.0, 6.0)
-        if len(cluster.nodes) == 1 or self.theme in (*_SLOW, SICK) or self.upgrades:
+        if len(cluster.nodes) == 1 or self.theme in (*_SLOW, SICK, MOUNTS) or self.upgrades:
             lengths = (6.0, 8.0, 12.0)
         if self.theme in (LOSSES, STANDBY_CLUSTER):
             lengths = (15.0, 20.0, 30.0)
@@ -538,7 +546,7 @@ class Schedule:
             if self.upgrades:
                 self._strike(self.draws.choice((upgrades.START, upgrades.START_KEEPING)), 0)
                 self.world.call(self.draws.uniform(0.0, 6.0), None, self._draw)
-            elif self.theme in (SUCCESSORS, RESTORES):
+            elif self.theme in (SUCCESSORS, RESTORES, MOUNTS):
                 self._strike(self.faults[0][0], self.draws.getrandbits(32))
                 self.world.call(self.draws.uniform(0.0, 2.0), None, self._draw)
             else:

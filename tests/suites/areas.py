@@ -55,6 +55,7 @@ IN_CI = (
     # Failovers on real servers.
     "cluster/test_asynchronous.py",
     "cluster/test_lost_winner.py",
+    "cluster/test_missing_disks.py::test_a_standby_waits_for_its_disk",
     "cluster/test_primary.py",
     "cluster/test_services.py::test_everything_is_killed_at_once",
     "cluster/test_standby.py::test_the_primary_is_killed_while_a_standby_is_away",
@@ -66,7 +67,7 @@ IN_CI = (
     "cluster/test_logical_slots.py::test_a_subscriber_misses_nothing[pg15-publisher-pg18",
     "cluster/test_pooler.py::test_planned_changes_fail_no_transaction",
     "cluster/test_production.py::test_installed_hosts_fail_over_without_losing_a_commit",
-    "cluster/test_releases.py::test_failovers_on_the_way_there_and_back[f8e04bb4",
+    "cluster/test_releases.py::test_failovers_on_the_way_there_and_back[dff01be7",
     "cluster/test_restore.py::test_restores_an_undo_a_failover_and_new_hosts",
     "cluster/test_standby_cluster.py::test_the_sites_change_places[",
     "cluster/test_upgrade.py::test_a_major_upgrade_keeps_data_files_and_redundancy",

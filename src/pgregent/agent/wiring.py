@@ -163,6 +163,7 @@ async def serve(
         processes=partial(_processes, server),
         reload=reload.request,
         read_wal=server.read_wal,
+        accept_storage_loss=server.storage.accept_loss,
         gather_facts=partial(
             _gather_facts, config, server, state, access, load_config, watch=watch
         ),
@@ -297,6 +298,7 @@ async def _listen(
 
 def _set_server_callbacks(server: LocalServer, agent: Agent) -> None:
     server.request_restart = partial(_restart_standby, agent)
+    server.storage.restart_agent = lambda: agent.post(RestartAgent())
     server.tuning.awaits_promotion = partial(_awaits_promotion, agent.state)
 
 

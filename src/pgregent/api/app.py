@@ -7,7 +7,7 @@ from aiohttp import web
 
 from pgregent.api import cluster, configuration, doctor, server, status, unlogged
 from pgregent.api.route_stream import RouteStream
-from pgregent.api.signed import drill, passwords, wal
+from pgregent.api.signed import drill, passwords, storage, wal
 from pgregent.api.signed.backup import SignedBackup
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.signed.operations import SignedOperations
@@ -29,6 +29,7 @@ def routes(
     processes: status.Processes,
     reload: Callable[[], None],
     read_wal: wal.ReadWal,
+    accept_storage_loss: storage.AcceptLoss,
     gather_facts: doctor.Work,
     find_unlogged: unlogged.FindUnlogged,
     run_probes: doctor.Work,
@@ -47,6 +48,7 @@ def routes(
         *operations.routes(),
         *config.routes(),
         *wal.routes(key, read_wal),
+        *storage.routes(node, key, accept_storage_loss),
         *unlogged.routes(key, find_unlogged),
         *passwords.routes(key, configured_passwords),
         *upgrade.routes(),

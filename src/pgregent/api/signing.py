@@ -12,6 +12,7 @@ from pgregent.ports.keyring import Key, accepted, matching_key
 
 SWITCHOVER = "/pgregent/switchover"
 ACCEPT_LOSS = "/pgregent/accept-loss"
+ACCEPT_STORAGE = "/pgregent/accept-storage"
 REMOVE = "/pgregent/remove"
 RESTORE_DCS = "/pgregent/restore-dcs"
 RESTORE = "/pgregent/restore"
@@ -38,6 +39,7 @@ SIGNED = frozenset(
     {SWITCHOVER, ACCEPT_LOSS, REMOVE, RESTORE_DCS, SHOW_CONFIG, EDIT_CONFIG, RELOAD, RESTART}
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
+    | {ACCEPT_STORAGE}
 )
 """The paths of all signed requests."""
 

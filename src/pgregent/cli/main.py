@@ -55,6 +55,7 @@ COMMANDS = {
     "backup": ("backup", "List, take and test backups."),
     "restore": ("restore", "Bring the whole cluster back to an earlier state, from a backup."),
     "reinit": ("reinit", "Reclone standbys: rebuild them from a new base backup."),
+    "disks": ("disks", "List the members that lack a disk, or have run without one."),
     "flush": ("flush", "Cancel scheduled restarts, or the scheduled switchover."),
     "remove": ("remove", "Remove MEMBER from the cluster permanently."),
     "pause": ("pause:pause", "Turn off automatic failover (maintenance mode)."),

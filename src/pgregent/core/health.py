@@ -5,9 +5,9 @@ a primary steps down if a healthy standby can take over. If all members have the
 storage, the primary stays.
 """
 
-from pgregent.core.locale_preference import unfit_for_locale
 from pgregent.core.quorum import can_elect, wal_ends
 from pgregent.core.scripts import pre_promote_failure
+from pgregent.core.sound_preference import unfit_by_comparison
 from pgregent.core.state import State
 from pgregent.core.timing import (
     LONG_WAIT,
@@ -94,7 +94,9 @@ def why_unfit(state: State) -> str:
     operator's choices, such as the tag nofailover, are not considered."""
     if (fault := lasting_fault(state)) is not None:
         return fault.text
-    problems = (*state.postgres.problems, *unfit_for_locale(state))
+    if (storage := state.postgres.storage) is not None and not storage.allows_start:
+        return storage.text
+    problems = (*state.postgres.problems, *unfit_by_comparison(state))
     return next((p.text for p in problems if p.kind == MEMBER_UNFIT), "")
 
 

@@ -10,11 +10,15 @@ from pgregent.core.effects import (
     ApplySyncSet,
     Barrier,
     CatchUp,
+    Clone,
     CompleteWal,
     Follow,
+    Initdb,
     PostgresEffect,
     Probe,
     Promote,
+    ReadWalEnd,
+    Rewind,
     Seal,
     Start,
     Stop,
@@ -28,7 +32,7 @@ from pgregent.core.state import State
 from pgregent.core.synchronous_standbys import synchronous_standby_names
 from pgregent.core.timing import DCS_FRESH, FAILOVER_TICK, HEARTBEAT, LATE_AFTER, TICK
 from pgregent.core.types.durable import Durable, Stage
-from pgregent.core.types.observation import PgState
+from pgregent.core.types.observation import PgState, StorageCondition
 from pgregent.core.types.register import NOBODY, Incarnation, Register, SyncSet
 
 
@@ -61,6 +65,8 @@ def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> b
         return False
     if not may_attempt(state, effect) or (state.votes_early and _ends_seal(effect)):
         return False
+    if _lacks_storage(state, effect):
+        return False
     if effect == Stop(immediate=False) and not ensure_before_stop(state):
         return False
     if isinstance(effect, Start | ApplySyncSet) and effect.sync_set is not None:
@@ -92,6 +98,19 @@ def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> b
     state.running_effect = effect
     state.out.append(effect)
     return True
+
+
+def _lacks_storage(state: State, effect: PostgresEffect) -> bool:
+    """Whether `effect` has to wait because the storage is incomplete; see core/storage. Only the
+    operator can say that a missing disk is lost, and that a clone may use its mount point."""
+    storage = state.postgres.storage
+    if storage is None or storage.allows_start:
+        return False
+    if isinstance(effect, Clone | Initdb):
+        return storage.condition is StorageCondition.MISSING and not state.operations.reinit
+    if isinstance(effect, ReadWalEnd):
+        return not storage.has_wal
+    return isinstance(effect, Start | Rewind | Seal | Promote)
 
 
 def _ends_seal(effect: PostgresEffect) -> bool:

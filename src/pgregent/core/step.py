@@ -107,6 +107,7 @@ from pgregent.core.standby.plan import plan_standby
 from pgregent.core.standby_cluster import STAYS_STOPPED, plan_demotion, plan_standby_cluster
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary, Standby
+from pgregent.core.storage.plan import explain_storage, stop_without_storage
 from pgregent.core.synchronous_standbys import check_standby_names, note_walsenders
 from pgregent.core.timing import HEARD_WITHIN
 from pgregent.core.types.durable import Stage
@@ -172,7 +173,7 @@ def _decide(state: State) -> None:
         pass
     elif state.operations.leaving is not None:
         plan_leaving(state, state.operations.leaving)
-    elif register is not None and plan_cut_over(state, register):
+    elif (register is not None and plan_cut_over(state, register)) or stop_without_storage(state):
         pass
     elif state.has_foreign_data:
         state.explain(
@@ -209,6 +210,7 @@ def _decide(state: State) -> None:
 
 def _annotate_why(state: State) -> None:
     """Add current errors, such as failed attempts, to the status text that `pgregent why` shows."""
+    explain_storage(state)
     state.agent.plain_why = state.why
     if state.is_suspended:
         explain_suspension(state)

@@ -46,6 +46,7 @@ from pgregent.adapters.postgres.slots import logical, physical
 from pgregent.adapters.postgres.slots.manager import MemberSlots
 from pgregent.adapters.postgres.standby import catch_up_from_peer, wal_repair
 from pgregent.adapters.postgres.standby.seal import wait_until_sealed
+from pgregent.adapters.postgres.storage.monitor import StorageMonitor
 from pgregent.adapters.postgres.supervisor import Supervisor
 from pgregent.adapters.postgres.upgrade.upgrader import Upgrader
 from pgregent.adapters.postgres.wal.records import is_record_end
@@ -106,6 +107,7 @@ class LocalServer:
         self._background = BackgroundTasks(self._observer, self._files)
         self._archiving = Archiving(self._observer, self._files)
         self._health = HealthChecks(self._observer, self._files, self._supervisor.reload)
+        self.storage = StorageMonitor(self._observer)
         self.certificates = ServerCertificates(self._observer, self._supervisor.reload)
         self.passwords = PasswordChange(self._config, self._use_role, self._observer, self._files)
         self._upstream_login = UpstreamLogin()
@@ -179,6 +181,7 @@ class LocalServer:
         else:
             self._password_tried_at = time.monotonic()
         observed = await asyncio.to_thread(self._with_slots_and_problems, observed)
+        observed = await self.storage.with_finding(observed)
         return self._replay.with_findings(await self._stuck.with_finding(observed))
 
     async def _correct_history(self, timeline: int) -> None:
@@ -234,6 +237,7 @@ class LocalServer:
                 f"shut down a server that was started manually (process {postmaster}) "
                 "outside the guard; use `pgregent restart` instead of pg_ctl",
             )
+        await self.storage.require_for_start()
         if self.before_start is not None:
             await self.before_start(standby)
         if not standby:
@@ -284,6 +288,8 @@ class LocalServer:
         self._background.cancel_all()
         self._archiving.stop()
         await self._supervisor.stop(guard, immediate, hands_over)
+        if not immediate:
+            await self.storage.record_shutdown()
 
     async def run_script(self, command: tuple[str, ...]) -> str:
         return await scripts.run_script(command, ends_with_agent=True)
@@ -305,6 +311,7 @@ class LocalServer:
         self._archiving.stop()
         self._replay.reset()
         self._health.close()
+        self.storage.close()
         self.certificates.cancel()
         self.passwords.cancel()
         self._upstream_login.cancel()
@@ -397,7 +404,9 @@ class LocalServer:
                 await wait_until_sealed(conn, self.config)
             self._observer.expect_wal()
             archived = await self._background.read_archive(self.config)
-        return self._sealed(round_, await self._wal.final_end(self.config), archived)
+        end = await self._wal.final_end(self.config)
+        await self.storage.require_for_vote()
+        return self._sealed(round_, end, archived)
 
     def _sealed(self, round_: int, end: Position, archived: int = 0) -> Sealed:
         history = max(archived, newest_history(self.config.data_dir))
@@ -425,6 +434,7 @@ class LocalServer:
     async def read_wal_end(self, round_: int) -> Sealed:
         await self._supervisor.stop_unguarded()
         end = await end_of_wal.read_end_of_wal(self.config, self._observer.primary_flush_lsn)
+        await self.storage.require_for_vote(only_wal=True)
         return self._sealed(round_, end)
 
     async def read_wal(self, number: int, start: int, end: int) -> tuple[int, bytes]:
@@ -459,6 +469,7 @@ class LocalServer:
         accepts_loss: bool = False,
     ) -> Promoted:
         config = self.config
+        await self.storage.require_for_vote()
         await self._supervisor.watchdog.require(await self._supervisor.connect(), config.watchdog)
         newest, self._supervisor.is_standby = newest_history(config.data_dir), False
         if newest >= term:
@@ -592,6 +603,7 @@ class LocalServer:
 
     async def rewind(self, source: Upstream, lost_from: int = 0) -> None:
         await self._supervisor.stop_unguarded()
+        await self.storage.require_for_start()
         if lost_from and (kept := await self._files(diverged_wal.save, self.config, lost_from)):
             size = sum(segment.stat().st_size for segment in kept.iterdir())
             self._on_set_aside(kept, size)
@@ -608,6 +620,7 @@ class LocalServer:
     ) -> None:
         config, stop = await self._clone_config(source, basebackup), self._supervisor.stop_unguarded
         await self._replacement.replace_with_clone(config, source, donor, stop)
+        self.storage.forget()
 
     async def restore_backup(self, system_id: str, newest: int) -> None:
         await self._replacement.restore_backup(self.config, system_id, newest)
@@ -617,6 +630,7 @@ class LocalServer:
         self._observer.primary_flush_lsn = self._observer.upstream_lsn = 0
         move = partial(cut_over.set_aside, self.config, restore, install)
         await self._replacement.set_aside(self.config, move)
+        self.storage.forget()
 
     async def _clone_config(self, source: Upstream, basebackup: bool) -> ServerConfig:
         if (bin_dir := await source_version.other_bin_dir(self.config, source)) is not None:

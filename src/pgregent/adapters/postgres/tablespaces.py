@@ -32,6 +32,8 @@ from pgregent.ports.postgres import Upstream
 
 CLONE_MARKER = "pgregent-copy-"
 """Part of the name of each directory that this module creates."""
+DISK_MARKER = "pgsql_tmp.pgregent-"
+"""The beginning of the names of the files of storage/markers.py."""
 BEFORE_RESTORE = ".before-restore-"
 """Part of the name of a data directory that a restore has set aside. No agent removes it."""
 CLONE_DIRS_FILE = "copy.places"
@@ -39,9 +41,9 @@ CLONE_DIRS_FILE = "copy.places"
 WALDIR = "--waldir="
 _WAL = re.compile(
     r"[0-9A-F]{24}(\.partial|\.[0-9A-F]{8}\.backup)?|[0-9A-F]{8}\.history|xlogtemp\.\d+"
-    r"|archive_status|summaries"
+    rf"|archive_status|summaries|{re.escape(DISK_MARKER)}\w+"
 )
-"""The names of what PostgreSQL keeps in pg_wal."""
+"""The names of what PostgreSQL and the agent keep in pg_wal."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -52,6 +52,8 @@ KINDS = {
     ),
     kinds.MEMBER_UNFIT: Kind(WARNING, _see("a-member-is-unfit")),
     kinds.STANDBY_STUCK: Kind(WARNING, _see("a-standby-gets-no-wal")),
+    kinds.STORAGE_MISSING: Kind(CRITICAL, _see("a-disk-is-missing")),
+    kinds.STORAGE_INCOMPLETE: Kind(CRITICAL, _see("a-member-has-run-without-a-disk")),
     kinds.TABLESPACE_STALLED: Kind(WARNING, _see("a-tablespace-hangs")),
     kinds.WORK_FAILING: Kind(WARNING, _see("work-keeps-failing")),
     kinds.FAILOVER_LAG: Kind(WARNING, _see("lag-prevents-a-failover")),

@@ -21,7 +21,7 @@ from pgregent.core.doctor import (
 )
 from pgregent.core.doctor.facts import Cluster
 from pgregent.core.doctor.findings import NOTE, OK, SEVERITIES, Finding, finding
-from pgregent.core.types.problem_kinds import WRAPAROUND
+from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE, WRAPAROUND
 
 
 def _reported(cluster: Cluster) -> Iterator[Finding]:
@@ -30,7 +30,11 @@ def _reported(cluster: Cluster) -> Iterator[Finding]:
     # The leader's facts have the exact ages, which `check_wraparound` reports.
     checked = WRAPAROUND if cluster.leader in cluster.servers() else None
     for name, problems in cluster.problems.items():
-        yield from (finding(p["kind"], name, p["text"]) for p in problems if p["kind"] != checked)
+        # `check_databases` says which databases have checksum failures.
+        has_catalog = name in cluster.probes and cluster.probes[name].catalog is not None
+        skipped = (checked, CHECKSUM_FAILURE if has_catalog else None)
+        shown = (p for p in problems if p["kind"] not in skipped)
+        yield from (finding(p["kind"], name, p["text"]) for p in shown)
     for name, facts in (*cluster.facts.items(), *cluster.probes.items()):
         for one in facts.unchecked:
             yield finding("not_checked", name, f"could not check {one.what}: {one.why}")

@@ -158,7 +158,9 @@ def _why_wait_for_primary(
     that primary may yet vote, or may still acknowledge commits. None if the wait is over."""
     for primary in (sync_set.primary for sync_set in lost):
         record = state.recent_record(primary.name)
-        if record is None or record.incarnation != primary or record.state is PgState.ABSENT:
+        if record is None or record.incarnation != primary:
+            continue
+        if record.state is PgState.ABSENT and not record.awaits_disk:
             continue
         if record.stalled:
             continue  # It may never be able to read its disk.

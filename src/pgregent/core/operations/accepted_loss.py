@@ -164,7 +164,7 @@ def unsatisfied_sync_sets(state: State, register: Register) -> tuple[SyncSet, ..
 
 def _why_other_is_better(record: Record, mine: Position) -> str:
     name = record.incarnation.name
-    if record.state is PgState.ABSENT:
+    if record.state is PgState.ABSENT or record.lacks_storage:
         return ""
     if record.state is not PgState.STANDBY:
         return Reason(

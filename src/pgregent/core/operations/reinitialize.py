@@ -41,10 +41,11 @@ def reinitialize_refusal(state: State) -> str:
         return Reason("busy", "a clone or rewind is already in progress")
     if state.operations.restart is not None and not state.operations.restart.stopped:
         return Reason("busy", "PostgreSQL is being restarted")
-    return _why_not_now(state, register)
+    return why_cannot_clone(state, register)
 
 
-def _why_not_now(state: State, register: Register) -> str:
+def why_cannot_clone(state: State, register: Register) -> str:
+    """Why this standby cannot be recloned now; empty if it can."""
     if register.is_standby_cluster:
         return why_upstream_unavailable(state, register) or ""
     if state.in_election:
@@ -87,7 +88,7 @@ def plan_reinitialize(state: State, register: Register) -> bool:
     replaced."""
     if (reinit := state.operations.reinit) is None:
         return False
-    why = ELECTED if state.is_primary else _why_not_now(state, register)
+    why = ELECTED if state.is_primary else why_cannot_clone(state, register)
     if (
         why
         and state.rejoining.clone_in_progress is not None

@@ -54,6 +54,7 @@ def _would_help(state: State, register: Register, resigned: Register) -> bool:
         return not others_could_take_over(state, register)
     return (
         state.postgres.state is PgState.ABSENT
+        and state.postgres.storage is None
         and others_could_elect(state, resigned)
         and not others_could_elect(state, register)
     )
@@ -82,4 +83,5 @@ def _cannot_vote(state: State) -> bool:
     if postgres.state is PgState.ABSENT or postgres.control_error:
         return True
     fails = state.durable.stage is not Stage.NONE or bool(state.process.start_error)
+    fails = fails or (postgres.storage is not None and not postgres.storage.allows_start)
     return fails and state.stopped and postgres.disk_timeline > 0

@@ -61,7 +61,8 @@ def restart_if_wal_complete(state: State, role: Primary, end: Position) -> None:
 
 
 def restart_server(state: State, role: Primary, register: Register) -> None:
-    if state.durable.stage is not Stage.NONE:
+    storage = state.postgres.storage
+    if state.durable.stage is not Stage.NONE or (storage is not None and not storage.allows_start):
         state.explain(
             "requesting_failover", "the data directory is unusable: requesting a failover"
         )

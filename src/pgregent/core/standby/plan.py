@@ -11,12 +11,14 @@ from pgregent.core.requests import address, request, restart_if_sessions_fail
 from pgregent.core.standby.following import follow
 from pgregent.core.standby.replacing_data import replace_data, try_restore_backup
 from pgregent.core.standby.when_to_clone import (
+    awaits_disk,
     keep_data_without_upstream,
     new_data_needed,
     reclone_if_promoted_manually,
     reclone_if_source_replaced,
     stop_for_clone,
     stop_if_diverged,
+    stop_if_doubtful,
     stop_if_wal_is_gone,
 )
 from pgregent.core.state import State
@@ -56,6 +58,11 @@ def run_standby(state: State, role: Standby, register: Register) -> None:
         return
     if _restart_brings_wal(state, register) and restart_if_stuck(state, STEP_TIMEOUT):
         return
+    if not (awaits_disk(state) or stop_if_doubtful(state, register)):
+        _plan_server(state, role, register)
+
+
+def _plan_server(state: State, role: Standby, register: Register) -> None:
     # A suspended server cannot say what it is, but only a primary gets suspended.
     match PgState.PRIMARY if state.is_suspended and not state.running else state.postgres.state:
         case PgState.PRIMARY:

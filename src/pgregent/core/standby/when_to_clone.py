@@ -26,7 +26,7 @@ from pgregent.core.state.roles import Standby
 from pgregent.core.timelines import Rejoin, is_takeover_complete
 from pgregent.core.timing import RECLONING, RECOVERY_LIMIT, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
-from pgregent.core.types.observation import NEEDS_CLONE, PgState
+from pgregent.core.types.observation import NEEDS_CLONE, PgState, StorageCondition
 from pgregent.core.types.register import Register
 from pgregent.core.upstream import primary_serves, why_upstream_unavailable
 
@@ -44,6 +44,38 @@ def stop_for_clone(state: State) -> bool:
     state.explain("cloning", "the data directory must be recloned; stopping PostgreSQL")
     request(state, Stop(immediate=False), preempt=True)
     return True
+
+
+def awaits_disk(state: State) -> bool:
+    """Whether this stopped standby waits for a missing disk. A mount costs less than a clone, so
+    only `pgregent reinit` gives the disk up."""
+    storage = state.postgres.storage
+    is_missing = storage is not None and storage.condition is StorageCondition.MISSING
+    return is_missing and state.stopped and not state.operations.reinit
+
+
+def stop_if_doubtful(state: State, register: Register) -> bool:
+    """Stop a standby whose data may lack changes, once it can be cloned; returns whether it is
+    being stopped."""
+    if state.postgres.state is not PgState.STANDBY or not (why := _why_unsound(state, register)):
+        return False
+    state.explain("cloning", f"{why}; stopping PostgreSQL")
+    request(state, Stop(immediate=False))
+    return True
+
+
+def _why_unsound(state: State, register: Register) -> str:
+    """Why this standby has to be cloned after it has run without a disk; empty if it need not be,
+    or not yet."""
+    storage = state.postgres.storage
+    if storage is None:
+        return ""
+    if register.is_standby_cluster:
+        has_source = why_upstream_unavailable(state, register) is None
+    else:
+        has_source = primary_serves(state, register) and can_be_spared(state, register)
+    is_due = has_source and not state.settings.paused
+    return storage.text if is_due or not storage.allows_start else ""
 
 
 def stop_if_diverged(state: State, register: Register) -> bool:
@@ -241,6 +273,8 @@ def new_data_needed(state: State, register: Register) -> tuple[Rejoin, str] | No
         return Rejoin.CLONE, "reinitialization was requested"
     if stage in (Stage.CLONE, Stage.REWIND) or (stage is Stage.REWOUND and fails):
         return Rejoin.CLONE, "the data directory is unusable"
+    if why := _why_unsound(state, register):
+        return Rejoin.CLONE, why
     if state.rejoining.diverged_at:
         return _rejoin_method(state, state.rejoining.diverged_at)
     if diverged and diverged.clone_because:

@@ -67,6 +67,32 @@ class Stuck:
     streams: bool
 
 
+class StorageCondition(Enum):
+    """What is wrong with a member's storage; see core/storage."""
+
+    MISSING = "missing"
+    """A disk is not in place. The member continues once it is back."""
+    INCOMPLETE = "incomplete"
+    """The server has run without a disk, so its data must be replaced before it runs again."""
+    DOUBTFUL = "doubtful"
+    """The data may lack changes, but the operator has accepted that, or the member is the primary.
+    The server may run and vote, and is cloned once it is the standby of a serving primary."""
+
+
+@dataclass(frozen=True, slots=True)
+class Storage:
+    """A fault of the data directory, pg_wal or a tablespace. `text` names the directory."""
+
+    condition: StorageCondition
+    text: str
+    has_wal: bool
+    """Whether the WAL is complete nevertheless, so that other members may fetch it."""
+
+    @property
+    def allows_start(self) -> bool:
+        return self.condition is StorageCondition.DOUBTFUL
+
+
 NEEDS_CLONE = -1
 
 
@@ -141,6 +167,8 @@ class Postgres:
     failover. A standby lists the slots of which it has a usable copy."""
     problems: tuple[Problem, ...] = ()
     fault: Fault | None = None
+    storage: Storage | None = None
+    """None if no part of the storage is known to be missing or incomplete."""
     stuck: Stuck | None = None
     flushed_lsn: int = 0
     """On a standby, the end of a complete record that it has flushed and not replayed; else 0."""

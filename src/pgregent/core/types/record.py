@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from pgregent.core.types.large_value import large_value
 from pgregent.core.types.observation import PgState, Problem
+from pgregent.core.types.problem_kinds import STORAGE_INCOMPLETE, STORAGE_MISSING
 from pgregent.core.types.register import Incarnation, Position, Register, stored_as
 
 
@@ -253,3 +254,16 @@ class Record:
     """Whether this primary's PostgreSQL is shutting down although `serving` is still set."""
     blocked_for: int = 0
     """For how many whole seconds too few standbys have confirmed this primary's commits."""
+
+    @property
+    def awaits_disk(self) -> bool:
+        """Whether the sender reports that one of its disks is not in place."""
+        return any(problem.kind == STORAGE_MISSING for problem in self.problems)
+
+    @property
+    def lacks_storage(self) -> bool:
+        """Whether the sender cannot start PostgreSQL, because it lacks a disk or has run without
+        one."""
+        kinds = {problem.kind for problem in self.problems}
+        is_down = self.state in (PgState.STOPPED, PgState.ABSENT) and not self.eligible
+        return is_down and not kinds.isdisjoint((STORAGE_MISSING, STORAGE_INCOMPLETE))

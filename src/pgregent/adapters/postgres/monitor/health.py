@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable
 
 from pgregent.adapters.postgres.asyncio_tasks import FileRunner
 from pgregent.adapters.postgres.monitor import disks
+from pgregent.adapters.postgres.monitor.checksums import ChecksumMonitor
 from pgregent.adapters.postgres.monitor.locales import LocaleMonitor
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.safety_settings import SettingsMonitor
@@ -14,7 +15,8 @@ from pgregent.core.types.problem_kinds import MEMBER_UNFIT
 
 
 class HealthChecks:
-    """Checks the settings, locales, transaction IDs and disks. `reload` reloads the server."""
+    """Checks the settings, locales, checksums, transaction IDs and disks. `reload` reloads the
+    server."""
 
     def __init__(
         self, observer: Observer, files: FileRunner, reload: Callable[[], Awaitable[None]]
@@ -22,6 +24,7 @@ class HealthChecks:
         self._observer = observer
         self._settings = SettingsMonitor(observer, files, reload)
         self._locales = LocaleMonitor(observer)
+        self._checksums = ChecksumMonitor(observer)
         self._wraparound = WraparoundMonitor(observer)
         self._disks = disks.DiskMonitor()
 
@@ -29,6 +32,7 @@ class HealthChecks:
         """`names` is the synchronous_standby_names last written."""
         self._settings.start_due_tasks(seen, names)
         self._locales.start_due_task(seen)
+        self._checksums.start_due_task(seen)
         self._wraparound.start_due_task(seen)
 
     def with_findings(self, seen: Postgres, watchdog_error: str, *, closing: bool) -> Postgres:
@@ -43,11 +47,13 @@ class HealthChecks:
         else:
             self._disks.close()
         found += (*self._locales.problems, *self._wraparound.problems, *self._disks.problems)
+        found += self._checksums.problems
         return updated(seen, problems=(*seen.problems, *found), fault=fault)
 
     def close(self) -> None:
         """Stop all checks, because the agent stops."""
         self._settings.cancel_all()
         self._locales.cancel()
+        self._checksums.cancel()
         self._wraparound.cancel()
         self._disks.close()

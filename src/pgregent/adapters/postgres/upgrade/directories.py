@@ -25,6 +25,7 @@ from pgregent.adapters.postgres.atomic_files import (
     set_owner,
 )
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.storage.mounts import mount_points
 from pgregent.adapters.postgres.wal.control_file import read_system_id
 from pgregent.core.errors import Refused
 
@@ -72,11 +73,11 @@ def tablespace_links(data_dir: Path) -> list[Path]:
 
 def obstacles(config: ServerConfig, major: int) -> list[str]:
     """Return what keeps this member's directories from being upgraded, with the remedies."""
-    data, mounts = tablespaces.real_data_dir(config).resolve(), _mount_points()
+    data, mounts = tablespaces.real_data_dir(config).resolve(), mount_points()
     found = [
         f"{path} is a mount point, and cannot be renamed: mount that disk elsewhere, and link to it"
         for path in (data, *data.iterdir())
-        if str(path) in mounts
+        if path in mounts
     ]
     # Moving a directory changes its entry "..".
     changed = [data.parent, *(p for p in data.iterdir() if p.is_dir() and not p.is_symlink())]
@@ -100,12 +101,6 @@ def obstacles(config: ServerConfig, major: int) -> list[str]:
     return found + [
         f"{path} exists, and the upgrade needs that name: move it away" for path in taken
     ]
-
-
-def _mount_points() -> set[str]:
-    """Unlike os.path.ismount, this includes bind mounts within one file system."""
-    lines = os.fsdecode(Path("/proc/self/mountinfo").read_bytes()).splitlines()
-    return {re.sub(r"\\(\d{3})", lambda m: chr(int(m[1], 8)), line.split(" ")[4]) for line in lines}
 
 
 def read_plan(config: ServerConfig) -> Plan | None:

@@ -37,6 +37,7 @@ class ControlData:
     track_commit_timestamp: str
     next_xid: int = 0
     """With its epoch, as pg_current_xact_id() gives it."""
+    catalog_version: int = 0
 
     @property
     def shut_down(self) -> bool:
@@ -139,6 +140,7 @@ def parse_controldata(text: str) -> ControlData:
             wal_level=fields["wal_level setting"],
             track_commit_timestamp=fields["track_commit_timestamp setting"],
             next_xid=epoch << 32 | xid,
+            catalog_version=int(fields["Catalog version number"]),
         )
     except (KeyError, ValueError) as error:
         reason = f"could not parse pg_controldata output at {error}; expected PostgreSQL 14 to 18"

@@ -1,0 +1,50 @@
+"""Monitors whether the server has read pages that failed their checksums. Each member has its own
+copy of a page, so elections prefer a standby without such failures."""
+
+import asyncio
+import contextlib
+from typing import LiteralString
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.asyncio_tasks import Job
+from pgregent.adapters.postgres.monitor.observer import Observer
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.observation import PgState, Postgres, Problem
+from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE
+
+CHECK_EVERY = 15.0
+TIMEOUT = 2.0
+
+# The view pg_stat_database would compute all its columns for each database.
+_HAS_FAILURES: LiteralString = """
+SELECT coalesce(sum(pg_stat_get_db_checksum_failures(oid)), 0) > 0
+FROM (SELECT oid FROM pg_database UNION ALL SELECT 0) databases
+"""
+_PROBLEM = Problem(CHECKSUM_FAILURE, "pages have failed their checksums: see `pgregent doctor`")
+
+
+class ChecksumMonitor:
+    """`problems` outlasts a restart of the server, which may happen during an election."""
+
+    def __init__(self, observer: Observer) -> None:
+        self._observer = observer
+        self._job = Job()
+        self.problems: tuple[Problem, ...] = ()
+
+    def start_due_task(self, seen: Postgres) -> None:
+        """Start the next check, unless one is waiting or running."""
+        if seen.state in (PgState.PRIMARY, PgState.STANDBY):
+            self._job.start(self._check)
+        else:
+            self.cancel()
+
+    def cancel(self) -> None:
+        """Cancel the check, because the server or the agent stops."""
+        self._job.cancel()
+
+    async def _check(self) -> None:
+        await asyncio.sleep(CHECK_EVERY)
+        with contextlib.suppress(Refused, Unavailable):
+            async with self._observer.connection() as conn:
+                has_failures = await sql.value(conn, _HAS_FAILURES, timeout=TIMEOUT)
+            self.problems = (_PROBLEM,) if has_failures else ()

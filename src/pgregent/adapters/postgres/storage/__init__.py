@@ -1,0 +1,4 @@
+"""Finds out whether the disks of the data directory, of pg_wal and of the tablespaces are in place.
+
+The entry point is `monitor.StorageMonitor`. `core/storage` judges what is found.
+"""

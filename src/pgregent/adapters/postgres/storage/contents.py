@@ -1,0 +1,63 @@
+"""Lists the parts of a data directory that may be on other disks, and looks at what they hold.
+
+All functions block, and raise OSError.
+"""
+
+import os
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from pgregent.adapters.postgres.atomic_files import exists
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.storage.parts import Content
+
+WAL = "pg_wal"
+_SEGMENT = re.compile(r"[0-9A-F]{24}")
+_RELATION_FILE = re.compile(r"\d+(_[a-z]+)?(\.\d+)?")
+"""The names of a temporary table's files begin with `t`."""
+
+
+def locations(data_dir: Path) -> dict[str, str]:
+    """Return the location of pg_wal and of each tablespace, by its path in the data directory. This
+    touches no other disk."""
+    found = {WAL: str(data_dir / WAL)}
+    tablespaces = sorted(f"pg_tblspc/{name}" for name in _names(data_dir / "pg_tblspc"))
+    for key in (WAL, *tablespaces):
+        link = data_dir / key
+        with suppress(OSError):  # It is no link, or was just dropped.
+            if key == WAL or link.name.isdigit():
+                found[key] = str(link.parent / link.readlink())
+    return found
+
+
+def content_of(config: ServerConfig, key: str, location: Path) -> Content:
+    if not exists(location):
+        return Content.NO_LOCATION
+    return _wal_content(config, location) if key == WAL else _tablespace_content(config, location)
+
+
+def _wal_content(config: ServerConfig, location: Path) -> Content:
+    has_segments = any(map(_SEGMENT.fullmatch, _names(location)))
+    # A restored backup gets all its WAL from elsewhere.
+    has_data = has_segments or exists(config.data_dir / "backup_label")
+    return Content.DATA if has_data else Content.NO_DIRECTORY
+
+
+def _tablespace_content(config: ServerConfig, location: Path) -> Content:
+    prefix = f"PG_{config.major}_"
+    directories = [location / name for name in _names(location) if name.startswith(prefix)]
+    if not directories:
+        return Content.NO_DIRECTORY
+    entries = [directory / name for directory in directories for name in _names(directory)]
+    if not entries:
+        return Content.EMPTY
+    files = (name for entry in entries if entry.name.isdigit() for name in _names(entry))
+    return Content.DATA if any(map(_RELATION_FILE.fullmatch, files)) else Content.NO_DATA
+
+
+def _names(directory: Path) -> Iterator[str]:
+    """Yield the entries as they are read: a directory may have a million."""
+    with suppress(FileNotFoundError, NotADirectoryError), os.scandir(directory) as entries:
+        yield from (entry.name for entry in entries)

@@ -1,0 +1,307 @@
+"""One inspection of a member's disks, and the upkeep of their markers. All methods block."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from pgregent.adapters.failure_log import warn_once
+from pgregent.adapters.postgres import state_files, tablespaces
+from pgregent.adapters.postgres.atomic_files import exists, file_errors, fsync_dir, make_dir
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.storage import contents, first_sight, markers, mounts
+from pgregent.adapters.postgres.storage.contents import WAL
+from pgregent.adapters.postgres.storage.markers import KnownPart
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.storage.parts import (
+    Content,
+    Marker,
+    Part,
+    judge_parts,
+    may_have_written_elsewhere,
+    missing_data_disk,
+    why_missing,
+)
+from pgregent.core.types.observation import Storage, StorageCondition
+
+STATE_FILE = "storage.json"
+_WITHOUT_DIRECTORY = (Content.NO_LOCATION, Content.NO_DIRECTORY)
+_DOUBTS = {c.value: c for c in (StorageCondition.INCOMPLETE, StorageCondition.DOUBTFUL)}
+
+
+@dataclass(frozen=True, slots=True)
+class DataDisk:
+    """Where the data directory's disk was last mounted. This is saved in the state directory once
+    the agent has seen all parts, so without it the member may have run under an earlier release."""
+
+    mount_point: str
+
+
+class Inspection:
+    """Remembers what is costly to find out about one data directory."""
+
+    def __init__(self) -> None:
+        self.has_other_disks = False
+        self._seen_away: set[str] = set()
+        """The parts that vanished under the running server, in case the list cannot be saved."""
+        self._wiped: set[str] = set()
+        """The tablespaces without data that the server was started without. Their disks may still
+        be mounted."""
+        self._missed_earlier: frozenset[str] | None = None
+        self._is_temporary: dict[str, bool] = {}
+        self._data_disk: DataDisk | None = None
+        self._marked_control_file = 0
+        """The modification time that pg_control had when the markers were last advanced."""
+
+    def run(self, config: ServerConfig, *, running: bool, marks: bool) -> Storage | None:
+        """Return the storage's fault, if any. With `marks`, also record the parts that are in
+        place. Raises OSError if the data directory cannot be read."""
+        if not exists(config.data_dir / "PG_VERSION"):
+            return self._check_data_disk(config)
+        known = markers.read_list(config)
+        parts = self._find_parts(config, known, running=running)
+        fault = judge_parts([*parts.values()], running=running)
+        if marks or self._seen_away:
+            self._record(config, known, parts, running=running, marks=marks)
+        if marks and (fault is None or fault.allows_start):
+            self._record_data_disk(config)
+        return fault
+
+    def prepare_start(self, config: ServerConfig) -> Storage | None:
+        """Like `run`, and give each wiped tablespace for temporary files its directory again."""
+        if (fault := self.run(config, running=False, marks=False)) and not fault.allows_start:
+            return fault
+        parts = self._find_parts(config, markers.read_list(config), running=False)
+        self._wiped = {key for key, part in parts.items() if part.marker is Marker.ABSENT}
+        for key, part in parts.items():
+            if part.had_data or part.content not in _WITHOUT_DIRECTORY:
+                continue
+            self._wiped.add(key)
+            try:
+                if mounts.unmounted_above(Path(part.location)) is None:
+                    _create_directory(config, part)
+            except (Refused, Unavailable) as error:
+                warn_once(f"starting without {part.name}, which had only temporary files: {error}")
+        self._marked_control_file, self._data_disk = 0, None
+        return self.run(config, running=False, marks=True)
+
+    def accept_loss(self, config: ServerConfig, *, is_primary: bool) -> None:
+        """Take the storage as it is. Unless the server runs as the primary, its data stays in
+        doubt, because other members may have lost something else. Raises Refused, Unavailable."""
+        known = markers.read_list(config)
+        parts = self._find_parts(config, known, running=is_primary)
+        lost = {k: p for k, p in parts.items() if p.doubt or why_missing(p, running=is_primary)}
+        if WAL in lost and lost[WAL].content is not Content.DATA:
+            raise Refused(
+                f"PostgreSQL cannot start without {lost[WAL].name}: mount its disk, or run "
+                "`pgregent restore`",
+                "no_data",
+            )
+        doubt = "" if is_primary else StorageCondition.DOUBTFUL.value
+        for key, part in lost.items():
+            if part.content in _WITHOUT_DIRECTORY:
+                _create_directory(config, part)
+            with file_errors(f"could not write to {part.location}"):
+                known[key] = KnownPart(
+                    location=part.location,
+                    has_data=part.content is Content.DATA,
+                    marker=markers.create(config, part.location),
+                    doubt=doubt,
+                )
+        with file_errors("could not write", name_file=True):
+            markers.write_list(config, known)
+        self._seen_away.clear()
+
+    def _check_data_disk(self, config: ServerConfig) -> Storage | None:
+        """An empty data directory is that of a new member, unless its disk is known to be away."""
+        self.has_other_disks = False
+        saved = state_files.load(config.state_dir / STATE_FILE, DataDisk)
+        expected = [Path(saved.mount_point)] if saved else []
+        place = mounts.unmounted_above(config.data_dir, *expected)
+        return missing_data_disk(str(config.data_dir), str(place)) if place else None
+
+    def _record_data_disk(self, config: ServerConfig) -> None:
+        if self._data_disk is None:
+            self._data_disk = DataDisk(str(mounts.mount_point_of(config.data_dir)))
+            path = config.state_dir / STATE_FILE
+            with suppress(Refused):  # The next start tries again.
+                if state_files.load(path, DataDisk) != self._data_disk:
+                    state_files.save(path, self._data_disk)
+
+    def _find_parts(
+        self, config: ServerConfig, known: Mapping[str, KnownPart], *, running: bool
+    ) -> dict[str, Part]:
+        locations = contents.locations(config.data_dir)
+        if not _is_wal_apart(config, locations[WAL], known.get(WAL)):
+            del locations[WAL]
+        self.has_other_disks = bool(locations)
+        parts: dict[str, Part] = {}
+        for key, location in locations.items():
+            part = self._find_part(config, key, location, known.get(key), running=running)
+            if part is None:
+                continue
+            is_primary = not exists(config.data_dir / "standby.signal")
+            if running and may_have_written_elsewhere(part, as_primary=is_primary):
+                self._seen_away.add(key)
+            if key in self._seen_away:
+                part = replace(part, doubt=StorageCondition.INCOMPLETE)
+            if key == WAL or (config.data_dir / key).is_symlink():  # It may just have been dropped.
+                parts[key] = part
+        return parts
+
+    def _find_part(
+        self,
+        config: ServerConfig,
+        key: str,
+        location: str,
+        known: KnownPart | None,
+        *,
+        running: bool,
+    ) -> Part | None:
+        # The operator may have moved the part, or copied another member's files as a base backup.
+        expects_marker = known is not None and known.location == location
+        expects_marker = expects_marker and not exists(config.data_dir / "backup_label")
+        error = ""
+        try:
+            # In this order, an unmount in between cannot make the right disk look empty.
+            content = contents.content_of(config, key, Path(location))
+            marker = markers.check(known) if known and expects_marker else Marker.NOT_EXPECTED
+        except OSError as failure:
+            if running:
+                return None  # An error proves nothing. monitor/tablespace_disks.py reports it.
+            content, marker = Content.NO_LOCATION, Marker.NOT_EXPECTED
+            error = f"it cannot be read ({failure.strerror})"
+        had_data = known.has_data if known else self._may_have_data(config, key, location, content)
+        if running and not had_data and marker is Marker.ABSENT and key not in self._wiped:
+            # Its first table may have been created since the last inspection.
+            had_data = not self._is_for_temporary_files(config, key)
+        doubt = _DOUBTS.get(known.doubt) if known else self._earlier_doubt(config, key, content)
+        awaits_clone = doubt is StorageCondition.INCOMPLETE
+        if awaits_clone and (place := mounts.unmounted_above(Path(location))):
+            error = f"no disk is mounted at {place}"
+        return Part(
+            location=location,
+            is_wal=key == WAL,
+            content=content,
+            marker=marker,
+            had_data=had_data,
+            doubt=doubt,
+            error=error if had_data else "",
+        )
+
+    def _may_have_data(
+        self, config: ServerConfig, key: str, location: str, content: Content
+    ) -> bool:
+        """Whether a part that the agent sees for the first time has, or should have, data."""
+        if key == WAL or content not in _WITHOUT_DIRECTORY:
+            return key == WAL or content is Content.DATA
+        if content is Content.NO_DIRECTORY and tablespaces.CLONE_MARKER in Path(location).name:
+            return False  # The clone's own directory shows that the disk is there.
+        return not self._is_for_temporary_files(config, key)
+
+    def _is_for_temporary_files(self, config: ServerConfig, key: str) -> bool:
+        if key not in self._is_temporary:
+            oid = int(Path(key).name)
+            self._is_temporary[key] = first_sight.is_for_temporary_files(config, oid)
+        return self._is_temporary[key]
+
+    def _earlier_doubt(
+        self, config: ServerConfig, key: str, content: Content
+    ) -> StorageCondition | None:
+        """Whether the server has run without this tablespace under an earlier release. It cannot
+        have written through a link to a clone's directory, which dangles without the disk."""
+        if key == WAL or content is not Content.DATA:
+            return None
+        if tablespaces.CLONE_MARKER in (config.data_dir / key).resolve().name:
+            return None
+        if self._missed_earlier is None:
+            is_searched = exists(config.state_dir / STATE_FILE)
+            missed = (
+                frozenset[str]() if is_searched else first_sight.missed_at_earlier_starts(config)
+            )
+            self._missed_earlier = missed
+        if key not in self._missed_earlier:
+            return None
+        # Stopping a primary would cure nothing that has happened.
+        is_standby = exists(config.data_dir / "standby.signal")
+        return StorageCondition.INCOMPLETE if is_standby else StorageCondition.DOUBTFUL
+
+    def _record(
+        self,
+        config: ServerConfig,
+        known: Mapping[str, KnownPart],
+        parts: Mapping[str, Part],
+        *,
+        running: bool,
+        marks: bool,
+    ) -> None:
+        """Save what was found. The markers advance whenever pg_control has changed, so a copy of a
+        disk from before the last checkpoint is recognized. Recovery repairs a later copy."""
+        changed_at = (config.data_dir / "global" / "pg_control").stat().st_mtime_ns
+        advances = changed_at != self._marked_control_file
+        existing = contents.locations(config.data_dir)
+        new = {key: part for key, part in known.items() if existing.get(key) == part.location}
+        for key, part in parts.items():
+            doubt = part.doubt.value if part.doubt else ""
+            if marks and not why_missing(part, running=running):
+                marked = _marked(config, part, known.get(key), advances=advances)
+                new[key] = replace(marked, doubt=doubt)
+            elif key in known or running:
+                before = known.get(key, KnownPart(location=part.location, has_data=True))
+                new[key] = replace(before, has_data=part.had_data, doubt=doubt)
+        try:
+            if new != known:
+                markers.write_list(config, new)
+        except OSError as error:
+            warn_once(f"could not record the disks of {config.data_dir}: {error.strerror}")
+            _remove_markers([*new.values()], kept=known)
+            return
+        _remove_markers([*known.values()], kept=new)
+        if marks:
+            self._marked_control_file = changed_at
+
+
+def _is_wal_apart(config: ServerConfig, location: str, known: KnownPart | None) -> bool:
+    """True if pg_wal is a link or a mount point, or may be an empty mount point."""
+    own = config.data_dir / WAL
+    if location != str(own) or (known is not None and known.location == location):
+        return True
+    return own.is_mount() or not exists(own / "archive_status")
+
+
+def _marked(
+    config: ServerConfig, part: Part, known: KnownPart | None, *, advances: bool
+) -> KnownPart:
+    """Mark a part that is in place, and return its record. A disk that takes no writes keeps its
+    old marker, or stays without one."""
+    has_data = part.content is Content.DATA
+    if known is not None and part.marker is Marker.CURRENT:
+        with suppress(OSError):
+            known = replace(known, counter=markers.advance(known)) if advances else known
+        return replace(known, has_data=has_data)
+    unmarked = KnownPart(location=part.location, has_data=has_data)
+    # The files of a part in doubt may be in a mount point, and the disk may still come.
+    if part.doubt is None:
+        with suppress(OSError):
+            return replace(unmarked, marker=markers.create(config, part.location))
+    return unmarked
+
+
+def _remove_markers(parts: list[KnownPart], *, kept: Mapping[str, KnownPart]) -> None:
+    names = {part.marker for part in kept.values()}
+    for part in parts:
+        if part.marker not in names:
+            with suppress(OSError):
+                markers.remove(part)
+
+
+def _create_directory(config: ServerConfig, part: Part) -> None:
+    """Create a tablespace's empty directory, which PostgreSQL does only in CREATE TABLESPACE and
+    during recovery. Raises Refused, Unavailable."""
+    location = Path(part.location)
+    directory = location / f"PG_{config.major}_{config.control_data().catalog_version}"
+    with file_errors("could not create directory", name_file=True):
+        for path in (tablespaces.without_marker(location), location, directory):
+            if not exists(path):
+                make_dir(path, config.owner)
+                fsync_dir(path.parent)

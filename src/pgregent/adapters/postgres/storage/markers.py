@@ -1,0 +1,105 @@
+"""The files by which an agent recognizes the disks of its data directory.
+
+Each disk has a marker file with a random name and a counter. A list in the data directory has the
+same names and counters. All these files' names begin with `pgsql_tmp`, so that pg_basebackup,
+pg_rewind and pgBackRest do not copy them to another member. A marker lies beside a tablespace's
+directory, because DROP TABLESPACE requires that directory to be empty.
+
+All functions block, and raise OSError.
+"""
+
+import json
+import os
+import secrets
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from pgregent.adapters.postgres import state_files
+from pgregent.adapters.postgres.atomic_files import create_file, file_mode, fsync_dir
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.tablespaces import DISK_MARKER
+from pgregent.core.storage.parts import Marker
+
+LIST_FILE = f"global/{DISK_MARKER}disks.json"
+"""It is in a subdirectory, because pg_rewind does copy such a name from the top level."""
+_DIGITS = 20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KnownPart:
+    """What the agent last saw of pg_wal or of a tablespace. Other releases read this."""
+
+    location: str
+    has_data: bool
+    marker: str = ""
+    """The marker's file name; empty if the location has none."""
+    counter: int = 0
+    doubt: str = ""
+    """The value of a `StorageCondition` if the server has run without this part."""
+
+
+def read_list(config: ServerConfig) -> dict[str, KnownPart]:
+    """Return the known parts, by their paths in the data directory."""
+    return state_files.load(config.data_dir / LIST_FILE, dict[str, KnownPart]) or {}
+
+
+def write_list(config: ServerConfig, parts: Mapping[str, KnownPart]) -> None:
+    path = config.data_dir / LIST_FILE
+    temporary = path.with_suffix(".new")
+    temporary.unlink(missing_ok=True)
+    _create(config, temporary, json.dumps({key: asdict(part) for key, part in parts.items()}))
+    temporary.replace(path)
+    fsync_dir(path.parent)
+
+
+def check(known: KnownPart) -> Marker:
+    if not known.marker:
+        return Marker.NOT_EXPECTED
+    try:
+        content = Path(known.location, known.marker).read_bytes()
+    except (FileNotFoundError, NotADirectoryError):
+        return Marker.ABSENT
+    # The marker is advanced before the list, so a crash can leave it one ahead.
+    is_current = content.decode(errors="replace") in map(_text, (known.counter, known.counter + 1))
+    return Marker.CURRENT if is_current else Marker.OUTDATED
+
+
+def create(config: ServerConfig, location: str) -> str:
+    """Create a marker with the counter 0, and return its name."""
+    name = f"{DISK_MARKER}{secrets.token_hex(8)}"
+    try:
+        _create(config, Path(location, name), _text(0))
+        fsync_dir(Path(location))
+    except OSError:
+        Path(location, name).unlink(missing_ok=True)
+        raise
+    return name
+
+
+def advance(known: KnownPart) -> int:
+    """Raise the marker's counter, and return it. This creates no file, so it needs no free space,
+    and cannot mark the mount point of a disk that has just been unmounted."""
+    fd = os.open(Path(known.location, known.marker), os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+    try:
+        os.write(fd, _text(known.counter + 1).encode())
+        os.fdatasync(fd)
+    finally:
+        os.close(fd)
+    return known.counter + 1
+
+
+def remove(known: KnownPart) -> None:
+    if known.marker.startswith(DISK_MARKER) and "/" not in known.marker:
+        Path(known.location, known.marker).unlink(missing_ok=True)
+
+
+def _text(counter: int) -> str:
+    return f"{counter:0{_DIGITS}}\n"
+
+
+def _create(config: ServerConfig, path: Path, content: str) -> None:
+    with create_file(path, config.owner, file_mode(config.data_dir)) as file:
+        file.write(content.encode())
+        file.flush()
+        os.fsync(file.fileno())

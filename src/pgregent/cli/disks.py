@@ -1,0 +1,119 @@
+"""`pgregent disks`: list the members whose storage is incomplete, and give up lost disks."""
+
+import click
+
+from pgregent.api.client import Statuses
+from pgregent.api.signing import ACCEPT_STORAGE, REINITIALIZE
+from pgregent.cli.options import confirm, force_option
+from pgregent.cli.target import target_options
+from pgregent.client.agent_requests import call_agent
+from pgregent.client.follow import remaining_problem
+from pgregent.client.members import find_member, require_status, verdict_lines
+from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.problem_kinds import STORAGE_INCOMPLETE, STORAGE_MISSING
+
+_ACCEPT_S = 60.0
+_PRIMARY_S = 90.0
+"""Seconds to wait for a primary, besides its recovery. An election may wait for a lease."""
+_NO_LOSS = "no_loss"
+"""The code with which a member refuses, because its disk is back or it can be cloned."""
+
+
+@click.command("disks")
+@target_options
+@click.option("--accept-loss", is_flag=True, help="Give up the missing disks, and continue.")
+@force_option
+def command(target: Target, *, accept_loss: bool, force: bool) -> None:
+    """List the members that lack a disk, or have run without one. The exit code is then 1.
+
+    Such a member continues by itself once its disk is mounted. If the disk of one standby is lost,
+    mount a new one, and run `pgregent reinit` for that member.
+
+    If the disk is lost on the primary too, and no standby can take over, either run `pgregent
+    restore`, or give up the tablespace's tables with --accept-loss. The primary then runs with an
+    empty tablespace, and the listed standbys are recloned.
+    """
+    statuses = poll_agents_or_fail(target)
+    faults = _faults(statuses)
+    for name, status in sorted(statuses.by_node.items()):
+        click.echo(f"{name}: {faults.get(name) or ('no fault' if status else 'no answer')}")
+    if not faults:
+        return
+    if not accept_loss:
+        click.echo(
+            "Mount the missing disks first. Only if a disk is lost, see `pgregent disks --help`."
+        )
+        raise SystemExit(1)
+    leader = _serving_member(statuses)
+    if not leader or leader in faults:
+        question = "Continue without these disks? Tables on them lose their rows on all members"
+    else:
+        question = f"{leader} has all data. Reclone {', '.join(faults)}?"
+    confirm(question, force)
+    if not leader:
+        leader = _start_without_disks(target, statuses)
+    _adopt_data_of(target, leader)
+
+
+def _faults(statuses: Statuses) -> dict[str, str]:
+    return {
+        name: problem["text"]
+        for name, problems in sorted(statuses.problems.items())
+        for problem in problems
+        if problem["kind"] in (STORAGE_MISSING, STORAGE_INCOMPLETE)
+    }
+
+
+def _serving_member(statuses: Statuses) -> str:
+    """The primary that serves, or the running leader of a standby cluster; else empty."""
+    for name, status in statuses.by_node.items():
+        leads = status and status.get("standby_leader") == name and status["state"] == "running"
+        if leads or (status and status["serving"]):
+            return name
+    return ""
+
+
+def _start_without_disks(target: Target, statuses: Statuses) -> str:
+    """Let the members start and vote, and return the primary. Raises Refused, Unavailable."""
+    refusals: list[Refused] = []
+    faulty = _faults(statuses)
+    for name in faulty:
+        try:
+            _accept(target, statuses, name)
+        except Refused as refused:
+            refusals.append(refused)
+            click.echo(f"{name}: not started: {refused}")
+    if len(refusals) == len(faulty) and any(refused.code != _NO_LOSS for refused in refusals):
+        raise refusals[0]
+
+    def why_no_primary(current: Statuses) -> str:
+        if _serving_member(current):
+            return ""
+        return "; ".join(verdict_lines(current)) or "there is no primary"
+
+    if why := remaining_problem(target, _PRIMARY_S, why_no_primary):
+        raise Unavailable(f"cluster {target.scope}", f"the loss is accepted, but {why}")
+    return _serving_member(poll_agents_or_fail(target))
+
+
+def _adopt_data_of(target: Target, leader: str) -> None:
+    """Make the data of the primary `leader` that of all members whose storage has a fault."""
+    statuses = poll_agents_or_fail(target)
+    faulty = _faults(statuses)
+    is_primary = require_status(leader, statuses.by_node.get(leader))["serving"]
+    if faulty.pop(leader, None) and is_primary:
+        _accept(target, statuses, leader)
+        click.echo(f"{leader}: runs as the primary; drop or rebuild what was in the tablespace")
+    for name in faulty:
+        status = require_status(name, statuses.by_node.get(name))
+        kinds = {problem["kind"] for problem in statuses.problems[name]}
+        if STORAGE_MISSING in kinds and not status["reinitializing"]:
+            incarnation = find_member(status, name)["incarnation"]
+            call_agent(target, name, REINITIALIZE, {"incarnation": incarnation})
+        click.echo(f"{name}: is recloned from {leader}; `pgregent list` shows when it streams")
+
+
+def _accept(target: Target, statuses: Statuses, name: str) -> None:
+    status = require_status(name, statuses.by_node.get(name))
+    call_agent(target, name, ACCEPT_STORAGE, {"started_at": status["started_at"]}, _ACCEPT_S)
