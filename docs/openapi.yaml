@@ -283,7 +283,21 @@ paths:
             `verdict`, which older releases lack, has the
             cluster's `condition` (writable, commits_blocked, no_primary, unknown or standby_cluster)
             and a `summary`. In an outage it also has `since` (Unix time, or null), the `reason` and its
-            `code`, the members that are `needed`, and the `remedy`; `sites` is then empty
+            `code`, the members that are `needed`, and the `remedy`. `hosts`, which releases up to 0.4.0 lack,
+            has what the loss of each member's host would do, and `sites` the same for each site:
+            `loses_commits`, `stops_writes`, `stops_dcs`, `may_stop_dcs` (unknown) and a `text`. Both are empty in an
+            outage. `candidates` could take over if only the primary stopped, and not its host
+          content:
+            application/json: {schema: {type: object}}
+  /pgregent/forecast:
+    get:
+      tags: [documents]
+      summary: the status, after a check of the DCS's servers
+      responses:
+        "200":
+          description: >-
+            the same as /pgregent/status, whose forecasts count the DCS's servers that are down only
+            for 10 s after such a check. It takes up to 5 s if a server hangs
           content:
             application/json: {schema: {type: object}}
   /pgregent/routes:

@@ -1,7 +1,5 @@
 """The status, `why`, `doctor`, the page and the metrics agree on the cluster's condition."""
 
-from dataclasses import replace
-
 import pytest
 
 from pgregent.api.client import Statuses
@@ -60,21 +58,3 @@ def test_a_forecast_does_not_count_on_a_dead_standby() -> None:
     made = with_register(primary(minimum_k=1), sync_sets=(SyncSet(N1, 1, (N2, N3)),))
     made.peers["n3"].heard_at = NOW - 5
     assert "synchronous_mode_strict" in status(node(made), dict)["if_dies"]["n2"]
-
-
-@pytest.mark.parametrize(
-    ("sites", "servers", "stops", "mentions_dcs"),
-    [
-        ("aba", "n1 n2 n3", True, True),
-        ("aba", "n1 n2 witness", False, True),
-        ("aba", "n1", False, True),
-        ("abc", "n1 n2 n3", False, False),
-    ],
-)
-def test_a_forecast_counts_the_dcs(sites: str, servers: str, stops: bool, mentions_dcs: bool):
-    made = primary(site=sites[0])
-    made.settings = replace(made.settings, host="n1")
-    for name, site in zip(("n2", "n3"), sites[1:], strict=True):
-        made.peers[name].record = replace(made.peers[name].record, host=name, site=site)
-    loss = status(node(made, dcs_hosts=tuple(servers.split())), dict)["sites"]["a"]
-    assert (loss["stops_writes"], "DCS" in loss["text"]) == (stops, mentions_dcs)

@@ -15,8 +15,8 @@ from click.testing import CliRunner
 from pgregent.agent.authentication import build_access, cluster_key
 from pgregent.agent.facts import access_facts
 from pgregent.api.client import Statuses
-from pgregent.api.doctor import Shared
 from pgregent.api.metrics import PROBLEMS
+from pgregent.api.shared import Shared
 from pgregent.api.status import status
 from pgregent.cli.main import main
 from pgregent.config.load import check_config

@@ -2,30 +2,25 @@
 
 import pytest
 
+from pgregent.api.dcs_survey import DcsSurvey
+from pgregent.api.status import status
 from pgregent.core.doctor.facts import Cluster, DcsFacts, DcsServer, Facts
 from pgregent.core.doctor.sites import check_sites
+from pgregent.core.types.register import SyncSet
+from tests.api.members import N1, N2, N3, node, with_register
+from tests.api.test_forecast import ensemble, on_hosts
 
-SITES = {"a": ["n1", "n2"], "b": ["n3"]}
 
-
-def findings(servers: str, at_risk: str = "", down: str = "") -> list[tuple[str, str]]:
-    """Return each finding's kind, and the site that it names. DCS servers are named by host."""
-    status = {
-        "members": [{"name": name, "host": name} for names in SITES.values() for name in names],
-        "sites": {
-            site: {
-                "members": names,
-                "loses_commits": site == at_risk,
-                "stops_writes": False,
-                "text": "",
-            }
-            for site, names in SITES.items()
-        },
-    }
-    dcs = tuple(DcsServer(h, "down" if h == down else "", host=h) for h in servers.split())
-    cluster = Cluster(status, None, {}, {}, {"n1": Facts(dcs=DcsFacts("etcd3", dcs, len(dcs)))})
+def findings(servers: str, synchronous=N3) -> list[tuple[str, str]]:
+    """Return each finding's kind, and the site that it names. n1 and n2 are in site a, and n3 is in
+    b. The DCS's servers are written as for `ensemble`."""
+    made = with_register(on_hosts(sites="aab"), sync_sets=(SyncSet(N1, 1, (synchronous,)),))
+    known = ensemble(servers)
+    document = status(node(made, dcs_survey=DcsSurvey(known)), dict)
+    dcs = DcsFacts("etcd3", tuple(DcsServer(one.host, host=one.host) for one in known.servers))
+    cluster = Cluster(document, None, {}, {}, {"n1": Facts(dcs=dcs)})
     return [
-        (one.kind, next((site for site in SITES if f"site {site} " in one.text), ""))
+        (one.kind, next((site for site in "ab" if f"site {site} " in one.text), ""))
         for one in check_sites(cluster)
     ]
 
@@ -47,8 +42,8 @@ def test_a_site_with_half_of_the_dcs(servers: str, expected: list[tuple[str, str
 
 def test_a_witness_that_is_down_makes_both_sites_critical() -> None:
     expected = [("site_critical", "a"), ("site_critical", "b"), UNPLACED]
-    assert findings("n1 n3 witness", down="witness") == expected
+    assert findings("n1 n3 -witness") == expected
 
 
 def test_a_site_with_the_only_copy_of_commits() -> None:
-    assert findings("n1 n3 witness", at_risk="a") == [("site_critical", "a"), UNPLACED]
+    assert findings("n1 n3 witness", synchronous=N2) == [("site_critical", "a"), UNPLACED]

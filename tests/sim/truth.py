@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any
 
+from pgregent.api.dcs_survey import DcsSurvey
 from pgregent.api.status import verdict_fields
 from pgregent.core.heartbeat import record_of
 from pgregent.core.short_lease import promised_seconds
@@ -30,7 +31,7 @@ def agents_to_stop(said: Verdict) -> list[str]:
 
 
 def _gives_forecasts(agent: SimAgent) -> bool:
-    node: Any = SimpleNamespace(state=agent.state, to_epoch=float, dcs_hosts=())
+    node: Any = SimpleNamespace(state=agent.state, to_epoch=float, dcs_survey=DcsSurvey())
     fields = verdict_fields(node, record_of(agent.state))
     return bool(fields["sites"]) or any("would" in text for text in fields["if_dies"].values())
 

@@ -81,7 +81,7 @@ def test_a_dcs_that_refuses_writes_counts_as_down(noticed: bool) -> None:
     story.run(8.0)
     assert "database space exceeded" in agent.state.operations.last.switchover_failure
     assert story["n1"].starts == starts and story.serves("n1")
-    assert not failover_candidates(agent.state, record_of(agent.state), frozenset())
+    assert not failover_candidates(agent.state, record_of(agent.state))
     story.dcs.full = False
     story.until("the DCS counts again", lambda: agent.state.dcs.ok, 1.5)
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from pgregent.core.explain import explain_failures, failover_candidates
+from pgregent.core.explain import failover_candidates
+from pgregent.core.forecast import forecasts
 from pgregent.core.heartbeat import record_of
 from pgregent.core.types.observation import Fault, Problem
 from pgregent.core.types.problem_kinds import DURABILITY_REDUCED
@@ -106,7 +107,7 @@ def test_a_standby_with_a_full_disk_is_not_elected() -> None:
     assert agent is not None
     story["n2"].disk_is_full = True
     story.run(1.0)
-    promised = failover_candidates(agent.state, record_of(agent.state), frozenset())
+    promised = failover_candidates(agent.state, record_of(agent.state))
     story["n1"].kill()
     replaced(story, 15.0)
     assert [term.primary.name for term in story.register.terms] == ["n1", "n3"], "n2 was elected"
@@ -117,10 +118,10 @@ def test_no_guarantee_is_reported_while_a_setting_breaks_it() -> None:
     story = Story(2)
     agent = story["n2"].agent
     assert agent is not None
-    guarantee = explain_failures(agent.state, record_of(agent.state))["n1"]
+    guarantee = forecasts(agent.state, record_of(agent.state), None).hosts["n1"].text
     story.observes("n1", problems=(Problem(DURABILITY_REDUCED, "commits of role shop"),))
     story.run(1.0)
-    now = explain_failures(agent.state, record_of(agent.state))["n1"]
+    now = forecasts(agent.state, record_of(agent.state), None).hosts["n1"].text
     assert now != guarantee and now.startswith("n2 ")
 
 

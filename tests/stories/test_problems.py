@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from pgregent.core import explain
 from pgregent.core.backoff import Backoff, next_attempt_at
 from pgregent.core.errors import Unavailable
+from pgregent.core.forecast import forecasts
 from pgregent.core.heartbeat import record_of
 from pgregent.core.standby import when_to_clone
 from pgregent.core.types.observation import Postgres, Problem
@@ -37,7 +37,7 @@ def test_a_problem_is_reported_while_all_standbys_lag_too_far_to_take_over() -> 
     assert primary is not None and standby is not None
 
     def fate() -> str:
-        return explain.explain_failures(standby.state, record_of(standby.state))["n1"]
+        return forecasts(standby.state, record_of(standby.state), None).hosts["n1"].text
 
     story.block("sql", "n1", "n2")
     story.run(2.0)

@@ -7,10 +7,10 @@ import pytest
 
 from pgregent.core.effects import Clone
 from pgregent.core.events import Switchover
+from pgregent.core.forecast import forecasts
 from pgregent.core.heartbeat import record_of
 from pgregent.core.operations.handover import possible_candidates, with_switchover
 from pgregent.core.routes import route
-from pgregent.core.site_losses import explain_site_losses
 from pgregent.core.site_problems import settings_refusal, site_problems
 from pgregent.core.state import State
 from pgregent.core.tolerance import silence_timeout
@@ -142,7 +142,7 @@ def test_the_primarys_site_is_lost_twice(layout: str, silently: bool) -> None:
 
 def test_without_the_setting_the_other_site_cannot_take_over() -> None:
     story = in_sites("aab", "any")
-    loss = explain_site_losses(state_of(story, "n3"), record_of(state_of(story, "n3")))
+    loss = forecasts(state_of(story, "n3"), record_of(state_of(story, "n3")), None).sites
     assert (loss["a"].loses_commits, loss["a"].stops_writes) == (True, True)
     assert (loss["b"].loses_commits, loss["b"].stops_writes) == (False, False)
     lose(story, "a")
@@ -174,7 +174,7 @@ def test_commits_in_one_site_are_reported(mode: str, strict: int, rule: str) -> 
 def test_strict_remote_only_blocks_commits_without_another_site() -> None:
     story = in_sites("aab", "remote_only", minimum_k=1)
     own = state_of(story, "n1")
-    assert all(loss.stops_writes for loss in explain_site_losses(own, record_of(own)).values())
+    assert all(loss.stops_writes for loss in forecasts(own, record_of(own), None).sites.values())
     lose(story, "b")
     story.never_acknowledges("n1", 15.0)
     bring_back(story, "b")

@@ -8,6 +8,7 @@ from pgregent.core import explain
 from pgregent.core.effects import WriteRegister
 from pgregent.core.events import RestoreDcs, Switchover
 from pgregent.core.failover.election import with_election
+from pgregent.core.forecast import forecasts
 from pgregent.core.heartbeat import record_of
 from pgregent.core.operations.switchover import switchover_refusal
 from pgregent.core.reasons import code_of
@@ -200,8 +201,8 @@ def test_dcs_is_unavailable() -> None:
     agent = story["n1"].agent
     assert agent is not None
     own = record_of(agent.state)
-    assert explain.failover_candidates(agent.state, own, frozenset()) == []
-    assert "DCS" in explain.explain_failures(agent.state, own)["n1"]
+    assert explain.failover_candidates(agent.state, own) == []
+    assert "DCS" in forecasts(agent.state, own, None).hosts["n1"].text
     story.heal()
     story.well()
     assert story.register.term == 1

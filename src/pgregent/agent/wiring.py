@@ -28,6 +28,7 @@ from pgregent.agent.backup_schedule import BackupScheduler
 from pgregent.agent.backup_watch import BackupWatch
 from pgregent.agent.callbacks import Callbacks
 from pgregent.agent.certificates import watch_certificates
+from pgregent.agent.dcs_servers import dcs_survey
 from pgregent.agent.dynamic_config import DynamicConfig
 from pgregent.agent.event_log import EventLog
 from pgregent.agent.loop import Agent
@@ -118,7 +119,7 @@ async def serve(
         server.version,
         lambda: server.slots.kept,
         lambda: server.upgrade.step,
-        dcs_hosts=config.dcs_hosts,
+        dcs_survey=dcs_survey(config),
     )
     access = build_access(config, agent, key, [a.host for a in config.pgregent.peers.values()])
     port_tls = server_context(config.restapi)

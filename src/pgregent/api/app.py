@@ -7,6 +7,7 @@ from aiohttp import web
 
 from pgregent.api import cluster, configuration, doctor, server, status, unlogged
 from pgregent.api.route_stream import RouteStream
+from pgregent.api.shared import Work
 from pgregent.api.signed import drill, passwords, storage, wal
 from pgregent.api.signed.backup import SignedBackup
 from pgregent.api.signed.config import SignedConfig
@@ -30,9 +31,9 @@ def routes(
     reload: Callable[[], None],
     read_wal: wal.ReadWal,
     accept_storage_loss: storage.AcceptLoss,
-    gather_facts: doctor.Work,
+    gather_facts: Work,
     find_unlogged: unlogged.FindUnlogged,
-    run_probes: doctor.Work,
+    run_probes: Work,
     configured_passwords: Callable[[], Mapping[str, str]] = dict,
 ) -> list[web.RouteDef]:
     """Return all routes."""

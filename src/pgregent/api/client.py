@@ -1,6 +1,6 @@
 """Fetches the status and the events of all agents in parallel.
 
-A call takes at most TIMEOUT_S times the timeout factor, once the hosts' names have been resolved.
+A fetch takes at most TIMEOUT_S times the timeout factor, once the hosts' names have been resolved.
 """
 
 import asyncio
@@ -18,6 +18,9 @@ from pgregent.ports.time_limits import time_limit
 
 TIMEOUT_S = 1.0
 EVENTS_PATH = "/pgregent/events"
+FORECAST_PATH = "/pgregent/forecast"
+FORECAST_S = 6.0
+"""More seconds than an agent waits for the DCS's servers."""
 _BYTES_MAX = 4 << 20
 _CODE_HEADER = re.compile(rb"\r\nPgregent-Code: *(\w+)", re.IGNORECASE)
 Event = Mapping[str, Any]
@@ -138,6 +141,23 @@ async def fetch_statuses(
     return Statuses(dict(zip(agents, answers, strict=True)))
 
 
+async def with_checked_dcs(
+    statuses: Statuses,
+    agents: Mapping[str, tuple[str, int]],
+    tls: ssl.SSLContext | None,
+    seconds: float = FORECAST_S,
+) -> Statuses:
+    """Have the agent with the best status check the DCS's servers, so that its forecasts count
+    those that are down. Without its answer within `seconds`, `statuses` stays as it is."""
+    name, best = statuses.best_name, statuses.best
+    if name is None or best is None or not best.get("hosts") or not best["dcs"]["ok"]:
+        return statuses
+    status = await _get_json(*agents[name], FORECAST_PATH, tls, seconds)
+    if status.get("name") != name:
+        return statuses
+    return Statuses({**statuses.by_node, name: cast(Status, status)})
+
+
 async def _fetch_status(
     name: str, host: str, port: int, tls: ssl.SSLContext | None
 ) -> Status | None:
@@ -146,12 +166,12 @@ async def _fetch_status(
 
 
 async def _get_json(
-    host: str, port: int, path: str, tls: ssl.SSLContext | None
+    host: str, port: int, path: str, tls: ssl.SSLContext | None, seconds: float = TIMEOUT_S
 ) -> Mapping[str, Any]:
     """Return an agent's JSON response to GET `path`; empty on any failure."""
     await dns.resolve_first([host])
     try:
-        async with asyncio.timeout(time_limit(TIMEOUT_S)):
+        async with asyncio.timeout(time_limit(seconds)):
             code, body, _ = await request(host, port, "GET", path, tls=tls)
         found = json.loads(body) if code == 200 else None
     except (OSError, TimeoutError, ValueError, asyncio.IncompleteReadError):

@@ -1,9 +1,6 @@
 """The routes of `pgregent doctor`. Its checks are imported, and work, only on request."""
 
-import asyncio
 import ssl
-import time
-from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -12,6 +9,7 @@ from aiohttp import web
 
 from pgregent.api.node import Node
 from pgregent.api.responses import json_errors
+from pgregent.api.shared import Shared, Work
 from pgregent.api.signed.route import signed_route
 from pgregent.api.signing import FACTS, PROBES
 from pgregent.core import codec
@@ -20,28 +18,6 @@ from pgregent.ports.keyring import Key
 FACTS_FRESH_S = 0.5
 PAGE_FRESH_S = 10.0
 """Seconds for which all requests get the same answer. Anyone may request the page's."""
-
-Work = Callable[[], Coroutine[Any, Any, object]]
-
-
-class Shared:
-    """Does some work once for all who ask while it runs, or up to `fresh_s` seconds later."""
-
-    def __init__(self, work: Work, fresh_s: float) -> None:
-        self._work, self._fresh_s = work, fresh_s
-        self._task: asyncio.Task[object] | None = None
-        self._stale_at = 0.0
-
-    async def get(self) -> object:
-        if self._task is None or (self._task.done() and time.monotonic() >= self._stale_at):
-            self._task = asyncio.create_task(self._run())
-        return await asyncio.shield(self._task)
-
-    async def _run(self) -> object:
-        try:
-            return await self._work()
-        finally:
-            self._stale_at = time.monotonic() + self._fresh_s
 
 
 def routes(

@@ -6,7 +6,7 @@ import ssl
 from collections.abc import Mapping
 from typing import TypeVar
 
-from pgregent.api.client import fetch_statuses, request
+from pgregent.api.client import fetch_statuses, request, with_checked_dcs
 from pgregent.api.signing import FACTS, HEADER, PROBES, sign
 from pgregent.core import codec
 from pgregent.core.doctor.facts import Cluster, Facts, has_facts
@@ -43,7 +43,7 @@ async def examine(
 ) -> tuple[list[Finding], Cluster | None]:
     """Return the findings about the cluster of these agents, and the facts behind them (None if no
     agent answered). Raises Refused if the register is of an unknown format."""
-    statuses = await fetch_statuses(agents, tls)
+    statuses = await with_checked_dcs(await fetch_statuses(agents, tls), agents, tls)
     if (best := statuses.best) is None:
         names = ", ".join(f"{name} at {host}:{port}" for name, (host, port) in agents.items())
         text = f"nothing was checked: no answer from {names}"

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from pgregent.api.dcs_survey import DcsSurvey
 from pgregent.api.schedule import ScheduledRestart, ScheduledSwitchover
 from pgregent.core import explain
 from pgregent.core.effects import Clone, Initdb, Start, Stop
@@ -47,8 +48,7 @@ class Node:
     tags: Mapping[str, object] = field(default_factory=dict[str, object])
     proxy: str = ""
     """Host and port of a connection pooler in front of this member's PostgreSQL."""
-    dcs_hosts: tuple[str, ...] = ()
-    """The hosts of the DCS's voting servers, as far as the configuration names them."""
+    dcs_survey: DcsSurvey = field(default_factory=DcsSurvey)
     drill: bool = False
     """Whether `pgregent drill` may kill and freeze this member."""
     pending_restart: Mapping[str, tuple[str, str]] = field(

@@ -1,4 +1,7 @@
-"""GET /pgregent/status: the cluster as this agent sees it, served from memory."""
+"""GET /pgregent/status: the cluster as this agent sees it, served from memory.
+
+GET /pgregent/forecast returns the same, after asking the DCS's servers which of them serve.
+"""
 
 import time
 from collections.abc import Callable, Mapping
@@ -7,6 +10,7 @@ from dataclasses import asdict
 from aiohttp import web
 
 from pgregent import __version__
+from pgregent.api.client import FORECAST_PATH
 from pgregent.api.node import Node, format_lsn, is_silent
 from pgregent.api.server import read_routes
 from pgregent.core import explain
@@ -23,6 +27,7 @@ from pgregent.core.effects import (
     Stop,
 )
 from pgregent.core.errors import Refused
+from pgregent.core.forecast import forecasts
 from pgregent.core.heartbeat import record_of
 from pgregent.core.operations.accepted_loss import (
     Missing,
@@ -31,7 +36,6 @@ from pgregent.core.operations.accepted_loss import (
     why_loss_cannot_be_accepted,
 )
 from pgregent.core.reasons import code_of
-from pgregent.core.site_losses import explain_site_losses
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.tolerance import explain_tolerance
@@ -254,7 +258,14 @@ def routes(node: Node, processes: Processes) -> list[web.RouteDef]:
     def answer(request: web.Request) -> web.Response:
         return web.json_response(status(node, processes))
 
-    return read_routes("/pgregent/status", answer)
+    async def answer_after_survey(request: web.Request) -> web.Response:
+        await node.dcs_survey.refresh()
+        return answer(request)
+
+    return [
+        *read_routes("/pgregent/status", answer),
+        web.get(FORECAST_PATH, answer_after_survey, allow_head=False),
+    ]
 
 
 def estimate_loss(state: State) -> LossStatus | None:
@@ -301,15 +312,15 @@ def verdict_fields(node: Node, own: Record) -> VerdictFields:
     state = node.state
     found = verdict(state, own)
     has_primary = found.condition in (Condition.WRITABLE, Condition.COMMITS_BLOCKED)
+    expected = forecasts(state, own, node.dcs_survey.ensemble)
+    succession, hosts, sites = expected.failover, expected.hosts, expected.sites
+    names = sorted(explain.all_records(state, own))
     if found.reason is None:
-        succession = explain.explain_failover(state, own)
-        if_dies = explain.explain_failures(state, own)
-        losses = explain_site_losses(state, own, node.dcs_hosts)
+        if_dies = {name: hosts[name].text if name in hosts else succession for name in names}
     else:
-        advice = "; ".join(filter(None, (found.reason, found.remedy)))
-        succession = explain.explain_failover(state, own) if has_primary else advice
-        if_dies = dict.fromkeys(explain.all_records(state, own), "no forecast during an outage")
-        losses = {}
+        if not has_primary:
+            succession = "; ".join(filter(None, (found.reason, found.remedy)))
+        if_dies, hosts, sites = dict.fromkeys(names, "no forecast during an outage"), {}, {}
     return {
         "verdict": {
             "condition": found.condition.value,
@@ -323,10 +334,11 @@ def verdict_fields(node: Node, own: Record) -> VerdictFields:
         "serving": has_primary,
         "why": _first_line(node, found),
         "tolerance": explain_tolerance(state) if has_primary else "",
-        "candidates": explain.failover_candidates(state, own, frozenset()),
+        "candidates": explain.failover_candidates(state, own),
         "succession": succession,
         "if_dies": if_dies,
-        "sites": {site: asdict(loss) for site, loss in losses.items()},
+        "hosts": {name: asdict(loss) for name, loss in hosts.items()},
+        "sites": {site: asdict(loss) for site, loss in sites.items()},
     }
 
 

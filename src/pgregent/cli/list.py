@@ -6,11 +6,11 @@ from typing import Any
 
 import click
 
-from pgregent.api.client import Statuses
+from pgregent.api.client import TIMEOUT_S, Statuses
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table, watch_options
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.members import age_note, find_member, verdict_lines, warnings
-from pgregent.client.target import Target, poll_agents
+from pgregent.client.target import Target, check_dcs, poll_agents
 from pgregent.core.types.status import MemberStatus
 from pgregent.up.cluster_dir import HOST
 
@@ -83,7 +83,7 @@ def _print(target: Target, statuses: Statuses, form: str, extended: bool) -> Non
         click.echo(f"Switchover scheduled at: {switchover.pop('at')}")
         for key, name in switchover.items():
             click.echo(f"{key:>24}: {name}")
-    for line in verdict_lines(statuses):
+    for line in verdict_lines(check_dcs(target, statuses, TIMEOUT_S)):
         click.echo(line)
 
 

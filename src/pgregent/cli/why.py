@@ -8,7 +8,7 @@ from pgregent.api.client import Statuses
 from pgregent.cli.options import format_option, print_json
 from pgregent.cli.target import target_options
 from pgregent.client.members import age_note, is_outage, verdict_lines, warnings
-from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.client.target import Target, check_dcs, poll_agents_or_fail
 
 
 @click.command("why")
@@ -20,7 +20,7 @@ def command(target: Target, form: str) -> None:
     Shows what each member is doing or waiting for, and what would happen if it, or its whole site,
     failed now.
     """
-    statuses = poll_agents_or_fail(target)
+    statuses = check_dcs(target, poll_agents_or_fail(target))
     if form == "json":
         print_json(_summary(statuses))
         return
@@ -45,6 +45,7 @@ def _summary(statuses: Statuses) -> dict[str, Any]:
         "v": 1,
         **{key: best.get(key) for key in keys},
         "verdict": best.get("verdict"),
+        "hosts": best.get("hosts") or {},
         "sites": best.get("sites") or {},
         "failback": primary.get("failback") or "",
         "members": members,

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pgregent.api.client import TIMEOUT_S, Statuses, fetch_statuses
+from pgregent.api.client import FORECAST_S, TIMEOUT_S, Statuses, fetch_statuses, with_checked_dcs
 from pgregent.client.variables import CONFIG_VARIABLE, PATRONICTL_VARIABLE
 from pgregent.core.codec import api_address, decode
 from pgregent.core.errors import Refused, Unavailable
@@ -201,3 +201,9 @@ def poll_agents_or_fail(target: Target) -> Statuses:
         limit = time_limit(TIMEOUT_S)
         raise Unavailable("agents", f"no answer within {limit:g} s from {names}; {target.hint}")
     return statuses
+
+
+def check_dcs(target: Target, statuses: Statuses, seconds: float = FORECAST_S) -> Statuses:
+    """Return `statuses` with forecasts that count the DCS's servers that are down, if an agent
+    finds them within `seconds`."""
+    return asyncio.run(with_checked_dcs(statuses, target.agents, target.tls, seconds))

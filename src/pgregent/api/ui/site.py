@@ -23,6 +23,8 @@ from pgregent.api.ui.view import ui_address, view
 
 TICK_S = 0.1
 """The longest delay, in seconds, before an open page is sent a change."""
+SURVEY_EVERY_S = 4.0
+"""The pause between two checks of the DCS's servers while a page is open."""
 _FOLDER = Path(__file__).parent / "static"
 _PAGE = "index.html"
 _CONTENT_TYPES = {
@@ -92,6 +94,7 @@ class Site:
         self._files, self._hour = _StaticFiles(), LastHour(node)
         self._streams = Streams(self._initial_events)
         self._changed, self._opened = asyncio.Event(), asyncio.Event()
+        self._needs_survey = asyncio.Event()
 
     def routes(self) -> list[web.RouteDef]:
         stream = web.get("/ui/stream", self._streams.serve, allow_head=False)
@@ -103,15 +106,18 @@ class Site:
         """Update the pages until cancelled, then close their connections."""
         polling = asyncio.create_task(self._poll_peers())
         sending = asyncio.create_task(self._send_changes())
+        surveying = asyncio.create_task(self._survey_dcs())
         try:
             while True:
                 self._streams.send("now", self._hour.sample())
                 await asyncio.sleep(1.0)
-                if sending.done():
-                    sending.result()
+                for task in (sending, surveying):
+                    if task.done():
+                        task.result()
         finally:
             polling.cancel()
             sending.cancel()
+            surveying.cancel()
             self._streams.close()
 
     async def _send_changes(self) -> None:
@@ -123,6 +129,15 @@ class Site:
             elif self._streams.send("cluster", self._view()):
                 self._changed.set()
             await asyncio.sleep(TICK_S)
+
+    async def _survey_dcs(self) -> None:
+        """Keep the forecasts' knowledge of the DCS's servers valid while a page is open."""
+        while True:
+            if not self._streams:
+                self._needs_survey.clear()
+                await self._needs_survey.wait()
+            await self._node.dcs_survey.refresh()
+            await asyncio.sleep(SURVEY_EVERY_S)
 
     async def _poll_peers(self) -> None:
         """While a page is open, query the other members after each change and every second."""
@@ -146,6 +161,7 @@ class Site:
     def _initial_events(self) -> Mapping[str, Any]:
         self._changed.set()
         self._opened.set()
+        self._needs_survey.set()
         return {"hour": list(self._hour.readings), "cluster": self._view()}
 
     def _view(self) -> dict[str, Any]:

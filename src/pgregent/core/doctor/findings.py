@@ -43,6 +43,9 @@ KINDS = {
     "asynchronous": Kind(
         NOTE, "to lose none, run `pgregent edit-config --set synchronous_mode=quorum`"
     ),
+    "host_critical": Kind(
+        WARNING, "start the DCS's servers that are down, and run at least three on separate hosts"
+    ),
     "site_critical": Kind(WARNING, "see docs/sites.md"),
     kinds.SITE_UNKNOWN: Kind(WARNING, "see docs/sites.md#set-it-up"),
     kinds.SITE_UNPROTECTED: Kind(WARNING, "see docs/sites.md#while-a-site-is-missing"),

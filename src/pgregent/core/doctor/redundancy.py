@@ -32,6 +32,12 @@ def check_leader(cluster: Cluster) -> Iterator[Finding]:
         yield finding("no_candidate", None, status["succession"])
 
 
+def check_hosts(cluster: Cluster) -> Iterator[Finding]:
+    for name, loss in (cluster.status.get("hosts") or {}).items():
+        if loss["stops_dcs"]:
+            yield finding("host_critical", name, f"if its host failed now: {loss['text']}")
+
+
 def check_commits(cluster: Cluster) -> Iterator[Finding]:
     register = cluster.register
     if (

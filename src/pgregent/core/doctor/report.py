@@ -44,6 +44,7 @@ CHECKS: dict[str, Callable[[Cluster], Iterable[Finding]]] = {
     "the primary": redundancy.check_leader,
     "commits": redundancy.check_commits,
     "the members": redundancy.check_members,
+    "hosts": redundancy.check_hosts,
     "sites": sites.check_sites,
     "replication limits": redundancy.check_limits,
     "the agents' problems": _reported,

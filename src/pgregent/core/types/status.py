@@ -109,6 +109,7 @@ class VerdictFields(TypedDict):
     candidates: Sequence[str]
     succession: str
     if_dies: dict[str, str]
+    hosts: dict[str, dict[str, Any]]
     sites: dict[str, dict[str, Any]]
 
 

@@ -7,6 +7,7 @@ from pgregent.adapters.dcs.consul.connection import Link
 from pgregent.adapters.dcs.consul.options import ConsulOptions
 from pgregent.adapters.dcs.health import examine
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown, host_of
+from pgregent.core.dcs_majority import Ensemble, Server
 from pgregent.core.doctor.facts import DcsFacts, DcsServer
 from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Unavailable
@@ -16,6 +17,13 @@ from pgregent.ports.time_limits import time_limit
 async def health(options: ConsulOptions, base: str) -> DcsFacts:
     """Return what Consul reports."""
     return await examine("consul", Link(options.url, options, base), _ask_about_servers)
+
+
+async def survey(options: ConsulOptions, base: str) -> Ensemble:
+    """Return which servers Consul finds healthy."""
+    facts = await health(options, base)
+    servers = tuple(Server(one.host, not one.error) for one in facts.servers if one.host)
+    return Ensemble(servers, facts.ensemble)
 
 
 async def _ask_about_servers(link: Link) -> DcsFacts:

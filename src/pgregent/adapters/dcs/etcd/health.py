@@ -8,10 +8,11 @@ from functools import partial
 from urllib.parse import urlsplit
 
 from pgregent.adapters.dcs.etcd import metrics
-from pgregent.adapters.dcs.etcd.connection import ALARMS, Link
+from pgregent.adapters.dcs.etcd.connection import ALARMS, Link, SharedToken
 from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.health import examine
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
+from pgregent.core.dcs_majority import Ensemble, Server
 from pgregent.core.doctor.facts import DcsFacts, DcsServer
 from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Unavailable
@@ -35,6 +36,17 @@ async def health(options: EtcdOptions) -> DcsFacts:
         alarms=tuple(sorted({alarm for one in answers for alarm in one.alarms})),
         unchecked=tuple(gap for one in answers for gap in one.unchecked),
     )
+
+
+async def survey(options: EtcdOptions, token: SharedToken) -> Ensemble:
+    """Return which members serve. `token` spares etcd a login for each survey."""
+    links = (Link(url, options, token) for url in options.urls)
+    answers = await asyncio.gather(*(examine("etcd3", link, _ask_about_cluster) for link in links))
+    servers = tuple(
+        Server(urlsplit(url).hostname or "", not any(server.error for server in one.servers))
+        for url, one in zip(options.urls, answers, strict=True)
+    )
+    return Ensemble(servers, max(one.ensemble for one in answers))
 
 
 async def _ask(link: Link, tls: ssl.SSLContext | None) -> DcsFacts:

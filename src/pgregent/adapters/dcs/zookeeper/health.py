@@ -8,6 +8,7 @@ import ssl
 from pgregent.adapters import dns
 from pgregent.adapters.dcs.network import connect_timeout, host_of
 from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
+from pgregent.core.dcs_majority import Ensemble, Server
 from pgregent.core.doctor.facts import DcsFacts, DcsServer
 from pgregent.core.doctor.unchecked import Unchecked
 
@@ -32,6 +33,16 @@ async def health(options: ZookeeperOptions) -> DcsFacts:
         standalone = standalone or mode == "standalone"
         servers.append(DcsServer(name, error, host=host_of(address)))
     return DcsFacts("zookeeper", tuple(servers), int(standalone), unchecked=tuple(unchecked))
+
+
+async def survey(options: ZookeeperOptions) -> Ensemble:
+    """Return which servers serve."""
+    facts = await health(options)
+    unknown = {one.what for one in facts.unchecked}
+    servers = tuple(
+        Server(one.host, None if one.name in unknown else not one.error) for one in facts.servers
+    )
+    return Ensemble(servers, facts.ensemble)
 
 
 async def _ask(address: str, tls: ssl.SSLContext | None) -> tuple[str, str]:

@@ -1,0 +1,55 @@
+"""Asks the DCS's servers which of them serve, for the forecasts."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from pgregent.agent.open_dcs import consul_options, etcd_options, zookeeper_options
+from pgregent.api.dcs_survey import DcsSurvey
+from pgregent.config.schema import AgentConfig
+from pgregent.core.dcs_majority import Ensemble
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.ports.time_limits import time_limit
+
+SURVEY_S = 5.0
+"""The time limit of a survey. A server that hangs is given up sooner."""
+
+Ask = Callable[[], Awaitable[Ensemble]]
+
+
+def dcs_survey(config: AgentConfig) -> DcsSurvey:
+    """Return the survey for this configuration. Kubernetes tells nothing about its servers."""
+    if config.local is not None:
+        return DcsSurvey()
+    configured = Ensemble.unchecked(config.dcs_hosts)
+    if config.consul is None and len(configured.servers) < 2:
+        return DcsSurvey(configured)
+    ask: Ask | None = None
+
+    async def ask_in_time() -> Ensemble:
+        nonlocal ask
+        try:
+            async with asyncio.timeout(time_limit(SURVEY_S)):
+                ask = ask or await asyncio.to_thread(_prepare, config)
+                return await ask()
+        except (OSError, Refused, Unavailable):
+            return configured
+
+    return DcsSurvey(configured, ask_in_time)
+
+
+def _prepare(config: AgentConfig) -> Ask:
+    """Blocks, because it imports modules and reads certificates. Raises Refused."""
+    if config.zookeeper is not None:
+        from pgregent.adapters.dcs.zookeeper import health as zookeeper
+
+        return partial(zookeeper.survey, zookeeper_options(config.zookeeper))
+    if config.etcd3 is not None:
+        from pgregent.adapters.dcs.etcd import health as etcd
+        from pgregent.adapters.dcs.etcd.connection import SharedToken
+
+        return partial(etcd.survey, etcd_options(config.etcd3), SharedToken())
+    from pgregent.adapters.dcs.consul import health as consul
+
+    assert config.consul is not None
+    return partial(consul.survey, consul_options(config.consul), config.dcs_path)
