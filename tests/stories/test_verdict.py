@@ -52,11 +52,11 @@ def test_the_remedy_names_a_member_that_prevents_an_accepted_loss() -> None:
     assert not why_loss_cannot_be_accepted(state_of(story, "n2"))
 
 
-def test_a_primary_without_data_names_the_standbys_that_are_needed() -> None:
+def test_a_primary_without_data_names_all_members_that_are_needed() -> None:
     story = Story()
     story["n1"].lose_data(state_too=False)
     power_off(story, "n2", "n3")
-    assert said(story, "n1") == ("no_primary", "waiting_for_votes", "n2", "n3")
+    assert said(story, "n1") == ("no_primary", "waiting_for_votes", "n1", "n2", "n3")
 
 
 def test_a_new_agent_does_not_believe_an_old_record_in_the_dcs() -> None:
@@ -110,14 +110,17 @@ def test_every_member_knows_that_commits_are_blocked() -> None:
 
 
 @pytest.mark.parametrize("state_too", [True, False])
-def test_a_primary_that_has_lost_its_data_is_not_needed(state_too: bool) -> None:
+def test_a_primary_with_an_empty_data_directory_is_still_needed(state_too: bool) -> None:
+    """Its disk may only be unmounted."""
     story = Story()
     story["n3"].kill(silently=True)
     story["n1"].lose_data(state_too)
     if state_too:
         story["n1"].start_agent()
     story.run(8.0)
-    assert said(story, "n2") == ("no_primary", "waiting_for_votes", "n3")
+    assert said(story, "n2") == ("no_primary", "waiting_for_votes", "n1", "n3")
+    remedy = verdict_of(story, "n2").remedy
+    assert remedy.index("mounted") < remedy.index("--accept-loss")
 
 
 def test_a_primary_in_a_long_shutdown_is_not_called_writable() -> None:

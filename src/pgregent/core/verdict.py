@@ -86,7 +86,7 @@ def verdict(state: State, own: Record) -> Verdict:
     elif record is None:
         summary += "sends no heartbeats"
     elif record.incarnation != register.primary:
-        summary += "has lost data"
+        summary += "has an empty data directory" if _is_empty(record) else "seems to have lost data"
     elif record.serving and not record.is_stopping:
         return _with_primary(state, register, heard)
     else:
@@ -176,16 +176,28 @@ def _with_obstacle(state: State, register: Register, heard: Records, outage: Ver
         reason += f"; also, {shortfall.reason}"
     if shortfall or code_of(reason) == "lag_blocks_failover":
         names = shortfall.names if shortfall else (name,)
-        if lost := [n for n in names if n in heard and _has_lost_data(register, heard[n])]:
-            reason += f"; that data is gone from {', '.join(lost)}"
-        needed = tuple(n for n in names if n not in lost)
+        present = {n: heard[n] for n in names if n in heard}
+        if empty := [n for n, record in present.items() if _is_empty(record)]:
+            reason += f"; the data directory of {', '.join(empty)} is empty"
+        if replaced := [n for n, record in present.items() if _has_other_data(register, record)]:
+            reason += (
+                f"; {', '.join(replaced)} seems to have lost that data: its data directory or its "
+                "state directory was replaced, or WAL is missing"
+            )
+        needed = tuple(n for n in names if n not in replaced)
         remedies.append(_how_to_get_votes(needed, heard))
     remedy = "; ".join(filter(None, remedies))
     return replace(outage, reason=reason, needed=needed, remedy=remedy)
 
 
-def _has_lost_data(register: Register, record: Record) -> bool:
-    return record.incarnation not in register.named or record.state is PgState.ABSENT
+def _is_empty(record: Record) -> bool:
+    """Whether the member's data directory is empty or missing. That proves no loss, because its
+    disk may not be mounted; its state directory, and so its incarnation, may be on that disk."""
+    return record.state is PgState.ABSENT
+
+
+def _has_other_data(register: Register, record: Record) -> bool:
+    return record.incarnation not in register.named and not _is_empty(record)
 
 
 def _refusal(state: State, register: Register, voters: list[Record]) -> Reason:
@@ -202,17 +214,34 @@ def _refusal(state: State, register: Register, voters: list[Record]) -> Reason:
 
 
 def _how_to_get_votes(needed: tuple[str, ...], heard: Records) -> str:
-    steps = [f"wait for PostgreSQL on {n}, or repair it" for n in needed if n in heard]
-    if steps and len(steps) == len(needed):
-        return "; ".join(steps)
-    if silent := ", ".join(n for n in needed if n not in heard):
+    """The steps that lose nothing and, unless a repair is still possible, the last resort."""
+    silent = ", ".join(n for n in needed if n not in heard)
+    empty = [n for n in needed if n in heard and _is_empty(heard[n])]
+    stopped = [n for n in needed if n in heard and n not in empty]
+    steps = [f"wait for PostgreSQL on {n}, or repair it" for n in stopped]
+    steps += [f"check that the disk of {n}'s data directory is mounted" for n in empty]
+    if silent:
         steps.append(f"bring back {silent} (`systemctl start pgregent`, or repair the network)")
+    if (stopped and not silent) or not (accept := _how_to_accept_loss(heard)):
+        return "; ".join(steps)
+    if silent:
+        first = f"only if that is impossible, make sure that PostgreSQL is stopped on {silent}"
+        accept = f"{first}, and {accept}"
+    elif empty:
+        accept = f"only if the data is really lost, {accept}"
+    else:
+        accept = f"put the data and the state directory back if they exist; otherwise {accept}"
+    return "; ".join([*steps, accept])
+
+
+def _how_to_accept_loss(heard: Records) -> str:
+    """Empty if no standby runs."""
     standbys = {n: r for n, r in sorted(heard.items()) if r.state is PgState.STANDBY}
-    if ends := {n: (end, r.eligible) for n, r in standbys.items() if (end := replayable_end(r))}:
-        first = f"if that is impossible, make sure that PostgreSQL is stopped on {silent}, and "
-        command = f"pgregent failover --candidate {max(ends, key=lambda n: ends[n])} --accept-loss"
-        # The command refuses while it hears a member whose WAL it cannot compare.
-        unread = (n for n, r in heard.items() if r.state not in (PgState.STANDBY, PgState.ABSENT))
-        stops = "".join(f"stop the agent of {n}, and " for n in sorted(unread))
-        steps.append(f"{first if silent else ''}{stops}run `{command}`, which can lose commits")
-    return "; ".join(steps)
+    ends = {n: (end, r.eligible) for n, r in standbys.items() if (end := replayable_end(r))}
+    if not ends:
+        return ""
+    command = f"pgregent failover --candidate {max(ends, key=lambda n: ends[n])} --accept-loss"
+    # The command refuses while it hears a member whose WAL it cannot compare.
+    unread = (n for n, r in heard.items() if r.state not in (PgState.STANDBY, PgState.ABSENT))
+    stops = "".join(f"stop the agent of {n}, and " for n in sorted(unread))
+    return f"{stops}run `{command}`, which can lose commits"
