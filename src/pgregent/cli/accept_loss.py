@@ -70,6 +70,10 @@ def _print_possible_loss(candidate: str, loss: LossStatus) -> None:
         "Commits that exist only on unreachable members will be lost. If such a member returns, it "
         "is recloned, and its old data directory is kept under another name"
     )
+    click.echo(
+        "To lose nothing, bring the missing members back instead, and mount the disk of any member "
+        "whose data directory is empty"
+    )
 
 
 def _format_position(position: WalEnd) -> str:

@@ -118,7 +118,8 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
         _print_next_primary(status, cluster, unreachable)
     if not accept_loss:
         raise Refused(
-            "nothing was changed; add --accept-loss to restore this copy", "loss_not_accepted"
+            "nothing was changed; if you accept any loss named above, add --accept-loss",
+            "loss_not_accepted",
         )
     steps = Steps()
     restore_register(target, chosen, register["seq"], steps)
@@ -151,10 +152,14 @@ def _print_possible_loss(
         names = " or ".join(unreachable)
         click.echo(
             f"possible data loss: commits that exist only on {names}, made in a later term or "
-            f"without a synchronous standby; first make sure that {names} is stopped"
+            f"without a synchronous standby; bring {names} back if you can, and otherwise first "
+            f"make sure that {names} is stopped"
         )
     elif cluster.register.term and not satisfies_all(cluster.register, cluster.voters):
-        click.echo("possible data loss: all known members answer, but some have lost their data")
+        click.echo(
+            "possible data loss: all known members answer, but some seem to lack their data; "
+            "first check that their disks are mounted"
+        )
     else:
         click.echo("all known members answer: no commit that they acknowledged can be lost")
 

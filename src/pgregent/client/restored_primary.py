@@ -212,8 +212,9 @@ def _wait_for_primary(cluster: Succession, best: Status) -> _Wait:
         return _Wait(cause)
     return _Wait(
         cause,
-        f"see PostgreSQL's log on {name}; if it cannot start, stop the agent of {name}, and unless "
-        f"a standby then takes over, run {_PROMOTE.format('NAME')}",
+        f"check the disks and PostgreSQL's log on {name}; "
+        f"if it cannot be repaired, stop the agent of {name}, and "
+        f"only if no standby then takes over, run {_PROMOTE.format('NAME')}",
     )
 
 

@@ -46,7 +46,7 @@ async def find_obstacle(node: Node, client: SignedClient, user: str, password: s
                 raise Unavailable("peer", "no address")
             status = (await client.post(peer.record.api_url, HAS_PASSWORD, fields)).status
         except Unavailable:
-            return f"{name} does not answer (start it, or `pgregent remove` it)"
+            return f"{name} does not answer (start it; if it is lost, `pgregent remove` it)"
         if status in (204, 401, 409):
             return "" if status == 204 else f"{name} has not reloaded a file with the new one"
         return f"{name} cannot tell whether it has the new one (upgrade it, or alter the role)"

@@ -252,7 +252,7 @@ class SignedRestore:
     ) -> None:
         new = await asyncio.to_thread(prepared, self._server.config)
         if new is None or new.timeline != timeline:
-            raise Refused("the prepared data directory is gone: restore again", "not_prepared")
+            raise Refused("the prepared data directory is missing: restore again", "not_prepared")
         event = CutOver(after, new.system_id, timeline, stopped, undo)
         if why := cut_over_refusal(self._node.state, event):
             raise Refused(why)

@@ -75,7 +75,10 @@ def _poll_check(
 
 def _why_unfit(name: str, status: Status | None) -> str:
     if status is None:
-        return f"{name}: its agent does not answer: start it, or run `pgregent remove {name}`"
+        return (
+            f"{name}: its agent does not answer: start it, or if it will never return, run "
+            f"`pgregent remove {name}`"
+        )
     if "upgrade" not in status:
         return f"{name}: its agent is of an older release: upgrade pgregent there first"
     if status["upgrade"] and status["upgrade"]["pending"]:

@@ -36,7 +36,9 @@ KINDS = {
     ),
     "paused": Kind(WARNING, "run `pgregent resume`"),
     "agent_unreachable": Kind(
-        WARNING, "start the agent and check its REST port, or `pgregent remove` the member"
+        WARNING,
+        "start the agent and check its REST port; `pgregent remove` only a member that will never "
+        "return",
     ),
     "postgres_down": Kind(WARNING, _see("a-standby-does-not-come-back")),
     "not_streaming": Kind(WARNING, _see("a-standby-does-not-come-back")),
@@ -75,16 +77,18 @@ KINDS = {
     "no_backup": Kind(WARNING, "run `pgregent backup run`"),
     "backup_old": Kind(WARNING, "run `pgregent backup run`, and check the schedule"),
     "backup_test_failed": Kind(
-        WARNING, "`pgregent backup list` shows the cause; remove it, and test again"
+        WARNING, "`pgregent backup list` shows the cause; correct it, and test again"
     ),
     "repository_unreadable": Kind(WARNING, "run `pgbackrest info` on this member's host"),
     "backup_untested": Kind(NOTE, "run `pgregent backup test`"),
     "backup_unknown": Kind(NOTE, "monitor the backups with the tool that takes them"),
     "slot_retains_wal": Kind(
-        WARNING, f"start its consumer, or drop the slot; {_see('wal-fills-the-disk')}"
+        WARNING,
+        f"start its consumer; drop the slot only if nobody needs it; {_see('wal-fills-the-disk')}",
     ),
     "slot_invalidated": Kind(
-        WARNING, "drop the slot, and set its consumer up again; a member recovers by itself"
+        WARNING,
+        "a member recovers by itself; otherwise drop the slot, and set its consumer up again",
     ),
     kinds.SLOT_MISSING: Kind(WARNING, _see("a-standby-lacks-a-logical-slot")),
     kinds.SLOT_LOST: Kind(CRITICAL, _see("a-logical-slot-was-lost")),
@@ -92,7 +96,8 @@ KINDS = {
     "disk_space": Kind(WARNING, f"free some space, or grow the disk; {_see('a-disk-is-full')}"),
     kinds.WRAPAROUND: Kind(
         WARNING,
-        "end old transactions, also prepared ones, drop unused slots, then VACUUM that database",
+        "end old transactions, also prepared ones, let slots catch up or drop those that nobody "
+        "needs, then VACUUM that database",
     ),
     "certificate_expiry": Kind(WARNING, "renew it; see docs/security.md#renew-certificates"),
     "certificate_not_loaded": Kind(WARNING, "run `pgregent reload`"),
@@ -140,7 +145,10 @@ KINDS = {
     "program_missing": Kind(WARNING, "install it on this member, or correct the setting"),
     "library_missing": Kind(WARNING, "install the same packages on all members"),
     kinds.LOCALE_MISSING: Kind(WARNING, "install the same locales on all members"),
-    "tablespace_missing": Kind(CRITICAL, "mount its disk, or `pgregent reinit` the member"),
+    "tablespace_missing": Kind(
+        CRITICAL,
+        "check that its disk is mounted; only if its data is lost, `pgregent reinit` the member",
+    ),
     "login_failed": Kind(
         CRITICAL, "correct the role, pg_hba or postgresql.authentication, while connections last"
     ),
@@ -148,8 +156,9 @@ KINDS = {
     "database_unusable": Kind(CRITICAL, "install what is missing, or correct the setting"),
     "checksum_failure": Kind(
         CRITICAL,
-        "check the disk, and `pgregent reinit` the member, after a switchover if it is the "
-        "primary; pg_stat_reset() in the database clears the count",
+        "check the disk, and that another member can read the table; only then `pgregent reinit` "
+        "the member, after a switchover if it is the primary; pg_stat_reset() in the database "
+        "clears the count",
     ),
     "collation_mismatch": Kind(
         WARNING,
