@@ -66,7 +66,8 @@ def check_slot_name_unused(
         if patroni_slot_name(other) == patroni_slot_name(name):
             raise Refused(
                 f"name: {name!r} would share the replication slot {patroni_slot_name(name)} with "
-                f"member {other!r}; choose another name, or run `pgregent remove {other}`",
+                f"member {other!r}; choose another name, or if that member will never return, run "
+                f"`pgregent remove {other}`",
                 "slot_name_in_use",
             )
 

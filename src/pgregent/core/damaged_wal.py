@@ -67,8 +67,8 @@ def repair_wal(state: State, register: Register) -> float:
     else:
         state.explain(
             "damaged_wal",
-            f"{text}; waiting for a member that has replayed it: if there is none and no primary, "
-            "run `pgregent failover --accept-loss`",
+            f"{text}; waiting for a member that has replayed it: start such a member; only if "
+            "there is none and no primary, run `pgregent failover --accept-loss`",
         )
     return state.now - repair.since
 

@@ -63,6 +63,6 @@ def primary_serves(state: State, register: Register) -> bool:
 
 LOST_STATE = Reason(
     "lost_wal",
-    "this member was the primary, but has lost its state directory or WAL: restore them, or "
-    "start a synchronous standby",
+    "this member was the primary, but seems to have lost its state directory or WAL: check that "
+    "its disks are mounted, restore them, or start a synchronous standby",
 )

@@ -92,9 +92,9 @@ def reset_if_wal_lost(state: State, end: Position) -> bool:
     state.announce(
         "refused",
         f"this member has lost WAL, which now ends at {end.lsn >> 32:X}/{end.lsn & 0xFFFFFFFF:X} "
-        f"on timeline {end.timeline}: it was restored from a snapshot, or its disk lost synced "
-        "writes; failovers no longer rely on it for earlier commits (if the disk is faulty, run "
-        "`pgregent reinit`)",
+        f"on timeline {end.timeline}: it may be a snapshot or the wrong disk, or its disk may "
+        "have lost synced writes; failovers no longer rely on it for earlier commits (check the "
+        "disk; if it is faulty, replace it, and run `pgregent reinit`)",
     )
     renew_incarnation(state)
     return True

@@ -29,8 +29,8 @@ def prepare_repository(release: Release) -> None:
         return
     problem = (
         f"the stanza {release.name} belongs to another cluster, so this one cannot archive; "
-        f"if that cluster is lost, restore it with `kubectl exec -it {release.name}-0 -- pgregent "
-        "restore --original-is-gone`; otherwise use another repository"
+        "use another repository, or if that cluster is lost, restore it with "
+        f"`kubectl exec -it {release.name}-0 -- pgregent restore --original-is-gone`"
     )
     if not is_empty:
         raise Refused(f"backup: {problem}")

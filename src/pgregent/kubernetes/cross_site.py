@@ -65,8 +65,8 @@ def require_in_force(wanted: Mapping[str, Any], names: Sequence[str], status: St
     if len(sites) < 2:
         raise Refused(
             f"{_MODE}: all members are in site {next(iter(sites))}, so its loss could lose "
-            f"commits; move a standby to another zone by deleting its claim and its pod, or set "
-            f"settings.{_MODE} to any",
+            f"commits; set settings.{_MODE} to any, or move a standby to another zone by deleting "
+            "its claim and its pod while the other members are healthy",
             "unknown_site",
         )
     for name, site in sites.items():

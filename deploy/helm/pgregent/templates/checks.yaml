@@ -95,7 +95,7 @@
 {{- if not $claims }}
 {{- range (lookup "v1" "ConfigMap" .Release.Namespace "").items }}
 {{- if eq (dig "metadata" "labels" "pgregent-cluster" "" .) $name }}
-{{- fail (printf "the DCS has an earlier cluster %s, whose volumes are gone; restore their claims, or delete that cluster with: kubectl delete configmap -n %s -l pgregent-cluster=%s" $name $.Release.Namespace $name) }}
+{{- fail (printf "the DCS has an earlier cluster %s, whose claims are missing; restore them, and only if its data is lost, delete that cluster with: kubectl delete configmap -n %s -l pgregent-cluster=%s" $name $.Release.Namespace $name) }}
 {{- end }}
 {{- end }}
 {{- else if not (or .Values.passwords.existingSecret (lookup "v1" "Secret" .Release.Namespace (print $name "-passwords"))) }}

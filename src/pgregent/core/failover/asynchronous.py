@@ -111,7 +111,7 @@ def required_sync_sets(
             "lag_blocks_failover",
             f"failover is blocked: the standbys lack {behind} bytes of the WAL of {_names(lost)}, "
             f"and maximum_lag_on_failover is {state.settings.maximum_lag}; start {_names(lost)} "
-            "again, or run `pgregent failover --accept-loss`",
+            "again, and only if that is impossible, run `pgregent failover --accept-loss`",
         )
     return replace(register, sync_sets=tuple(r for r in register.sync_sets if r not in lost)), None
 

@@ -194,7 +194,8 @@ def _why_no_winner(state: State, register: Register, cast: Mapping[Incarnation, 
         return shortfall.reason if shortfall else Reason("waiting_for_votes", text)
     return Reason(
         "all_lost_wal",
-        f"{text}; all members have voted, but some have lost WAL: restore their data, or run "
+        f"{text}; all members have voted, but some seem to have lost WAL: check that the right "
+        "disks are mounted, or restore their data; only if that is impossible, run "
         "`pgregent failover --accept-loss`",
     )
 

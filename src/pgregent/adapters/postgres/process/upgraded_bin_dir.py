@@ -44,7 +44,7 @@ def read(data_dir: Path) -> Saved | None:
         return None  # `config check` may run as another user.
     except (ValueError, KeyError, TypeError) as error:
         raise Refused(
-            f"{_path(data_dir)} is damaged: remove it, and set postgresql.bin_dir"
+            f"{_path(data_dir)} is damaged: move it away, and set postgresql.bin_dir"
         ) from error
 
 

@@ -81,10 +81,10 @@ async def check(
         where = "a place that cannot be told from the archive of the backup's cluster"
     if is_foreign:
         raise Refused(
-            f"the restored cluster would archive WAL into {where}. If that cluster is "
-            "permanently gone, add --original-is-gone. To make a copy, first give this cluster "
-            "its own archive, or none: "
-            "`pgregent edit-config --pg archive_mode=off --pg archive_command=null`",
+            f"the restored cluster would archive WAL into {where}. To make a copy, first give "
+            "this cluster its own archive, or none: "
+            "`pgregent edit-config --pg archive_mode=off --pg archive_command=null`. Only if the "
+            "backup's cluster is permanently gone, add --original-is-gone",
             "foreign_archive",
         )
 

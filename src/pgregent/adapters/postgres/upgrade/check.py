@@ -177,8 +177,8 @@ class _Check:
         )
         if found := await facts.rows(conn, query):
             blockers.append(
-                f"databases {', '.join(sorted(found))} accept no connections: drop them, or set "
-                "ALLOW_CONNECTIONS"
+                f"databases {', '.join(sorted(found))} accept no connections: set "
+                "ALLOW_CONNECTIONS, or drop them if nobody needs them"
             )
         for slot in slots:
             if slot.database and not slot.active:
