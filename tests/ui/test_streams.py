@@ -12,23 +12,26 @@ import pytest
 
 from pgregent import __version__
 from pgregent.api import server
+from pgregent.api.dcs_survey import DcsSurvey
 from pgregent.api.events import Events
 from pgregent.api.forward import SignedClient
 from pgregent.api.ui import streams
 from pgregent.api.ui.site import Site
+from pgregent.core.dcs_majority import Ensemble
 from pgregent.core.state import State
 from tests.api import members
 from tests.api.members import LOOPBACK, node, primary
 from tests.api.test_cluster import reports, set_api_url
+from tests.api.test_forecast import ensemble, on_hosts, status
 from tests.waiting import LIMIT_S
 
 MAX_BYTES = 150_000
 
 
 @contextlib.asynccontextmanager
-async def served(made: State) -> AsyncGenerator[str]:
+async def served(made: State, **more: Any) -> AsyncGenerator[str]:
     """The address of an agent with the page."""
-    subject = node(made)
+    subject = node(made, **more)
     site = Site(subject, Events(subject, tuple, None), SignedClient(b"key", None))
     ready = server.runner(server.application(site.routes()))
     await ready.setup()
@@ -72,6 +75,19 @@ async def test_the_page_is_small_and_loads_nothing_external() -> None:
         addresses = set(re.findall(r"https?://[^\"' ]+", text)) - {"http://www.w3.org/2000/svg"}
         assert not addresses, name
         assert "innerHTML" not in text, name
+
+
+async def test_an_open_page_counts_the_dcs_servers_that_are_down() -> None:
+    async def ask() -> Ensemble:
+        return ensemble("n1 n2 -n3")
+
+    expected = status(on_hosts(), "n1 n2 -n3")["succession"]
+    async with (
+        served(on_hosts(), dcs_survey=DcsSurvey(ensemble("?n1 ?n2 ?n3"), ask)) as url,
+        aiohttp.ClientSession() as session,
+        session.get(f"{url}/ui/stream") as answer,
+    ):
+        await read_event(answer, "cluster", succession=expected)
 
 
 async def test_a_change_is_sent_to_an_open_page() -> None:
