@@ -166,7 +166,7 @@ def _with_obstacle(state: State, register: Register, heard: Records, outage: Ver
         r
         for r in heard.values()
         if r.state in running or r.vote or (r.requests_failover and not register.electing)
-        if r.state is not PgState.ABSENT
+        if r.state is not PgState.ABSENT and (r.vote or not r.lacks_storage)
     ]
     shortfall = missing_voters(register, wal_ends(voters))
     general = _general_obstacle(state, register, heard)
@@ -177,7 +177,9 @@ def _with_obstacle(state: State, register: Register, heard: Records, outage: Ver
     if shortfall or code_of(reason) == "lag_blocks_failover":
         names = shortfall.names if shortfall else (name,)
         present = {n: heard[n] for n in names if n in heard}
-        if empty := [n for n, record in present.items() if _is_empty(record)]:
+        for member, record in present.items():
+            reason += f"; on {member}, {record.storage_fault}" if record.lacks_storage else ""
+        if empty := [n for n, r in present.items() if _is_empty(r) and not r.lacks_storage]:
             reason += f"; the data directory of {', '.join(empty)} is empty"
         if replaced := [n for n, record in present.items() if _has_other_data(register, record)]:
             reason += (
@@ -216,10 +218,10 @@ def _refusal(state: State, register: Register, voters: list[Record]) -> Reason:
 def _how_to_get_votes(needed: tuple[str, ...], heard: Records) -> str:
     """The steps that lose nothing and, unless a repair is still possible, the last resort."""
     silent = ", ".join(n for n in needed if n not in heard)
-    empty = [n for n in needed if n in heard and _is_empty(heard[n])]
+    empty = [n for n in needed if n in heard and (_is_empty(heard[n]) or heard[n].lacks_storage)]
     stopped = [n for n in needed if n in heard and n not in empty]
     steps = [f"wait for PostgreSQL on {n}, or repair it" for n in stopped]
-    steps += [f"check that the disk of {n}'s data directory is mounted" for n in empty]
+    steps += [f"check that the disks of {n} are mounted" for n in empty]
     if silent:
         steps.append(f"bring back {silent} (`systemctl start pgregent`, or repair the network)")
     if (stopped and not silent) or not (accept := _how_to_accept_loss(heard)):
@@ -235,13 +237,14 @@ def _how_to_get_votes(needed: tuple[str, ...], heard: Records) -> str:
 
 
 def _how_to_accept_loss(heard: Records) -> str:
-    """Empty if no standby runs."""
+    """Empty if no command could yield a primary."""
     standbys = {n: r for n, r in sorted(heard.items()) if r.state is PgState.STANDBY}
     ends = {n: (end, r.eligible) for n, r in standbys.items() if (end := replayable_end(r))}
     if not ends:
-        return ""
+        return "see `pgregent disks --help`" if any(r.lacks_storage for r in heard.values()) else ""
     command = f"pgregent failover --candidate {max(ends, key=lambda n: ends[n])} --accept-loss"
     # The command refuses while it hears a member whose WAL it cannot compare.
-    unread = (n for n, r in heard.items() if r.state not in (PgState.STANDBY, PgState.ABSENT))
+    comparable = (PgState.STANDBY, PgState.ABSENT)
+    unread = (n for n, r in heard.items() if not (r.state in comparable or r.lacks_storage))
     stops = "".join(f"stop the agent of {n}, and " for n in sorted(unread))
     return f"{stops}run `{command}`, which can lose commits"

@@ -44,6 +44,8 @@ def restart_refusal(state: State) -> str:
         return not_possible(state.why)
     if state.in_election:
         return Reason("election", "an election is in progress")
+    if (storage := state.postgres.storage) is not None and not storage.allows_start:
+        return Reason("storage_missing", f"PostgreSQL would not start: {storage.text}")
     unusable = state.durable.stage is not Stage.NONE or isinstance(
         state.running_effect, Clone | Rewind
     )

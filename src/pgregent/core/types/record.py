@@ -261,9 +261,14 @@ class Record:
         return any(problem.kind == STORAGE_MISSING for problem in self.problems)
 
     @property
+    def storage_fault(self) -> str:
+        """Which disk the sender lacks, or has run without; empty if there is none."""
+        kinds = (STORAGE_MISSING, STORAGE_INCOMPLETE)
+        return next((problem.text for problem in self.problems if problem.kind in kinds), "")
+
+    @property
     def lacks_storage(self) -> bool:
         """Whether the sender cannot start PostgreSQL, because it lacks a disk or has run without
         one."""
-        kinds = {problem.kind for problem in self.problems}
         is_down = self.state in (PgState.STOPPED, PgState.ABSENT) and not self.eligible
-        return is_down and not kinds.isdisjoint((STORAGE_MISSING, STORAGE_INCOMPLETE))
+        return is_down and bool(self.storage_fault)
