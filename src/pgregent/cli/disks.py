@@ -11,7 +11,11 @@ from pgregent.client.follow import remaining_problem
 from pgregent.client.members import find_member, require_status, verdict_lines
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types.problem_kinds import STORAGE_INCOMPLETE, STORAGE_MISSING
+from pgregent.core.types.problem_kinds import (
+    STORAGE_INCOMPLETE,
+    STORAGE_MISSING,
+    TABLESPACE_STALLED,
+)
 
 _ACCEPT_S = 60.0
 _PRIMARY_S = 90.0
@@ -36,8 +40,9 @@ def command(target: Target, *, accept_loss: bool, force: bool) -> None:
     """
     statuses = poll_agents_or_fail(target)
     faults = _faults(statuses)
+    shown = _faults(statuses, (TABLESPACE_STALLED,)) | faults
     for name, status in sorted(statuses.by_node.items()):
-        click.echo(f"{name}: {faults.get(name) or ('no fault' if status else 'no answer')}")
+        click.echo(f"{name}: {shown.get(name) or ('no fault' if status else 'no answer')}")
     if not faults:
         return
     if not accept_loss:
@@ -56,12 +61,14 @@ def command(target: Target, *, accept_loss: bool, force: bool) -> None:
     _adopt_data_of(target, leader)
 
 
-def _faults(statuses: Statuses) -> dict[str, str]:
+def _faults(
+    statuses: Statuses, kinds: tuple[str, ...] = (STORAGE_MISSING, STORAGE_INCOMPLETE)
+) -> dict[str, str]:
     return {
         name: problem["text"]
         for name, problems in sorted(statuses.problems.items())
         for problem in problems
-        if problem["kind"] in (STORAGE_MISSING, STORAGE_INCOMPLETE)
+        if problem["kind"] in kinds
     }
 
 

@@ -55,15 +55,15 @@ class Part:
         return f"{'pg_wal' if self.is_wal else 'the tablespace'} in {self.location}"
 
 
-def why_missing(part: Part, *, running: bool) -> str:
+def why_missing(part: Part) -> str:
     """Why the part is not in place; empty if it is. A tablespace with only temporary files may be
     wiped at each boot."""
     if part.error:
         return part.error
     if part.had_data and part.content is Content.NO_LOCATION:
         return "the directory does not exist"
-    # A running server empties a tablespace by DROP DATABASE.
-    is_emptied = part.content is Content.EMPTY and not running
+    # DROP DATABASE can empty a tablespace.
+    is_emptied = part.content is Content.EMPTY and part.marker is not Marker.CURRENT
     if part.had_data and (part.content is Content.NO_DIRECTORY or is_emptied):
         return "its files are not there"
     has_data = part.had_data or part.content is Content.DATA
@@ -71,22 +71,22 @@ def why_missing(part: Part, *, running: bool) -> str:
         return ""
     if part.marker is Marker.OUTDATED:
         return "its files are not from the same time as the data directory"
-    return "its files are not those that PostgreSQL last used"
+    return "it lacks the agent's marker file, so it may be another disk than PostgreSQL last used"
 
 
 def may_have_written_elsewhere(part: Part, *, as_primary: bool) -> bool:
     """Whether a running server can have put changes where the part's disk should have been. Nothing
     can be written through a dangling link, and a primary creates no tablespace's directory."""
-    is_away = part.marker is not Marker.CURRENT and why_missing(part, running=True)
+    is_away = part.marker is not Marker.CURRENT and why_missing(part)
     if not is_away or part.content is Content.NO_LOCATION:
         return False
     return part.is_wal or not as_primary or part.content is not Content.NO_DIRECTORY
 
 
-def judge_parts(parts: Sequence[Part], *, running: bool) -> Storage | None:
+def judge_parts(parts: Sequence[Part]) -> Storage | None:
     """The worst fault of these parts; None if the storage is complete. A missing disk comes first,
     because a clone would otherwise be written to its mount point."""
-    missing = [(part, why) for part in parts if (why := why_missing(part, running=running))]
+    missing = [(part, why) for part in parts if (why := why_missing(part))]
     incomplete = [part for part in parts if part.doubt is StorageCondition.INCOMPLETE]
     has_wal = not any(part.is_wal for part in (*(part for part, _ in missing), *incomplete))
     if missing:

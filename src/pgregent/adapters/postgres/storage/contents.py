@@ -35,7 +35,9 @@ def locations(data_dir: Path) -> dict[str, str]:
 def content_of(config: ServerConfig, key: str, location: Path) -> Content:
     if not exists(location):
         return Content.NO_LOCATION
-    return _wal_content(config, location) if key == WAL else _tablespace_content(config, location)
+    if key == WAL:
+        return _wal_content(config, location)
+    return _tablespace_content(directory_of(config, key, location))
 
 
 def _wal_content(config: ServerConfig, location: Path) -> Content:
@@ -45,16 +47,27 @@ def _wal_content(config: ServerConfig, location: Path) -> Content:
     return Content.DATA if has_data else Content.NO_DIRECTORY
 
 
-def _tablespace_content(config: ServerConfig, location: Path) -> Content:
+def directory_of(config: ServerConfig, key: str, location: Path) -> Path | None:
+    """Return the directory with the part's files: the location of pg_wal itself, or this version's
+    directory in a tablespace's location."""
+    if key == WAL:
+        return location
     prefix = f"PG_{config.major}_"
-    directories = [location / name for name in _names(location) if name.startswith(prefix)]
-    if not directories:
+    return next((location / name for name in _names(location) if name.startswith(prefix)), None)
+
+
+def _tablespace_content(directory: Path | None) -> Content:
+    if directory is None:
         return Content.NO_DIRECTORY
-    entries = [directory / name for directory in directories for name in _names(directory)]
-    if not entries:
-        return Content.EMPTY
-    files = (name for entry in entries if entry.name.isdigit() for name in _names(entry))
-    return Content.DATA if any(map(_RELATION_FILE.fullmatch, files)) else Content.NO_DATA
+    if has_relation_files(directory):
+        return Content.DATA
+    return Content.NO_DATA if any(_names(directory)) else Content.EMPTY
+
+
+def has_relation_files(directory: Path) -> bool:
+    """True if a tablespace's directory holds more than temporary files."""
+    databases = (directory / name for name in _names(directory) if name.isdigit())
+    return any(_RELATION_FILE.fullmatch(name) for one in databases for name in _names(one))
 
 
 def _names(directory: Path) -> Iterator[str]:

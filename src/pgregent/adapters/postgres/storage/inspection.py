@@ -1,5 +1,8 @@
 """One inspection of a member's disks, and the upkeep of their markers. All methods block."""
 
+import math
+import os
+import time
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -12,6 +15,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.storage import contents, first_sight, markers, mounts
 from pgregent.adapters.postgres.storage.contents import WAL
 from pgregent.adapters.postgres.storage.markers import KnownPart
+from pgregent.adapters.postgres.storage.open_directory import OpenDirectory
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.storage.parts import (
     Content,
@@ -25,6 +29,8 @@ from pgregent.core.storage.parts import (
 from pgregent.core.types.observation import Storage, StorageCondition
 
 STATE_FILE = "storage.json"
+START_WITHIN = 10.0
+"""Seconds for which the directories stay open for a server that is about to start."""
 _WITHOUT_DIRECTORY = (Content.NO_LOCATION, Content.NO_DIRECTORY)
 _DOUBTS = {c.value: c for c in (StorageCondition.INCOMPLETE, StorageCondition.DOUBTFUL)}
 
@@ -42,11 +48,12 @@ class Inspection:
 
     def __init__(self) -> None:
         self.has_other_disks = False
+        self.read_only: tuple[str, ...] = ()
+        """The locations of the tablespaces whose file systems are read-only."""
         self._seen_away: set[str] = set()
         """The parts that vanished under the running server, in case the list cannot be saved."""
-        self._wiped: set[str] = set()
-        """The tablespaces without data that the server was started without. Their disks may still
-        be mounted."""
+        self._open: dict[str, OpenDirectory] = {}
+        self._start_at = -math.inf
         self._missed_earlier: frozenset[str] | None = None
         self._is_temporary: dict[str, bool] = {}
         self._data_disk: DataDisk | None = None
@@ -56,11 +63,18 @@ class Inspection:
     def run(self, config: ServerConfig, *, running: bool, marks: bool) -> Storage | None:
         """Return the storage's fault, if any. With `marks`, also record the parts that are in
         place. Raises OSError if the data directory cannot be read."""
+        if running:
+            self._start_at = -math.inf
+        elif time.monotonic() - self._start_at > START_WITHIN:
+            self._open, self._start_at = {}, -math.inf  # The disks can then be unmounted.
         if not exists(config.data_dir / "PG_VERSION"):
             return self._check_data_disk(config)
         known = markers.read_list(config)
         parts = self._find_parts(config, known, running=running)
-        fault = judge_parts([*parts.values()], running=running)
+        fault = judge_parts([*parts.values()])
+        self.read_only = tuple(p.location for p in parts.values() if _is_read_only(p))
+        if running or self._start_at > -math.inf:
+            self._keep_open(config, parts)
         if marks or self._seen_away:
             self._record(config, known, parts, running=running, marks=marks)
         if marks and (fault is None or fault.allows_start):
@@ -72,17 +86,16 @@ class Inspection:
         if (fault := self.run(config, running=False, marks=False)) and not fault.allows_start:
             return fault
         parts = self._find_parts(config, markers.read_list(config), running=False)
-        self._wiped = {key for key, part in parts.items() if part.marker is Marker.ABSENT}
-        for key, part in parts.items():
+        for part in parts.values():
             if part.had_data or part.content not in _WITHOUT_DIRECTORY:
                 continue
-            self._wiped.add(key)
             try:
                 if mounts.unmounted_above(Path(part.location)) is None:
                     _create_directory(config, part)
             except (Refused, Unavailable) as error:
                 warn_once(f"starting without {part.name}, which had only temporary files: {error}")
         self._marked_control_file, self._data_disk = 0, None
+        self._start_at = time.monotonic()
         return self.run(config, running=False, marks=True)
 
     def accept_loss(self, config: ServerConfig, *, is_primary: bool) -> None:
@@ -90,7 +103,7 @@ class Inspection:
         doubt, because other members may have lost something else. Raises Refused, Unavailable."""
         known = markers.read_list(config)
         parts = self._find_parts(config, known, running=is_primary)
-        lost = {k: p for k, p in parts.items() if p.doubt or why_missing(p, running=is_primary)}
+        lost = {k: p for k, p in parts.items() if p.doubt or why_missing(p)}
         if WAL in lost and lost[WAL].content is not Content.DATA:
             raise Refused(
                 f"PostgreSQL cannot start without {lost[WAL].name}: mount its disk, or run "
@@ -102,15 +115,22 @@ class Inspection:
             if part.content in _WITHOUT_DIRECTORY:
                 _create_directory(config, part)
             with file_errors(f"could not write to {part.location}"):
-                known[key] = KnownPart(
-                    location=part.location,
-                    has_data=part.content is Content.DATA,
-                    marker=markers.create(config, part.location),
-                    doubt=doubt,
-                )
+                has_data = part.content is Content.DATA
+                new = KnownPart(location=part.location, has_data=has_data, doubt=doubt)
+                known[key] = markers.create(config, new)
         with file_errors("could not write", name_file=True):
             markers.write_list(config, known)
         self._seen_away.clear()
+
+    def _keep_open(self, config: ServerConfig, parts: Mapping[str, Part]) -> None:
+        self._open = {key: opened for key, opened in self._open.items() if key in parts}
+        for key, part in parts.items():
+            with suppress(OSError):
+                if why_missing(part) or (key in self._open and self._open[key].is_in_place()):
+                    continue
+                self._open.pop(key, None)
+                if directory := contents.directory_of(config, key, Path(part.location)):
+                    self._open[key] = OpenDirectory(directory)
 
     def _check_data_disk(self, config: ServerConfig) -> Storage | None:
         """An empty data directory is that of a new member, unless its disk is known to be away."""
@@ -158,27 +178,33 @@ class Inspection:
         *,
         running: bool,
     ) -> Part | None:
-        # The operator may have moved the part, or copied another member's files as a base backup.
-        expects_marker = known is not None and known.location == location
-        expects_marker = expects_marker and not exists(config.data_dir / "backup_label")
-        error = ""
+        opened, error = self._open.get(key) if running else None, ""
+        had_data = known is not None and known.has_data
         try:
             # In this order, an unmount in between cannot make the right disk look empty.
             content = contents.content_of(config, key, Path(location))
-            marker = markers.check(known) if known and expects_marker else Marker.NOT_EXPECTED
+            marker = _check_marker(config, known, location)
+            if opened is not None and marker is Marker.ABSENT and opened.is_in_place():
+                marker = Marker.NOT_EXPECTED  # Somebody has taken it for a temporary file.
+            elif opened is not None and marker is not Marker.CURRENT:
+                # Its first table may have been created since the last inspection.
+                had_data = had_data or opened.has_tables()
         except OSError as failure:
             if running:
                 return None  # An error proves nothing. monitor/tablespace_disks.py reports it.
             content, marker = Content.NO_LOCATION, Marker.NOT_EXPECTED
             error = f"it cannot be read ({failure.strerror})"
-        had_data = known.has_data if known else self._may_have_data(config, key, location, content)
-        if running and not had_data and marker is Marker.ABSENT and key not in self._wiped:
-            # Its first table may have been created since the last inspection.
-            had_data = not self._is_for_temporary_files(config, key)
+        if known is None:
+            had_data = had_data or self._may_have_data(config, key, location, content)
         doubt = _DOUBTS.get(known.doubt) if known else self._earlier_doubt(config, key, content)
-        awaits_clone = doubt is StorageCondition.INCOMPLETE
-        if awaits_clone and (place := mounts.unmounted_above(Path(location))):
-            error = f"no disk is mounted at {place}"
+        # Neither a clone nor a tablespace's first table should be written to a mount point.
+        needs_mount = doubt is StorageCondition.INCOMPLETE or (
+            not running
+            and content in _WITHOUT_DIRECTORY
+            and (had_data or not self._is_for_temporary_files(config, key))
+        )
+        if needs_mount and (place := mounts.unmounted_above(Path(location))):
+            had_data, error = True, f"no disk is mounted at {place}"
         return Part(
             location=location,
             is_wal=key == WAL,
@@ -243,7 +269,7 @@ class Inspection:
         new = {key: part for key, part in known.items() if existing.get(key) == part.location}
         for key, part in parts.items():
             doubt = part.doubt.value if part.doubt else ""
-            if marks and not why_missing(part, running=running):
+            if marks and not why_missing(part):
                 marked = _marked(config, part, known.get(key), advances=advances)
                 new[key] = replace(marked, doubt=doubt)
             elif key in known or running:
@@ -269,21 +295,37 @@ def _is_wal_apart(config: ServerConfig, location: str, known: KnownPart | None) 
     return own.is_mount() or not exists(own / "archive_status")
 
 
+def _check_marker(config: ServerConfig, known: KnownPart | None, location: str) -> Marker:
+    # An operator's own base backup may include another member's list.
+    if known is None or exists(config.data_dir / "backup_label"):
+        return Marker.NOT_EXPECTED
+    found = markers.check(known, location)
+    # An operator who has moved the part and changed its link may have left the marker behind.
+    return Marker.NOT_EXPECTED if found is Marker.ABSENT and location != known.location else found
+
+
+def _is_read_only(part: Part) -> bool:
+    with suppress(OSError):
+        return not part.is_wal and bool(os.statvfs(part.location).f_flag & os.ST_RDONLY)
+    return False
+
+
 def _marked(
     config: ServerConfig, part: Part, known: KnownPart | None, *, advances: bool
 ) -> KnownPart:
     """Mark a part that is in place, and return its record. A disk that takes no writes keeps its
     old marker, or stays without one."""
     has_data = part.content is Content.DATA
-    if known is not None and part.marker is Marker.CURRENT:
-        with suppress(OSError):
-            known = replace(known, counter=markers.advance(known)) if advances else known
-        return replace(known, has_data=has_data)
     unmarked = KnownPart(location=part.location, has_data=has_data)
+    new = replace(known or unmarked, location=part.location, has_data=has_data)
+    if part.marker is Marker.CURRENT:
+        with suppress(OSError):
+            return replace(new, counter=markers.advance(new)) if advances else new
+        return new
     # The files of a part in doubt may be in a mount point, and the disk may still come.
     if part.doubt is None:
         with suppress(OSError):
-            return replace(unmarked, marker=markers.create(config, part.location))
+            return markers.create(config, new)
     return unmarked
 
 

@@ -12,7 +12,7 @@ import json
 import os
 import secrets
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from pgregent.adapters.postgres import state_files
@@ -53,11 +53,11 @@ def write_list(config: ServerConfig, parts: Mapping[str, KnownPart]) -> None:
     fsync_dir(path.parent)
 
 
-def check(known: KnownPart) -> Marker:
+def check(known: KnownPart, location: str) -> Marker:
     if not known.marker:
         return Marker.NOT_EXPECTED
     try:
-        content = Path(known.location, known.marker).read_bytes()
+        content = Path(location, known.marker).read_bytes()
     except (FileNotFoundError, NotADirectoryError):
         return Marker.ABSENT
     # The marker is advanced before the list, so a crash can leave it one ahead.
@@ -65,16 +65,19 @@ def check(known: KnownPart) -> Marker:
     return Marker.CURRENT if is_current else Marker.OUTDATED
 
 
-def create(config: ServerConfig, location: str) -> str:
-    """Create a marker with the counter 0, and return its name."""
-    name = f"{DISK_MARKER}{secrets.token_hex(8)}"
+def create(config: ServerConfig, part: KnownPart) -> KnownPart:
+    """Mark the part's location, and return the changed record. The marker keeps its name, so that
+    the disk that was marked before counts as outdated."""
+    name = part.marker if _is_marker(part.marker) else f"{DISK_MARKER}{secrets.token_hex(8)}"
+    path = Path(part.location, name)
     try:
-        _create(config, Path(location, name), _text(0))
-        fsync_dir(Path(location))
+        path.unlink(missing_ok=True)
+        _create(config, path, _text(part.counter + 1))
+        fsync_dir(path.parent)
     except OSError:
-        Path(location, name).unlink(missing_ok=True)
+        path.unlink(missing_ok=True)
         raise
-    return name
+    return replace(part, marker=name, counter=part.counter + 1)
 
 
 def advance(known: KnownPart) -> int:
@@ -90,8 +93,12 @@ def advance(known: KnownPart) -> int:
 
 
 def remove(known: KnownPart) -> None:
-    if known.marker.startswith(DISK_MARKER) and "/" not in known.marker:
+    if _is_marker(known.marker):
         Path(known.location, known.marker).unlink(missing_ok=True)
+
+
+def _is_marker(name: str) -> bool:
+    return name.startswith(DISK_MARKER) and "/" not in name
 
 
 def _text(counter: int) -> str:

@@ -18,7 +18,15 @@ from pgregent.adapters.postgres.storage import mounts
 from pgregent.adapters.postgres.storage.inspection import Inspection
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.storage.parts import storage_problem
-from pgregent.core.types.observation import Fault, PgState, Postgres, Storage, StorageCondition
+from pgregent.core.types.observation import (
+    Fault,
+    PgState,
+    Postgres,
+    Problem,
+    Storage,
+    StorageCondition,
+)
+from pgregent.core.types.problem_kinds import TABLESPACE_STALLED
 from pgregent.ports.time_limits import time_limit
 
 CHECK_EVERY = 1.0
@@ -66,6 +74,10 @@ class StorageMonitor:
             await self._try(self._inspect, HANGS_AFTER if is_stopped else 0.0)
         if self._fault is _COVERED:
             self.restart_agent()
+        if not any(problem.kind == TABLESPACE_STALLED for problem in seen.problems):
+            for location in self._inspection.read_only[:1]:
+                text = f"the disk of the tablespace in {location} is read-only"
+                seen = replace(seen, problems=(*seen.problems, Problem(TABLESPACE_STALLED, text)))
         hangs = is_stopped and now() - self._busy_since >= time_limit(HANGS_AFTER)
         if (storage := self._fault or (_HANGS if hangs else None)) is None:
             return seen
