@@ -99,7 +99,7 @@ class SimAgent:
         self._upgrade_step: Task | None = None
         self._events: deque[Event] = deque()
         self._pg: Task | None = None
-        self._barrier: Task | None = None
+        self._statements: dict[type, Task] = {}
         self._copy: Task | None = None
         self._script: Task | None = None
         self._put: Task | None = None
@@ -212,14 +212,8 @@ class SimAgent:
                 asked_at = self.node.clock()
                 work = self.node.cluster_.dcs.cas(self.node.name, effect)
                 self._spawn(work, lambda r, e: self._cas_answered(effect, asked_at, r, e))
-            case Barrier():
-                if self._barrier is not None:
-                    self._barrier.cancel()
-                work = self.port.barrier(synchronous_standby_names(effect.sync_set))
-                fails = self.world.rates.effect_fails
-                self._barrier = Task(
-                    self.world, self.proc, work, lambda r, e: self._answered(effect, r, e), fails
-                )
+            case Barrier() | Checkpoint():
+                self._replace_statement(effect)
             case PrepareClone():
                 if self._copy is not None:
                     self._copy.cancel()
@@ -274,6 +268,18 @@ class SimAgent:
                 assert isinstance(effect, UpgradeEffect)
                 self._upgrade(effect)
 
+    def _replace_statement(self, effect: Barrier | Checkpoint) -> None:
+        if (running := self._statements.get(type(effect))) is not None:
+            running.cancel()
+        if isinstance(effect, Barrier):
+            work = self.port.barrier(synchronous_standby_names(effect.sync_set))
+        else:
+            work = self.port.checkpoint()
+        fails = self.world.rates.effect_fails
+        self._statements[type(effect)] = Task(
+            self.world, self.proc, work, lambda r, e: self._answered(effect, r, e), fails
+        )
+
     def _replace_script(self, effect: RunScript | KillScript) -> None:
         if self._script is not None:
             self._script.cancel()
@@ -327,12 +333,12 @@ class SimAgent:
         )
 
     def _answered(
-        self, effect: PostgresEffect | Barrier, result: Any, error: Exception | None
+        self, effect: PostgresEffect | Barrier | Checkpoint, result: Any, error: Exception | None
     ) -> None:
         lost = self.world.chance(self.world.rates.answer_lost)
         if error is not None or lost:
             self.world.hit("an answer is lost" if error is None else "an effect fails")
-            looked = None if isinstance(effect, Barrier) else self.port.look()
+            looked = None if isinstance(effect, Barrier | Checkpoint) else self.port.look()
             self.post(Failed(effect, str(error or "the answer was lost"), looked))
         else:
             told = isinstance(
@@ -381,8 +387,6 @@ class SimAgent:
                 return (yield from port.promote(term, placeholder_names(), standbys))
             case ApplySyncSet(rule, checkpoint, every):
                 yield from port.apply_names(synchronous_standby_names(rule), checkpoint, every)
-            case Checkpoint():
-                yield from port.checkpoint()
             case Initdb():
                 return Created((yield from port.initdb()))
             case Rewind(source):

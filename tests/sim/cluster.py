@@ -81,6 +81,8 @@ class Cluster:
         self.archive: list[tuple[list[Wal], int]] = []
         """The newest WAL in the archive, each as a list of records and a length."""
         self.archiving = False
+        self.checkpoint_seconds = (0.005, 5.0)
+        """The shortest and the longest duration of the checkpoint before a planned shutdown."""
         self.k2 = 0.0
         """How likely it is that the operator wants k = 2."""
         self.changes_mode = False

@@ -38,6 +38,7 @@ PHASES = (
     "opening",
     "taking back the office",
     "change of the rule",
+    "checkpoint",
     "handover",
     "DCS data loss",
     *_UPGRADE_STEPS.values(),
@@ -82,6 +83,8 @@ def _of_member(state: State, register: Register, found: set[str]) -> None:
     if state.votes_early:
         found.add("early vote")
     if state.is_primary:
+        if state.server.checkpoint is not None:
+            found.add("checkpoint")
         if state.operations.switchover is not None or (
             state.operations.leaving and not state.operations.leaving.cluster
         ):

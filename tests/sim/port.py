@@ -377,7 +377,7 @@ class Port:
             if server.names_text == names:
                 if checkpoint:
                     yield self.world.between(0.005, 0.5)
-                    self._running().checkpoint()
+                    yield from self._await_checkpoint(server)
                 if all_walsenders:
                     yield from self._walsenders_have_reloaded()
                 return
@@ -422,8 +422,18 @@ class Port:
         self._running().closed = False
 
     def checkpoint(self) -> Work:
-        yield self.world.between(0.005, 5.0)
-        self._running().checkpoint()
+        yield self.world.between(0.001, 0.01)
+        server = self._running()
+        seconds = self.world.between(*self.node.cluster_.checkpoint_seconds)
+        server.checkpoint_ends = max(server.checkpoint_ends, self.world.now) + seconds
+        yield from self._await_checkpoint(server)
+
+    def _await_checkpoint(self, server: Server) -> Work:
+        while server.alive and self.world.now < server.checkpoint_ends:
+            yield min(0.1, server.checkpoint_ends - self.world.now + POLL)
+        if self._running() is not server:
+            raise Unavailable("postgres", "connection lost")
+        server.checkpoint()
 
     def keep_slots(self, members: tuple[str, ...], fed: tuple[str, ...] = ()) -> Work:
         yield self.world.between(0.001, 0.02)

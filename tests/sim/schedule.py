@@ -36,6 +36,8 @@ HEAL_LIMIT = 150.0
 that is cut off, a clone, a retry, a stuck standby, the grace of one that does not come back)."""
 CALM_PACE = 2.0
 """The factor for the clients' pauses while no fault is injected."""
+LONG_CHECKPOINTS = (5.0, 20.0)
+"""Seconds that checkpoints take in some runs, so that most faults strike during one."""
 
 _OF_ONE_THEME = {
     **standby_cluster.FAULTS,
@@ -66,7 +68,16 @@ THEMES: Mapping[str, tuple[str, ...]] = {
     "crashes": _CRASHES,
     "false alarms": (*_ALARMS, "primary seems dead"),
     "changes": ("cut replication", "kill server", "leave", "kill node", "change k"),
-    "switchovers": ("switchover", "switchover", "kill server", "kill agent", "DCS slow"),
+    "switchovers": (
+        "switchover",
+        "switchover",
+        "leave",
+        "kill server",
+        "kill agent",
+        "kill node",
+        "mute agent",
+        "DCS slow",
+    ),
     "double strikes": ("double strike", "double strike", "kill node", "cut replication"),
     "relays": ("cut replication", "kill primary's node", "kill primary's node"),
     "freezes": ("freeze node", "kill server"),
@@ -426,6 +437,8 @@ class Schedule:
     def _many_faults(self) -> str:
         cluster, chaos, tape = self.cluster, self.chaos, self.tape
         self.world.rates = self._rates()
+        if tape.choose("long checkpoints", False, False, True):
+            cluster.checkpoint_seconds = LONG_CHECKPOINTS
         cluster.ambient = {
             name: rate
             for name, rates in AMBIENT.items()

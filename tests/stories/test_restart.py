@@ -63,21 +63,6 @@ def test_clients_are_held_during_the_restart() -> None:
     story.acknowledges("n1")
 
 
-def test_a_standby_dies_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The sync set changes at once; commits do not wait for the checkpoint."""
-
-    def checkpoint(self: Port) -> Work:
-        yield 60.0
-
-    monkeypatch.setattr(Port, "checkpoint", checkpoint)
-    story = Story(nodes=2)
-    assert ask(story, "n1") == ""
-    story.run(0.5)
-    story["n2"].kill()
-    story.acknowledges("n1", 3.0)
-    story.expect("n1 restart", "n1 rule")
-
-
 @pytest.mark.parametrize("name", ["n1", "n2"])
 def test_a_large_server_gets_the_time_that_it_needs(
     monkeypatch: pytest.MonkeyPatch, name: str

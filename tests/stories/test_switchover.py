@@ -121,10 +121,9 @@ def slow_checkpoints(monkeypatch: pytest.MonkeyPatch, seconds: float) -> list[st
     return asked
 
 
-def test_standby_dies_during_the_checkpoint(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The sync set changes at once; it does not wait for the checkpoint."""
-    slow_checkpoints(monkeypatch, 60.0)
-    story = Story(nodes=2)
+def test_candidate_dies_during_the_checkpoint() -> None:
+    story = Story(synchronous_node_count=2)
+    story.cluster.checkpoint_seconds = (60.0, 60.0)
     assert ask(story, "n1", "n2") == ""
     story.run(0.5)
     story["n2"].kill()

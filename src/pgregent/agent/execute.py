@@ -14,6 +14,7 @@ from pgregent.core.effects import (
     Clone,
     CompleteWal,
     ConcludeUpgrade,
+    ConcurrentEffect,
     CopyUpgrade,
     Deadline,
     DrainConsumers,
@@ -71,13 +72,14 @@ from pgregent.ports.postgres import Answer, Donor, PostgresServer, Upstream
 log = logging.getLogger("pgregent")
 
 Result = Sealed | Promoted | Created | None
-_NEEDS_NO_OBSERVATION = (Seal, CatchUp, CompleteWal, Follow, Promote, ApplySyncSet, Checkpoint)
+_NEEDS_NO_OBSERVATION = (Seal, CatchUp, CompleteWal, Follow, Promote, ApplySyncSet)
 """After these effects, the result tells the core enough about the server."""
 
 
 class Executor:
-    """Runs one PostgreSQL effect, one barrier, one base backup, one script and one step of an
-    upgrade at a time, side by side. A new effect cancels an unfinished one of its kind."""
+    """Runs one PostgreSQL effect, one barrier, one checkpoint, one base backup, one script and one
+    step of an upgrade at a time, side by side. A new effect cancels an unfinished one of its
+    kind."""
 
     def __init__(
         self,
@@ -99,8 +101,7 @@ class Executor:
     def start(
         self,
         effect: PostgresEffect
-        | Barrier
-        | PrepareClone
+        | ConcurrentEffect
         | UpgradeEffect
         | Slots
         | Deadline
@@ -131,7 +132,7 @@ class Executor:
                     self._latest[PrepareClone].cancel()
                 self._replace(None, self._run(effect))
             case _:
-                kind = type(effect) if isinstance(effect, Barrier | PrepareClone) else None
+                kind = type(effect) if isinstance(effect, ConcurrentEffect) else None
                 self._replace(kind, self._run(effect))
 
     def _replace(self, kind: type | None, work: Coroutine[None, None, None]) -> None:
@@ -151,12 +152,14 @@ class Executor:
         for task in (*self._latest.values(), *self._others):
             task.cancel()
 
-    async def _run(self, effect: PostgresEffect | Barrier | PrepareClone) -> None:
-        asked_at, observes = self._clock.now(), not isinstance(effect, Barrier | PrepareClone)
+    async def _run(self, effect: PostgresEffect | ConcurrentEffect) -> None:
+        asked_at, observes = self._clock.now(), not isinstance(effect, ConcurrentEffect)
         result: Result = None
         try:
             if isinstance(effect, Barrier):
                 await self._server.barrier(synchronous_standby_names(effect.sync_set))
+            elif isinstance(effect, Checkpoint):
+                await self._server.checkpoint()
             elif isinstance(effect, PrepareClone):
                 source = self._upstream(effect.source)
                 donor = self._clone_source(effect)
@@ -205,8 +208,6 @@ class Executor:
             case ApplySyncSet(rule, checkpoint, every):
                 names = synchronous_standby_names(rule)
                 await server.apply_names(names, checkpoint, every, _names(rule))
-            case Checkpoint():
-                await server.checkpoint()
             case _:
                 return await self._replace_data(effect)
         return None

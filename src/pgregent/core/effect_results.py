@@ -110,6 +110,9 @@ def handle_done(state: State, answer: Done) -> None:
     if isinstance(effect, PrepareClone):
         handle_clone_result(state, answer)
         return
+    if isinstance(effect, Checkpoint):
+        _note_checkpoint(state, effect)
+        return
     if state.running_effect != effect:
         return
     state.running_effect = None
@@ -154,8 +157,6 @@ def _apply_result(
                 _note_promoted(state, effect, result)
         case ApplySyncSet(sync_set):
             _note_applied(state, sync_set)
-        case Checkpoint():
-            _note_checkpoint(state)
         case RepairWal():
             pass  # The next observations show whether replay continues.
         case _:
@@ -194,7 +195,13 @@ def _note_sealed(state: State, result: Sealed | Promoted | Created | None) -> No
             _vote(state, result)
 
 
-def _note_checkpoint(state: State) -> None:
+def _note_checkpoint(state: State, effect: Checkpoint, failure: str = "") -> None:
+    """Let the planned shutdowns go on. A checkpoint that has failed only makes them slower."""
+    if state.server.checkpoint != effect:
+        return
+    state.server.checkpoint = None
+    if failure:
+        state.announce("failed", f"checkpoint: {failure}")
     for operation in state.operations.shutdowns:
         operation.checkpointed = True
 
@@ -266,16 +273,16 @@ def handle_failed(state: State, answer: Failed) -> None:
     if isinstance(answer.effect, PrepareClone):
         handle_clone_result(state, answer)
         return
+    if isinstance(answer.effect, Checkpoint):
+        _note_checkpoint(state, answer.effect, answer.reason)
+        return
     if state.running_effect != answer.effect:
         return
     state.running_effect = None
     state.process.effects_done += 1
     if answer.postgres is not None and not was_suspended_during(state, answer.postgres):
         state.postgres = answer.postgres
-    if isinstance(answer.effect, Checkpoint):
-        _note_checkpoint(state)
-    else:
-        note_failure(state, answer.effect, answer.reason)
+    note_failure(state, answer.effect, answer.reason)
     state.announce("failed", f"{action_name(answer.effect)}: {answer.reason}")
     if isinstance(answer.effect, Promote):
         _note_failed_promotion(state)

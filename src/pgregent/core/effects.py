@@ -151,7 +151,10 @@ class Barrier:
 
 @dataclass(frozen=True, slots=True)
 class Checkpoint:
-    """Run CHECKPOINT before a planned shutdown, so that the shutdown has little left to write."""
+    """Run CHECKPOINT before a planned shutdown, so that the shutdown has little left to write. It
+    may take minutes, so other actions run meanwhile. `number` tells repeated checkpoints apart."""
+
+    number: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -404,7 +407,6 @@ PostgresEffect = (
     | RepairWal
     | Promote
     | ApplySyncSet
-    | Checkpoint
     | Initdb
     | Rewind
     | Clone
@@ -420,12 +422,13 @@ UpgradeEffect = (
     | RemoveOldVersion
     | RevertUpgrade
 )
+ConcurrentEffect = PrepareClone | Barrier | Checkpoint
+"""Actions that run beside the one PostgresEffect, and are also answered by Done or Failed."""
 Effect = (
     WriteRegister
     | UpgradeEffect
     | PostgresEffect
-    | PrepareClone
-    | Barrier
+    | ConcurrentEffect
     | Slots
     | RunScript
     | KillScript

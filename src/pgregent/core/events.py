@@ -3,10 +3,9 @@
 from dataclasses import dataclass
 
 from pgregent.core.effects import (
-    Barrier,
+    ConcurrentEffect,
     FindLosses,
     PostgresEffect,
-    PrepareClone,
     RunScript,
     Suspend,
     UpgradeEffect,
@@ -223,7 +222,7 @@ class Done:
     """The requested action on PostgreSQL, `effect`, has succeeded. `result` is its return value, if
     any, and `postgres` is the server's state afterwards, if that was observed."""
 
-    effect: PostgresEffect | PrepareClone | Barrier
+    effect: PostgresEffect | ConcurrentEffect
     result: Sealed | Promoted | Created | None = None
     postgres: Postgres | None = None
 
@@ -233,7 +232,7 @@ class Failed:
     """The requested action on PostgreSQL, `effect`, has failed, or its outcome is unknown.
     `postgres` is the server's state afterwards, if that was observed."""
 
-    effect: PostgresEffect | PrepareClone | Barrier
+    effect: PostgresEffect | ConcurrentEffect
     reason: str
     postgres: Postgres | None = None
 

@@ -1,5 +1,5 @@
 """Asks the adapters for actions (effects). The core awaits at most one write of the register and
-one action on PostgreSQL at a time. Of several test commits (barriers), only the latest counts.
+one action on PostgreSQL at a time. A checkpoint and a test commit (barrier) run beside that action.
 
 Changes: dcs, durable, peers, postgres, process, running_effect, server.
 """
@@ -10,6 +10,7 @@ from pgregent.core.effects import (
     ApplySyncSet,
     Barrier,
     CatchUp,
+    Checkpoint,
     Clone,
     CompleteWal,
     Follow,
@@ -77,6 +78,8 @@ def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> b
     if isinstance(effect, ApplySyncSet):
         # Nothing is known of the sync set in force until it is done, also if it fails.
         state.server.applied = state.server.confirmed = state.server.barrier = None
+    if isinstance(effect, Stop):
+        state.server.checkpoint = None  # Its session ends, which is no failure to report.
     if isinstance(effect, Seal | CatchUp | Follow | Promote):
         state.server.upstream, state.server.upstream_term = None, 0
     if isinstance(effect, Start | Follow):
@@ -144,6 +147,17 @@ def commit_barrier(state: State, sync_set: SyncSet, term: int) -> None:
         if may_attempt(state, barrier):
             state.process.barriers, state.server.barrier = barrier.number, barrier
             state.out.append(barrier)
+
+
+def begin_checkpoint(state: State) -> bool:
+    """Request a checkpoint before a planned shutdown, unless one is running or the server is being
+    stopped. Returns whether it was requested."""
+    if state.server.checkpoint is not None or isinstance(state.running_effect, Stop):
+        return False
+    state.process.checkpoints += 1
+    state.server.checkpoint = Checkpoint(state.process.checkpoints)
+    state.out.append(state.server.checkpoint)
+    return True
 
 
 def probe(state: State, name: str) -> None:

@@ -16,6 +16,7 @@ from pgregent.core.effects import (
     CatchUp,
     Clone,
     CompleteWal,
+    ConcurrentEffect,
     Follow,
     Initdb,
     PostgresEffect,
@@ -34,7 +35,7 @@ from pgregent.core.timing import COPYING, COPYING_URGENTLY, QUICK, STARTING, STE
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import WORK_FAILING
 
-Work = PostgresEffect | PrepareClone | Barrier | UpgradeEffect
+Work = PostgresEffect | ConcurrentEffect | UpgradeEffect
 
 
 START = "start"

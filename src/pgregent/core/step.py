@@ -167,13 +167,10 @@ def _decide(state: State) -> None:
     note_lasting_start(state)
     review_retries(state)
     state.why = state.agent.plain_why or state.why  # A plan may keep it; errors must not pile up.
+    state.operations.preparing = None
     if state.dcs.loss is not None:
         plan_restore(state, state.dcs.loss)
-    if register is not None and plan_upgrade(state, register):
-        pass
-    elif state.operations.leaving is not None:
-        plan_leaving(state, state.operations.leaving)
-    elif (register is not None and plan_cut_over(state, register)) or stop_without_storage(state):
+    if _plan_stop_or_new_data(state, register) or stop_without_storage(state):
         pass
     elif state.has_foreign_data:
         state.explain(
@@ -200,6 +197,7 @@ def _decide(state: State) -> None:
         plan_failback(state, state.role, register)
     else:
         plan_standby(state, state.role, register)
+    state.why = state.operations.preparing or state.why
     if register is not None:
         plan_resignation(state, register)
     plan_accepted_loss(state)
@@ -222,9 +220,21 @@ def _annotate_why(state: State) -> None:
         state.why += f"; the agent cannot log in to PostgreSQL: {state.postgres.login_error}"
 
 
+def _plan_stop_or_new_data(state: State, register: Register | None) -> bool:
+    """Continue a major upgrade, this member's shutdown or a restore. Returns False if none of them
+    occupies the member now."""
+    if register is not None and plan_upgrade(state, register):
+        return True
+    if state.operations.leaving is not None and plan_leaving(state, state.operations.leaving):
+        return True
+    return register is not None and plan_cut_over(state, register)
+
+
 def _plan_operation(state: State, register: Register) -> bool:
     """Continue a switchover, restart, demotion or reinitialisation. Returns False if the member
     should do its normal work instead."""
+    if state.operations.leaving is not None:
+        return False
     if state.operations.switchover is not None:
         return plan_switchover(state, register, state.operations.switchover)
     if state.operations.restart is not None:

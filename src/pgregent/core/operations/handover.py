@@ -6,7 +6,7 @@ Changes: operations.
 
 from dataclasses import replace
 
-from pgregent.core.effects import Checkpoint, Stop
+from pgregent.core.effects import Stop
 from pgregent.core.events import Switchover
 from pgregent.core.failover.replay_lag import is_behind
 from pgregent.core.failover.slot_preference import missing_slots
@@ -14,7 +14,7 @@ from pgregent.core.heartbeat import record_of, serving
 from pgregent.core.poolers import ensure_paused
 from pgregent.core.quorum import retire_sync_sets
 from pgregent.core.reasons import Reason
-from pgregent.core.requests import request, write_new_term
+from pgregent.core.requests import begin_checkpoint, request, write_new_term
 from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.sites import is_allowed, is_local, site_of
 from pgregent.core.state import State
@@ -146,16 +146,20 @@ def ensure_ready_to_stop(state: State, operation: Shutdown) -> bool:
     return paused and ensure_before_stop(state)
 
 
-def stop_to_hand_over(state: State, operation: Shutdown, doing: Reason) -> None:
-    """Take the next step to stop the primary for a switchover: run a checkpoint, then shut down
-    cleanly. During the shutdown, the entry point (the clients' proxy) makes new connections
-    wait."""
+def ensure_checkpointed(state: State, operation: Shutdown, doing: Reason) -> bool:
+    """Run a checkpoint once before this planned stop. Returns whether it has ended."""
     if not operation.checkpointed:
-        state.why = doing + ": running a checkpoint to shorten the shutdown"
-        request(state, Checkpoint())
-    else:
-        state.why = doing + ": holding new connections at the entry point and stopping PostgreSQL"
-        operation.holding = True
+        begin_checkpoint(state)
+        state.operations.preparing = doing + ": running a checkpoint to shorten the shutdown"
+    return operation.checkpointed
+
+
+def stop_to_hand_over(state: State, operation: Shutdown, doing: Reason) -> None:
+    """Shut the primary down cleanly for a switchover. During the shutdown, the entry point (the
+    clients' proxy) makes new connections wait."""
+    state.why = doing + ": holding new connections at the entry point and stopping PostgreSQL"
+    operation.holding = True
+    if not isinstance(state.running_effect, Stop):
         request(state, Stop(immediate=False, hands_over=True), preempt=True)
 
 

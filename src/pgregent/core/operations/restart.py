@@ -6,7 +6,7 @@ any stop, it first confirms in the DCS that it is still the primary.
 Changes: durable, heartbeats, operations, role.
 """
 
-from pgregent.core.effects import Checkpoint, Clone, Rewind, Stop
+from pgregent.core.effects import Clone, Rewind, Stop
 from pgregent.core.events import Restart
 from pgregent.core.operations.handover import ensure_ready_to_stop
 from pgregent.core.poolers import pause_refusal
@@ -18,7 +18,7 @@ from pgregent.core.reasons import (
     Reason,
     not_possible,
 )
-from pgregent.core.requests import request, why_dcs_unavailable
+from pgregent.core.requests import begin_checkpoint, request, why_dcs_unavailable
 from pgregent.core.retries import reset_pauses
 from pgregent.core.state import State
 from pgregent.core.state.operations import Restarting
@@ -88,7 +88,7 @@ def plan_restart(state: State, restart: Restarting) -> bool:
         return False
     if state.running and not restart.checkpointed:
         # This makes the shutdown short. It may take long itself, and the primary serves meanwhile.
-        request(state, Checkpoint())
+        begin_checkpoint(state)
     elif state.running or isinstance(state.running_effect, Stop):
         if not ensure_ready_to_stop(state, restart):
             return False
@@ -96,7 +96,7 @@ def plan_restart(state: State, restart: Restarting) -> bool:
         restart.holding = True
         request(state, Stop(immediate=False), preempt=True)
         return True
-    elif not isinstance(state.running_effect, Checkpoint):
+    elif state.server.checkpoint is None:
         end_restart(state, state.why)
     return False
 

@@ -9,6 +9,7 @@ from pgregent.core.failover.election import renew_eligibility
 from pgregent.core.lease import has_lease
 from pgregent.core.operations.handover import (
     candidate,
+    ensure_checkpointed,
     ensure_ready_to_stop,
     hand_over,
     stop_to_hand_over,
@@ -16,11 +17,14 @@ from pgregent.core.operations.handover import (
 from pgregent.core.poolers import is_pausing
 from pgregent.core.reasons import Reason
 from pgregent.core.requests import request
+from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.state import State
 from pgregent.core.state.operations import Leaving, Pause
 from pgregent.core.timing import STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
+
+_SHUTTING_DOWN = Reason("shutting_down", "shutting down")
 
 
 def begin_leaving(state: State, *, cluster: bool) -> None:
@@ -39,18 +43,19 @@ def begin_leaving(state: State, *, cluster: bool) -> None:
     renew_eligibility(state)
 
 
-def plan_leaving(state: State, leaving: Leaving) -> None:
-    """Do the next step of stopping this member."""
+def plan_leaving(state: State, leaving: Leaving) -> bool:
+    """Do the next step of stopping this member. Returns False until PostgreSQL is told to stop, so
+    that the member goes on with its ordinary work."""
     register = state.register
     idle = state.running_effect is None or isinstance(state.running_effect, Clone | Rewind | Initdb)
     if state.stopped and idle:
         hands_over = state.is_primary and not state.stays_stopped
         if hands_over and register is not None and hand_over(state, register, leaving):
-            return
+            return True
         state.explain("shutting_down", "shutting down: PostgreSQL is stopped")
         state.agent.exiting = True
         state.out.append(Exit())
-        return
+        return True
     since = max(leaving.since, state.postgres.answered_at)
     silent = state.postgres.state is PgState.UNKNOWN and state.now - since > STEP_TIMEOUT
     suspended = state.is_primary and state.is_suspended and not has_lease(state)
@@ -59,33 +64,52 @@ def plan_leaving(state: State, leaving: Leaving) -> None:
             "shutting_down", "shutting down: PostgreSQL does not respond, stopping it immediately"
         )
         request(state, Stop(immediate=True), preempt=True)
-        return
-    if register is None or leaving.cluster or not state.is_primary:
-        if register is not None and is_still_in_sync_set(state, register, leaving.since):
-            state.explain(
-                "shutting_down",
-                "shutting down: waiting to be removed from the synchronous standbys",
-            )
-            return
-        if _is_voter(state, leaving):
-            state.explain(
-                "shutting_down",
-                "shutting down: waiting for the election, which may need this member's vote",
-            )
-            return
-        state.explain("shutting_down", "shutting down: stopping PostgreSQL")
-        request(state, Stop(immediate=False), preempt=True)
-        return
+        return True
+    if state.is_primary and not leaving.cluster:
+        return _stop_primary(state, leaving)
+    if register is not None and (waiting := _why_standby_stays(state, register, leaving)):
+        state.operations.preparing = _SHUTTING_DOWN + f": {waiting}"
+        return False
+    if not ensure_before_stop(state):
+        return False
+    state.explain("shutting_down", "shutting down: stopping PostgreSQL")
+    _stop(state)
+    return True
+
+
+def _stop_primary(state: State, leaving: Leaving) -> bool:
+    """Prepare and request the stop of this primary. Returns whether the stop was requested."""
     alone = candidate(state) is None
-    if (alone or leaving.checkpointed) and not ensure_ready_to_stop(state, leaving):
-        state.explain("shutting_down", "shutting down: pausing the poolers")
-    elif alone:
+    # A server that has yet to start or to be promoted has no clients to keep waiting.
+    may_serve = state.postgres.state in (PgState.PRIMARY, PgState.UNKNOWN)
+    if may_serve and not isinstance(state.running_effect, Stop):
+        if not alone and not ensure_checkpointed(state, leaving, _SHUTTING_DOWN):
+            return False
+        if not ensure_ready_to_stop(state, leaving):
+            state.operations.preparing = _SHUTTING_DOWN + ": pausing the poolers"
+            return False
+    if alone:
         state.explain(
             "shutting_down", "shutting down: no standby can take over, stopping PostgreSQL"
         )
-        request(state, Stop(immediate=False), preempt=True)
+        _stop(state)
     else:
-        stop_to_hand_over(state, leaving, Reason("shutting_down", "shutting down"))
+        stop_to_hand_over(state, leaving, _SHUTTING_DOWN)
+    return True
+
+
+def _stop(state: State) -> None:
+    """Request a clean shutdown. It does not replace an immediate stop that fences the server."""
+    request(state, Stop(immediate=False), preempt=not isinstance(state.running_effect, Stop))
+
+
+def _why_standby_stays(state: State, register: Register, leaving: Leaving) -> str:
+    """What this standby waits for before it stops PostgreSQL; empty if it may stop now."""
+    if is_still_in_sync_set(state, register, leaving.since):
+        return "waiting to be removed from the synchronous standbys"
+    if _is_voter(state, leaving):
+        return "waiting for the election, which may need this member's vote"
+    return ""
 
 
 def _is_voter(state: State, leaving: Leaving) -> bool:
@@ -99,7 +123,9 @@ def is_still_in_sync_set(state: State, register: Register, since: float) -> bool
     """Whether this standby should delay its stop, because the primary is about to remove it from
     the synchronous standby set. The wait began at `since`, and lasts at most STEP_TIMEOUT."""
     record = state.recent_record(register.primary.name)
-    if state.operations.cluster_stops or record is None or record.leaving or not register.sync_sets:
+    if state.operations.cluster_stops or record is None or not register.sync_sets:
+        return False
+    if record.leaving and not record.serving:
         return False
     kept = len(register.sync_set.members) <= state.settings.minimum_k
     counted = not kept and any(state.me in sync_set.members for sync_set in register.sync_sets)

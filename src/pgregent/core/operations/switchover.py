@@ -3,7 +3,7 @@
 Changes: heartbeats, operations.
 """
 
-from pgregent.core.effects import Checkpoint, Stop
+from pgregent.core.effects import Stop
 from pgregent.core.events import Switchover
 from pgregent.core.failover.slot_preference import slots_refusal
 from pgregent.core.failover.standby_leader import leader_candidates
@@ -11,6 +11,7 @@ from pgregent.core.operations.failback_losses import ensure_losses_checked, loss
 from pgregent.core.operations.handover import (
     candidate,
     could_commit,
+    ensure_checkpointed,
     ensure_ready_to_stop,
     hand_over,
     is_requested,
@@ -24,7 +25,6 @@ from pgregent.core.operations.switchover_readiness import (
     replay_lsns,
 )
 from pgregent.core.poolers import is_pausing, pause_refusal
-from pgregent.core.primary.plan import plan_primary
 from pgregent.core.reasons import CANDIDATE_LOST, ELECTION_STARTED, Reason, not_possible
 from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.scripts import has_before_stop_begun
@@ -146,7 +146,8 @@ def begin_switchover(state: State, asked: Switchover) -> None:
 
 
 def plan_switchover(state: State, register: Register, switchover: SwitchingOver) -> bool:
-    """Take the next step of the switchover. Returns False once it has ended or been cancelled."""
+    """Take the next step of the switchover. Returns True only once PostgreSQL was told to stop.
+    Until then, and after the switchover's end, the member does its ordinary work."""
     role, asked = state.role, switchover.request
     if not isinstance(role, Primary) or register.term != asked.term:
         return end_switchover(state, "")
@@ -163,9 +164,9 @@ def plan_switchover(state: State, register: Register, switchover: SwitchingOver)
         case PgState.PRIMARY if (target := candidate(state)) is not None:
             if why := _commits_refusal(state, target.incarnation):
                 return end_switchover(state, why)
-            return _stop_when_ready(state, role, register, switchover, target.incarnation.name)
-        case PgState.UNKNOWN if isinstance(state.running_effect, Checkpoint | Stop):
-            return True
+            return _stop_when_ready(state, role, switchover, target.incarnation.name)
+        case PgState.UNKNOWN if stopping or state.server.checkpoint is not None:
+            return stopping
         case PgState.STOPPED if hand_over(state, register, switchover):
             return True
         case PgState.PRIMARY:
@@ -174,35 +175,31 @@ def plan_switchover(state: State, register: Register, switchover: SwitchingOver)
             return end_switchover(state, state.why)
 
 
-def _stop_when_ready(
-    state: State, role: Primary, register: Register, switchover: SwitchingOver, name: str
-) -> bool:
+def _stop_when_ready(state: State, role: Primary, switchover: SwitchingOver, name: str) -> bool:
     """Stop the primary for a switchover once the standby `name` has nearly caught up, a checkpoint
-    is recent, and the poolers are paused. Returns False if the switchover was cancelled."""
+    is recent, and the poolers are paused. Returns whether the stop was requested."""
     begun = switchover.holding or is_pausing(state, switchover) or has_before_stop_begun(state)
-    if state.running_effect != Checkpoint() and not begun and state.now < switchover.ready_at:
+    if state.server.checkpoint is None and not begun and state.now < switchover.ready_at:
         if lag := lag_to_wait_for(state, switchover, name):
             behind = f"{lag >> 20} MB of WAL"
             if is_overdue(state, switchover):
                 why = f"{name} has not caught up in time: it has yet to replay {behind}"
                 return end_switchover(state, Reason("candidate_lags", why))
-            plan_primary(state, role, register)
-            state.explain(
-                "switchover", f"switchover: still accepting writes while {name} replays {behind}"
-            )
+            waiting = f": still accepting writes while {name} replays {behind}"
+            state.operations.preparing = _SWITCHOVER + waiting
             switchover.checkpointed, switchover.checkpoints = False, 0
-            return True
+            return False
         plan_checkpoint(state, switchover)
-    if switchover.checkpointed and not ensure_ready_to_stop(state, switchover):
-        plan_primary(state, role, register)
-        state.explain("switchover", "switchover: pausing the poolers")
-        return True
-    if switchover.checkpointed and switchover.request.is_failback:
+    if not ensure_checkpointed(state, switchover, _SWITCHOVER):
+        return False
+    if not ensure_ready_to_stop(state, switchover):
+        state.operations.preparing = _SWITCHOVER + ": pausing the poolers"
+        return False
+    if switchover.request.is_failback:
         switchover.ready_at = min(switchover.ready_at, state.now)
         if not ensure_losses_checked(state, role.failback, name, switchover.ready_at):
-            plan_primary(state, role, register)
-            state.explain("switchover", "switchover: checking for backups and unlogged tables")
-            return True
+            state.operations.preparing = _SWITCHOVER + ": checking for backups and unlogged tables"
+            return False
         if why := losses_refusal(role.failback.found):
             return end_switchover(state, why)
     stop_to_hand_over(state, switchover, _SWITCHOVER)

@@ -4,8 +4,7 @@ nearly all WAL, and a checkpoint that leaves little for the shutdown to write.
 Changes: operations.
 """
 
-from pgregent.core.effects import Checkpoint
-from pgregent.core.requests import request
+from pgregent.core.requests import begin_checkpoint
 from pgregent.core.state import State
 from pgregent.core.state.operations import SwitchingOver
 from pgregent.core.synchronous_standbys import application_names
@@ -58,7 +57,7 @@ def plan_checkpoint(state: State, switchover: SwitchingOver) -> None:
     old = old and _wal_end(state) - switchover.checkpoint_lsn > RECENT_WAL
     if old and switchover.checkpoints < MAX_CHECKPOINTS and not is_overdue(state, switchover):
         switchover.checkpointed = False
-    if not switchover.checkpointed and request(state, Checkpoint()):
+    if not switchover.checkpointed and begin_checkpoint(state):
         switchover.checkpoints += 1
         switchover.checkpoint_at, switchover.checkpoint_lsn = state.now, _wal_end(state)
 

@@ -139,7 +139,7 @@ def _may_reclaim(state: State, role: Primary, register: Register) -> bool:
     ends its sessions. The standbys have stopped receiving its asynchronous commits. Only its vote
     saves those commits, and the standbys wait only a limited time for that vote.
     """
-    if state.operations.leaving is not None or role.requests_failover:
+    if role.requests_failover:
         return False
     if state.now - state.dcs.register_seen_at > STEP_TIMEOUT:
         return False

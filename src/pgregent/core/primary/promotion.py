@@ -6,7 +6,7 @@ Changes: durable, role.
 from dataclasses import replace
 
 from pgregent.core.cascading import ensure_timeline_verified
-from pgregent.core.effects import Checkpoint, Promote
+from pgregent.core.effects import Promote
 from pgregent.core.failover.election import cannot_be_promoted
 from pgregent.core.failover.slot_preference import sent_by_earlier_primaries
 from pgregent.core.failover.voting import end_catching_up
@@ -82,7 +82,7 @@ def promote(state: State, role: Primary, register: Register) -> None:
     timeline = postgres.position.timeline
     sent = sent_by_earlier_primaries(state, timeline)
     effect = Promote(register.term, standbys, sent, loss_accepted_after(register, timeline))
-    request(state, effect, preempt=isinstance(state.running_effect, Checkpoint))
+    request(state, effect)
 
 
 def _may_be_promoted(state: State, register: Register) -> bool:

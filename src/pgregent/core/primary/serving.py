@@ -7,7 +7,7 @@ Changes: durable, process, role, server.
 
 from dataclasses import replace
 
-from pgregent.core.effects import AdmitClients, ApplySyncSet, Checkpoint
+from pgregent.core.effects import AdmitClients, ApplySyncSet
 from pgregent.core.failover.early_votes import release_stranded_voters
 from pgregent.core.lease import has_lease, is_deadline_confirmed
 from pgregent.core.primary.giving_way import others_could_take_over
@@ -119,7 +119,7 @@ def apply_sync_set(state: State, register: Register) -> None:
     checkpoint = state.process.names_were_empty and not empty
     # An older sync set of k = 0 may have been dropped while a walsender slept through it all.
     effect = ApplySyncSet(sync_set, checkpoint, all_walsenders=sync_set.k > 1)
-    request(state, effect, preempt=isinstance(state.running_effect, ApplySyncSet | Checkpoint))
+    request(state, effect, preempt=isinstance(state.running_effect, ApplySyncSet))
 
 
 def _with_fork_point(role: Primary, register: Register) -> Register:
@@ -156,7 +156,8 @@ def _open(state: State, role: Primary, register: Register) -> None:
 
 
 def _update_sync_set(state: State, role: Primary, register: Register) -> None:
-    if state.operations.leaving is not None or awaits_sites(state, register):
+    # When all members stop, the set stays, so that any of them can take over after the next start.
+    if state.operations.cluster_stops or awaits_sites(state, register):
         return
     streaming = streaming_members(state)
     _note_streams(state, role, register.sync_set, streaming)

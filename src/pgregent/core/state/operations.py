@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from pgregent.core.effects import UpgradeEffect
 from pgregent.core.events import AcceptLoss, CutOver, RollBackUpgrade, Switchover, Upgraded
+from pgregent.core.reasons import Reason
 from pgregent.core.types.record import UpgradeReport
 from pgregent.core.types.register import Incarnation, SyncSet, Upgrade
 
@@ -215,6 +216,9 @@ class Operations:
     upgrade_work: UpgradeWork = field(default_factory=UpgradeWork)
     restore_work: RestoreWork = field(default_factory=RestoreWork)
     last: Outcomes = field(default_factory=Outcomes)
+    preparing: Reason | None = None
+    """What an operation waits for before it stops PostgreSQL, as of the present decision. The
+    member does its ordinary work meanwhile, but shows this text."""
 
     @property
     def shutdowns(self) -> list[Shutdown]:

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from pgregent.core.effects import Barrier, Suspend
+from pgregent.core.effects import Barrier, Checkpoint, Suspend
 from pgregent.core.timing import MIN_SHORT_LEASE
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.record import Vote
@@ -91,6 +91,8 @@ class ServerRun:
     silent_since: float = float("-inf")
     """The time from which the server counts as silent: its last response, moved forward by the
     seconds for which this agent itself has been frozen since."""
+    checkpoint: Checkpoint | None = None
+    """The running checkpoint that prepares a planned shutdown."""
 
     # as a primary
     applied: SyncSet | None = None
@@ -199,6 +201,7 @@ class Process:
     """Whether synchronous_standby_names may have been empty, so that setting it needs a
     checkpoint."""
     barriers: int = 0
+    checkpoints: int = 0
     suspends: int = 0
-    """`suspends` numbers the suspension orders to the guard, and `barriers` the test commits, so
+    """These number the test commits, the checkpoints and the suspension orders to the guard, so
     that a late reply is not mistaken for the reply to a newer request."""

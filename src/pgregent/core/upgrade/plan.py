@@ -4,6 +4,7 @@ Changes: operations.
 """
 
 from pgregent.core.effects import Stop
+from pgregent.core.operations.shutdown import plan_leaving
 from pgregent.core.state import State
 from pgregent.core.state.operations import Pause
 from pgregent.core.timing import STEP_TIMEOUT
@@ -27,11 +28,11 @@ def plan_upgrade(state: State, register: Register) -> bool:
         # Its files may take long to repair, and the poolers belong to the new primary.
         for operation in state.operations.shutdowns:
             operation.pause = Pause()
-    if holds and state.operations.leaving is not None:
+    if holds and (leaving := state.operations.leaving) is not None:
         # The next agent continues. After this time, a primary no longer hands over.
-        return (
-            state.now - max(state.operations.leaving.since, state.process.exited_at) <= STEP_TIMEOUT
-        )
+        waited = state.now - max(leaving.since, state.process.exited_at)
+        if state.is_kept or waited > STEP_TIMEOUT:
+            plan_leaving(state, leaving)
     return holds
 
 
@@ -65,7 +66,7 @@ def _plan(state: State, register: Register) -> bool:
 def _plan_change_of_version(state: State, register: Register, upgrade: Upgrade) -> bool:
     if state.is_kept:
         plan_kept(state, register, upgrade)
-        return state.operations.leaving is None
+        return True
     state.operations.upgrade_work.rollback = None
     if upgrade.is_rollback and state.is_primary and awaits_new_version(state, upgrade):
         return True

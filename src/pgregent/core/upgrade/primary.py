@@ -11,7 +11,6 @@ Changes: operations, server.
 from dataclasses import replace
 
 from pgregent.core.effects import (
-    Checkpoint,
     ConcludeUpgrade,
     DrainConsumers,
     PrepareUpgrade,
@@ -22,7 +21,13 @@ from pgregent.core.events import AbortUpgrade, FinishUpgrade, StartUpgrade, Upgr
 from pgregent.core.heartbeat import serving
 from pgregent.core.poolers import ensure_paused, pause_refusal
 from pgregent.core.reasons import PAUSED, Reason, not_possible
-from pgregent.core.requests import request, why_dcs_unavailable, write_new_term, write_register
+from pgregent.core.requests import (
+    begin_checkpoint,
+    request,
+    why_dcs_unavailable,
+    write_new_term,
+    write_register,
+)
 from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.state import State
 from pgregent.core.state.operations import Pause, Upgrading
@@ -185,10 +190,12 @@ def _plan_shutdown(state: State, operation: Upgrading, upgrade: Upgrade) -> bool
         ensure_step(state, PrepareUpgrade(upgrade))
         return False
     if not operation.checkpointed:
-        request(state, Checkpoint())
+        begin_checkpoint(state)
         return False
     if not (ensure_paused(state, operation) and ensure_before_stop(state)):
         return False
+    if not operation.holding and state.running_effect is not None:
+        return False  # A change of the synchronous standbys may need a long checkpoint too.
     # Both steps end the clients' sessions.
     operation.holding = state.server.closed_to_clients = True
     if operation.drained:
