@@ -17,7 +17,6 @@ from pgregent.core import explain
 from pgregent.core.codec import plain
 from pgregent.core.damaged_wal import is_beyond_repair, replayable_end
 from pgregent.core.effects import (
-    Checkpoint,
     Clone,
     Promote,
     ReadWalEnd,
@@ -159,9 +158,8 @@ def _work(state: State) -> WorkStatus:
         state.postgres.streaming or state.reads_archive
     )
     return {
-        "under_way": isinstance(
-            state.running_effect, Checkpoint | Stop | Start | ReadWalEnd | Promote | Rewind
-        ),
+        "under_way": state.server.checkpoint is not None
+        or isinstance(state.running_effect, Stop | Start | ReadWalEnd | Promote | Rewind),
         "rewinding": isinstance(state.running_effect, Rewind),
         "replayed": state.postgres.replay_lsn if is_local else 0,
     }

@@ -16,19 +16,20 @@ Changes: durable, operations, role, server.
 from dataclasses import replace
 
 from pgregent.core.dcs_restore import RESTORE_SKIPPED_TERMS
-from pgregent.core.effects import Checkpoint, Seal, Stop
+from pgregent.core.effects import Seal, Stop
 from pgregent.core.events import Switchover
 from pgregent.core.failover.standby_leader import (
     as_standby_cluster,
     leader_candidates,
     replace_leader,
 )
-from pgregent.core.operations.handover import is_requested, stop_to_hand_over
+from pgregent.core.operations.handover import ensure_checkpointed, is_requested, stop_to_hand_over
 from pgregent.core.operations.reinitialize import plan_reinitialize
 from pgregent.core.operations.restart import plan_restart
 from pgregent.core.operations.switchover import end_switchover
 from pgregent.core.reasons import CANDIDATE_LOST, Reason
 from pgregent.core.requests import request, why_dcs_unavailable, write_register
+from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.standby.plan import run_standby
 from pgregent.core.standby.when_to_clone import reclone_if_promoted_manually
 from pgregent.core.state import State
@@ -180,10 +181,14 @@ def plan_demotion(state: State, register: Register) -> bool:
         case PgState.PRIMARY if not why_dcs_unavailable(state):
             state.operations.demotion = state.operations.demotion or Shutdown(state.now)
             doing = Reason("demoting", "demoting to a standby cluster")
-            stop_to_hand_over(state, state.operations.demotion, doing)
+            checkpointed = ensure_checkpointed(state, state.operations.demotion, doing)
+            if is_ready := checkpointed and ensure_before_stop(state):
+                stop_to_hand_over(state, state.operations.demotion, doing)
+            return is_ready
+        case PgState.UNKNOWN if isinstance(state.running_effect, Stop):
             return True
-        case PgState.UNKNOWN if isinstance(state.running_effect, Checkpoint | Stop):
-            return True
+        case PgState.UNKNOWN if state.server.checkpoint is not None:
+            return False
         case PgState.STOPPED if (
             state.operations.demotion and state.now - state.process.exited_at < STEP_TIMEOUT
         ):

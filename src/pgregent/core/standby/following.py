@@ -2,7 +2,7 @@
 have diverged."""
 
 from pgregent.core.cascading import application_name, choose_upstream, ensure_timeline_verified
-from pgregent.core.effects import Checkpoint, Follow, Stop
+from pgregent.core.effects import Follow, Stop
 from pgregent.core.failover.voting import end_catching_up, needs_parameter_restart
 from pgregent.core.requests import address, request
 from pgregent.core.slots import maintain_slots
@@ -42,8 +42,7 @@ def follow(state: State, role: Standby, register: Register) -> None:
             )
             if register.is_standby_cluster:
                 state.explain("connecting", f"connecting to {source.name}")
-            effect = Follow(source, register.term, name)
-            request(state, effect, preempt=isinstance(state.running_effect, Checkpoint))
+            request(state, Follow(source, register.term, name))
         return
     state.explain("streaming", f"streaming from {source.name}")
     if not register.is_standby_cluster:
