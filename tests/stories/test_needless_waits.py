@@ -11,6 +11,7 @@ from pgregent.core.events import CasAnswer, Observed, PeerClosed, PostgresExited
 from pgregent.core.requests import write_register
 from pgregent.core.state import State
 from pgregent.core.step import step
+from pgregent.core.timing import VOTE_WAIT
 from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story
@@ -96,6 +97,38 @@ def test_a_standby_that_was_missing_in_an_earlier_term_is_not_dropped() -> None:
     story["n2"].kill_server()
     story.primary_is("n1", within=5.0)
     story.silent("rule")
+
+
+@pytest.mark.parametrize("silently", [True, False])
+@pytest.mark.parametrize("suspect_after", [1.0, 4.0])
+def test_a_standby_that_is_stopped_as_the_primary_dies_votes_first(
+    silently: bool, suspect_after: float
+) -> None:
+    story = Story(suspect_after=suspect_after, lease=10.0)
+    story["n1"].kill(silently=silently)
+    story.run(0.2 if silently else 0.0)
+    story["n2"].leave()
+    story.primary_is("n3", within=suspect_after + 3.0)
+    story.acknowledges("n3", within=3.0)
+    story.until("n2 has ended", lambda: story["n2"].agent is None, 2.0)
+
+
+def test_a_standby_stops_at_once_if_nobody_could_use_its_vote() -> None:
+    story = Story()
+    story["n1"].kill(silently=True)
+    story["n3"].kill(silently=True)
+    story.run(2.0)
+    story["n2"].leave()
+    story.until("n2 has ended", lambda: story["n2"].agent is None, 1.0)
+
+
+def test_a_standby_waits_only_so_long_for_an_election() -> None:
+    story = Story(nodes=4)
+    story["n1"].kill(silently=True)
+    story["n4"].kill(silently=True)
+    story["n2"].leave()
+    story.until("n2 has ended", lambda: story["n2"].agent is None, VOTE_WAIT + 1.0)
+    assert story.register.term == 1
 
 
 def test_a_failing_barrier_is_reported_and_not_retried_at_once(

@@ -88,7 +88,7 @@ def test_a_primary_that_is_shutting_down_cancels_a_false_alarm() -> None:
     story.heal()
     story.acknowledges("n1")
     stays_up_until_the_checkpoint_ends(story)
-    story.primary_is("n2", within=5.0)
+    story.until("a standby serves", lambda: story.serves("n2") or story.serves("n3"), 5.0)
     assert not story.register.terms[-1].by_vote
 
 

@@ -43,7 +43,7 @@ def watch_primary(state: State, role: Standby, register: Register) -> None:
 
 
 def _update_suspicion(state: State, role: Standby, register: Register) -> Suspicion | None:
-    if state.operations.leaving is not None or state.settings.paused:
+    if state.operations.cluster_stops or state.settings.paused:
         role.suspicion = None
         primary = state.peer(register.primary.name)
         # After a pause, the primary has the full time to start again.

@@ -34,7 +34,7 @@ def pre_vote(state: State, register: Register, mine: Suspicion) -> frozenset[Inc
     """
     agree = {state.me: state.postgres.position}
     has_evidence = mine.has_evidence
-    eligible = not state.settings.nofailover
+    eligible = not state.settings.nofailover and state.operations.leaving is None
     for name in state.peers:
         record = state.recent_record_or_dcs(name)
         is_primary = record is not None and record.incarnation == register.primary

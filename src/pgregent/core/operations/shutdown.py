@@ -1,5 +1,6 @@
 """Shuts a member down. Unless the whole cluster stops, a primary first tries to switch over to a
-standby, and a standby first waits to be removed from the synchronous standby set.
+standby, and a standby first waits to be removed from the synchronous standby set, or to vote if the
+primary has failed.
 
 Changes: agent, operations.
 """
@@ -20,9 +21,10 @@ from pgregent.core.requests import request
 from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.state import State
 from pgregent.core.state.operations import Leaving, Pause
-from pgregent.core.timing import STEP_TIMEOUT
+from pgregent.core.timing import STEP_TIMEOUT, VOTE_WAIT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
+from pgregent.core.upstream import primary_serves
 
 _SHUTTING_DOWN = Reason("shutting_down", "shutting down")
 
@@ -107,16 +109,23 @@ def _why_standby_stays(state: State, register: Register, leaving: Leaving) -> st
     """What this standby waits for before it stops PostgreSQL; empty if it may stop now."""
     if is_still_in_sync_set(state, register, leaving.since):
         return "waiting to be removed from the synchronous standbys"
-    if _is_voter(state, leaving):
+    if state.now - leaving.since < VOTE_WAIT and _may_need_vote(state, register):
         return "waiting for the election, which may need this member's vote"
     return ""
 
 
-def _is_voter(state: State, leaving: Leaving) -> bool:
-    """Whether this member delays its shutdown because it has voted in an election that is still
-    running. It waits at most STEP_TIMEOUT, and not at all if the whole cluster is stopping."""
-    votes = state.in_election and state.server.vote is not None and not leaving.cluster
-    return votes and state.now - leaving.since < STEP_TIMEOUT
+def _may_need_vote(state: State, register: Register) -> bool:
+    """Whether this standby has voted in an election that is still running, or no primary serves and
+    another standby may need this one's vote to take over."""
+    if state.operations.cluster_stops:
+        return False
+    if state.in_election and state.server.vote is not None:
+        return True
+    if state.settings.paused or not state.dcs.ok or state.postgres.state is not PgState.STANDBY:
+        return False
+    counts = any(sync_set.waits_for(state.me) for sync_set in register.sync_sets)
+    standbys = (r for r in state.recent_records() if r.state is PgState.STANDBY and not r.leaving)
+    return counts and any(r.eligible for r in standbys) and not primary_serves(state, register)
 
 
 def is_still_in_sync_set(state: State, register: Register, since: float) -> bool:
