@@ -168,7 +168,8 @@ class Election(Nodes):
                 if w is old or not proven or w.incarnation % 10 in self.ineligible:
                     continue
                 others = tuple(n.incarnation for n in s.nodes if n is not w)
-                rules = (*r.rules, Rule(w.incarnation, 1, others))
-                new = Register(r.term + 1, w.incarnation, rules, False)
                 label = f"{name(old.incarnation)} switches over to {name(w.incarnation)}"
-                yield from self.begins_term(label, s, new, (timeline(old.log), len(old.log)))
+                for members in [(one,) for one in others] if self.strict else [others]:
+                    rules = (*r.rules, Rule(w.incarnation, 1, members))
+                    new = Register(r.term + 1, w.incarnation, rules, False)
+                    yield from self.begins_term(label, s, new, (timeline(old.log), len(old.log)))

@@ -47,6 +47,7 @@ class Bug(Enum):
     END_IS_THE_LOWEST_VOTE = auto()
     WINNERS_SET_RETIRED = auto()
     RESIGNS_AFTER_ITS_PROMOTION = auto()
+    NO_BARRIER_FOR_ANY_SINGLE_STANDBY = auto()
     START_WITHOUT_CAS = auto()  # none for S1 to S5: the tests say so
 
 
@@ -67,6 +68,7 @@ class Nodes:
         changes: int = 0,
         lost_replies: bool = False,
         handovers: bool = False,
+        strict: bool = False,
         early_votes: bool = False,
         admits: bool = False,
         older_members: bool = False,
@@ -77,6 +79,7 @@ class Nodes:
         self.terms = terms
         self.lost_replies = lost_replies
         self.handovers = handovers
+        self.strict = strict
         self.early_votes = early_votes
         self.admits = admits
         self.older_members = older_members
@@ -128,7 +131,19 @@ class Nodes:
         if n.role > 0:
             log = (*n.log, 10 * n.role)
             done = put(s, i, role=PRIMARY, log=log, barrier=len(log), source=-1)
+            if self.needs_no_barrier(n):
+                # It opens at once, and what its clients read must survive like a commit.
+                done = put(done, i, barrier=0)._replace(acked=s.acked.union(n.log))
             yield f"is promoted to timeline {n.role}", done
+
+    def needs_no_barrier(self, n: Node) -> bool:
+        """In strict mode, if the only standby is the primary of all older sync sets."""
+        *older, newest = n.seen.rules
+        if not (self.strict and older and timeline(n.log) == n.role - 1):
+            return False
+        if self.bug is Bug.NO_BARRIER_FOR_ANY_SINGLE_STANDBY:
+            return len(newest.members) == 1
+        return all(newest.members == (rule.writer,) for rule in older)
 
     # -- a primary ---------------------------------------------------------------------------
 

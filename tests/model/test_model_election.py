@@ -17,6 +17,7 @@ BOUNDS: list[dict[str, Any]] = [
     {"recreations": 1, "writes": 0},
     {"changes": 1, "writes": 0},
     {"handovers": True, "writes": 0, "lost_replies": True},
+    {"handovers": True, "strict": True},
     {"terms": 2, "writes": 2, "recreations": 1},
     {"early_votes": True, "terms": 2, "lost_replies": True, "changes": 1},
     {"early_votes": True, "writes": 0},
@@ -34,6 +35,7 @@ WIDER: list[dict[str, Any]] = [
     {"early_votes": True, "admits": True},
     {"resigns": True, "handovers": True, "admits": True},
     {"resigns": True, "terms": 4, "writes": 0},
+    {"handovers": True, "strict": True, "terms": 4, "writes": 0},
 ]
 
 BUGS: dict[Bug, dict[str, Any]] = {
@@ -58,6 +60,7 @@ BUGS: dict[Bug, dict[str, Any]] = {
     Bug.END_IS_THE_LOWEST_VOTE: {},
     Bug.WINNERS_SET_RETIRED: {},
     Bug.RESIGNS_AFTER_ITS_PROMOTION: {"resigns": True},
+    Bug.NO_BARRIER_FOR_ANY_SINGLE_STANDBY: {"handovers": True, "strict": True},
 }
 DEEP = {Bug.ADMITS_AFTER_AN_UNFINISHED_TERM}
 """Found only after about 365,000 states."""

@@ -30,6 +30,7 @@ class Mutant:
 
 
 SYNC_SETS = "tests/stories/test_mutants_sync_sets.py::"
+STRICT = "tests/stories/test_switchover_strict.py::"
 LASTING = "tests/stories/test_lasting_faults.py::"
 DAMAGED_WAL = "tests/stories/test_damaged_wal.py::"
 HOLES = "tests/conformance/test_wal_holes.py::"
@@ -603,6 +604,24 @@ names = {h.name for h in holders}
         why="The new primary serves without the last acknowledged commits.",
         caught_by=PROMOTIONS + "test_a_switchover_requires_a_candidate_with_all_wal",
         says="S1: ",
+    ),
+    Mutant(
+        name="no barrier for any single standby",
+        file="core/synchronous_standbys.py",
+        old="all(newest.members == (one.primary,) for one in older)",
+        new="len(newest.members) == 1",
+        why="The old sets are dropped although the new standby lacks commits, and it is elected.",
+        caught_by=STRICT + "test_another_single_standby_has_to_confirm_a_barrier",
+        says="S1: ",
+    ),
+    Mutant(
+        name="no barrier for a successor that has restarted",
+        file="core/synchronous_standbys.py",
+        old="if state.server.closed_to_clients or role.promotion.parent",
+        new="if role.promotion.parent",
+        why="Clients read commits that the old primary lacks, and that member takes over again.",
+        caught_by=STRICT + "test_a_successor_restarts_before_it_opens",
+        says="S3: ",
     ),
     # The register
     Mutant(

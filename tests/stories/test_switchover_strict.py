@@ -104,3 +104,92 @@ def test_a_failback_waits_until_its_target_could_commit() -> None:
     stays(story, 5.0)
     configure(story, nosync=False)
     commits_on(story, "n2")
+
+
+def after_a_shutdown_of_n1() -> Story:
+    story = Story(nodes=2, minimum_k=1)
+    story["n1"].leave()
+    story.primary_is("n2", within=10.0)
+    story.never_acknowledges("n2", 5.0)
+    return story
+
+
+def test_the_old_primary_replaces_a_successor_that_never_had_a_standby() -> None:
+    story = after_a_shutdown_of_n1()
+    story["n2"].kill(silently=True)
+    story["n1"].start_agent()
+    story.primary_is("n1", within=20.0)
+    story["n2"].start_agent()
+    story.well()
+    story.acknowledges("n1")
+
+
+def test_the_old_primary_becomes_its_successors_standby() -> None:
+    story = after_a_shutdown_of_n1()
+    story.checker.ways.clear()
+    story["n1"].start_agent()
+    story.well()
+    assert story.register.term == 2
+    assert not {"rewind", "clone"} & story.checker.ways
+
+
+def test_a_successor_with_an_emptied_predecessor_commits_again() -> None:
+    story = after_a_shutdown_of_n1()
+    story["n1"].lose_data(state_too=True)
+    story["n1"].start_agent()
+    story.well()
+    story.acknowledges("n2")
+
+
+def test_a_successor_that_has_restarted_is_not_replaced() -> None:
+    """Its clients can read commits that were never acknowledged, and that n1 lacks."""
+    story = after_a_shutdown_of_n1()
+    story["n2"].kill_server()
+    story.until("n2 notices", lambda: not state_of(story, "n2").server.opened, 1.0)
+    story.primary_is("n2", within=20.0)
+    story.run(3.0)
+    story["n2"].kill(silently=True)
+    story["n1"].start_agent()
+    story.run(20.0)
+    assert story.register.primary.name == "n2"
+
+
+def test_a_successor_restarts_before_it_opens() -> None:
+    """It admits no reader while n1 could replace it, even if the DCS takes only one more write."""
+    story = Story(nodes=2, minimum_k=1)
+    story["n1"].leave()
+    story.until("n2 is named", lambda: story.register.term == 2, 10.0)
+    story.dcs.slow["n2"] = 0.5
+    story.until("n2 is promoted", lambda: state_of(story, "n2").server.applied is not None, 5.0)
+    story.isolate("n2", "dcs")
+    story.dcs.full = True
+    story.never_acknowledges("n2", 0.2)
+    story["n2"].kill_server()
+    story.run(2.0)
+    assert len(story.register.sync_sets) > 1
+    story.heal()
+    story.dcs.full = False
+    story.dcs.slow.clear()
+    sync_sets = story.register.sync_sets
+    story.until("the sets change", lambda: story.register.sync_sets != sync_sets, 20.0)
+    story.dcs.full = True
+    story.run(3.0)
+    story["n2"].kill(silently=True)
+    story.dcs.full = False
+    story["n1"].start_agent()
+    story.run(20.0)
+    assert story.register.term == 2
+
+
+def test_another_single_standby_has_to_confirm_a_barrier() -> None:
+    story = Story(minimum_k=1)
+    story.block("sql", "n1", "n3")
+    story.block("sql", "n2", "n3")
+    story.acknowledges("n1")
+    story["n1"].leave()
+    story.until("n2 is named", lambda: story.register.term == 2, 45.0)
+    story.run(1.0)
+    story["n2"].kill(silently=True)
+    story.heal()
+    story.run(10.0)
+    assert story.register.term == 2

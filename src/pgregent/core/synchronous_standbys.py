@@ -16,6 +16,7 @@ from pgregent.core.sites import (
     spans_two_sites,
 )
 from pgregent.core.state import State
+from pgregent.core.state.roles import Primary
 from pgregent.core.timing import AGENT_RESTART_LIMIT, STALL, asynchronous_lease
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
@@ -199,7 +200,7 @@ def desired_sync_set(state: State, streaming: frozenset[Incarnation]) -> tuple[S
     A standby that announces its shutdown is removed at once. A missing standby that blocks commits
     is removed once it is known to be down, or after `suspect_after`; any other after
     `standby_grace`. None is removed if fewer than the operator's minimum would remain: commits then
-    wait. Only a primary that has yet to open to clients removes them even then, once they are
+    wait. Only a primary that needs them to open to clients removes them even then, once they are
     surely gone, since nobody can clone it before it opens.
     """
     register = state.register
@@ -220,7 +221,8 @@ def desired_sync_set(state: State, streaming: frozenset[Incarnation]) -> tuple[S
     gone = [m for m in sorted(members - streaming) if _may_leave(state, m, met)]
     new = sorted(streaming - members)
     left = len(members) + len(new) - len(gone)
-    if left < state.settings.minimum_k and (state.server.opened or not _surely_gone(state, gone)):
+    can_open = state.server.opened or waits_only_for_predecessor(state, register)
+    if left < state.settings.minimum_k and (can_open or not _surely_gone(state, gone)):
         gone = []
     why += [
         f"{m.name} {'is unavailable' if _may_be_synchronous(state, m) else 'is tagged nosync'}"
@@ -231,6 +233,22 @@ def desired_sync_set(state: State, streaming: frozenset[Incarnation]) -> tuple[S
     displaced = sorted(before - spared - {*gone, *wanted.members})
     why += [f"synchronous_cross_site leaves {m.name} out" for m in displaced]
     return (wanted, " and ".join(why) or "the settings changed")
+
+
+def waits_only_for_predecessor(state: State, register: Register) -> bool:
+    """Whether this newly promoted primary's only synchronous standby is the previous primary, which
+    synchronous_mode_strict keeps in the set even while it is stopped.
+
+    That member wrote all WAL up to the promotion, and its vote satisfies the older sets anyway. So
+    a barrier would prove nothing new (tests/model/election.py). This does not hold after a restart
+    of the server, which makes this term's unacknowledged commits visible.
+    """
+    role, (*older, newest) = state.role, register.sync_sets
+    if not (state.settings.minimum_k and older and isinstance(role, Primary) and role.promotion):
+        return False
+    if state.server.closed_to_clients or role.promotion.parent != register.term - 1:
+        return False
+    return newest.k == 1 and all(newest.members == (one.primary,) for one in older)
 
 
 def _is_outranked(state: State, member: Incarnation, streaming: frozenset[Incarnation]) -> bool:
@@ -376,8 +394,8 @@ def with_set_appended(register: Register, sync_set: SyncSet, why: str) -> Regist
 
 def with_old_sets_dropped(register: Register, why: str) -> Register:
     """The register with only its newest synchronous standby set. If commits wait for standbys of
-    that set, they must first have confirmed a test commit (the barrier), which proves that they
-    have all earlier commits."""
+    that set, they must be known to have all earlier commits, normally by a test commit (the
+    barrier)."""
     return replace(register, seq=register.seq + 1, sync_sets=register.sync_sets[-1:], why=why)
 
 

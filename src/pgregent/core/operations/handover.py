@@ -30,7 +30,7 @@ from pgregent.core.timelines import MAX_TERMS
 from pgregent.core.timing import SETTLE_TIME, STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
-from pgregent.core.types.register import Incarnation, Position, Register, Term
+from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
 from pgregent.core.types.settings import site_key
 
 SHUTDOWN_RECORD_SIZE = 1024
@@ -212,10 +212,20 @@ def with_switchover(state: State, register: Register, target: Incarnation, end: 
         seq=register.seq + 1,
         term=term,
         primary=target,
-        sync_sets=with_sync_set(retired, make_sync_set(state, target, others)),
+        sync_sets=with_sync_set(retired, _first_sync_set(state, target, others)),
         terms=(*register.terms, entry)[-MAX_TERMS:],
         why=why,
     )
+
+
+def _first_sync_set(state: State, target: Incarnation, others: tuple[Incarnation, ...]) -> SyncSet:
+    """The new primary's synchronous standby set, chosen from `others`. If synchronous_mode_strict
+    would block its commits, they wait for this member instead, even if it is shutting down. It can
+    then take over again if the new primary is lost."""
+    sync_set = make_sync_set(state, target, others)
+    if sync_set.strict and not (state.settings.nosync or state.settings.nostream):
+        return make_sync_set(state, target, (state.me,))
+    return sync_set
 
 
 def _stays(state: State, member: Incarnation) -> bool:

@@ -22,6 +22,7 @@ from pgregent.core.synchronous_standbys import (
     desired_sync_set,
     streaming_members,
     synchronous_standby_names,
+    waits_only_for_predecessor,
     with_old_sets_dropped,
     with_set_appended,
 )
@@ -58,9 +59,7 @@ def serve(state: State, role: Primary, register: Register) -> None:
             "changing_sync_set", f"setting synchronous_standby_names, so that {sync_set.effect}"
         )
         apply_sync_set(state, register)
-    elif state.server.confirmed != sync_set and sync_set.strict:
-        # A barrier would wait for a standby. None is needed: this primary has all that it
-        # acknowledged.
+    elif state.server.confirmed != sync_set and _needs_no_barrier(state, register):
         state.server.confirmed = sync_set
     elif state.server.confirmed != sync_set:
         state.explain(
@@ -93,6 +92,12 @@ def serve(state: State, role: Primary, register: Register) -> None:
     _update_sync_set(state, role, register)
     release_stranded_voters(state, register)
     maintain_slots(state, role)
+
+
+def _needs_no_barrier(state: State, register: Register) -> bool:
+    """Whether every member of the newest set is known to have all earlier commits, while a barrier
+    might wait for a standby forever. A strict set has no member but this primary."""
+    return register.sync_set.strict or waits_only_for_predecessor(state, register)
 
 
 def _resumes_without_dcs(state: State, register: Register) -> bool:

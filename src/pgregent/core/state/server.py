@@ -102,7 +102,7 @@ class ServerRun:
     effect."""
     confirmed: SyncSet | None = None
     """The synchronous standby set that an acknowledged test commit (barrier) has shown to be in
-    effect. A set that blocks all commits needs no such test."""
+    effect. Some sets of synchronous_mode_strict need no such test."""
     missing_since: dict[Incarnation, float] = field(default_factory=dict[Incarnation, float])
     """Since when each member of this primary's sync set has not been streaming."""
     opened: bool = False
