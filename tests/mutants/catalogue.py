@@ -166,7 +166,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="older sync sets dropped before the barrier",
         file="core/primary/serving.py",
-        old="elif state.server.confirmed != sync_set and sync_set.strict:",
+        old="elif state.server.confirmed != sync_set and _needs_no_barrier(state, register):",
         new="elif state.server.confirmed != sync_set and len(register.sync_sets) > 1:",
         why="Commits acknowledged under the old sync set may be on no member of the new one.",
         caught_by=SYNC_SETS + "test_the_old_sync_set_holds_until_a_barrier_confirms_the_new_one",
@@ -184,8 +184,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="older sync sets dropped at the switchover",
         file="core/operations/handover.py",
-        old="sync_sets=with_sync_set(retired, make_sync_set(state, target, others)),",
-        new="sync_sets=(make_sync_set(state, target, others),),",
+        old="sync_sets=with_sync_set(retired, _first_sync_set(state, target, others)),",
+        new="sync_sets=(_first_sync_set(state, target, others),),",
         why="After a switchover, a member without the old term's commits can win an election.",
         caught_by=SYNC_SETS
         + "test_the_switchover_candidate_dies_and_only_a_lagging_standby_is_left",
@@ -1225,7 +1225,7 @@ state.dcs.read_at = state.now
     Mutant(
         name="minimum enforced before a member could clone",
         file="core/synchronous_standbys.py",
-        old="(state.server.opened or not _surely_gone(state, gone))",
+        old="(can_open or not _surely_gone(state, gone))",
         new="True",
         why="A new primary that lost its only standby never serves, so no member can join it.",
         caught_by=CORNERS
