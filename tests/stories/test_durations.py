@@ -29,7 +29,7 @@ def longest_write_gap(story: Story, seconds: float) -> float:
         (3, "n2", Node.kill, 0.2),
         (3, "n2", Node.kill_server, 0.2),
         (3, "n2", Node.freeze, 0.2),
-        (2, "n2", Node.leave, 0.2),
+        (2, "n2", Node.leave, 0.5),  # The checkpointer takes up to 0.4 s to release commits.
         (2, "n2", Node.kill, 0.5),
         (2, "n2", Node.freeze, 2.5),
         (3, "n1", Node.leave, 1.0),
