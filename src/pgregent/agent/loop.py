@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import lru_cache
 from itertools import zip_longest
 
+from pgregent.agent.archive_duty import Duty, archive_duty
 from pgregent.agent.dcs_link import DcsLink
 from pgregent.agent.duplicate_address import DuplicateAddressCheck
 from pgregent.agent.execute import Executor, spawn
@@ -34,6 +35,7 @@ from pgregent.core.effects import (
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import (
     Event,
+    Leave,
     PeerClosed,
     PeerHeard,
     PoolerHeard,
@@ -51,6 +53,11 @@ from pgregent.ports.clock import Clock
 from pgregent.ports.dcs import Dcs
 from pgregent.ports.peers import Introduction, Introductions, Peers
 from pgregent.ports.postgres import PostgresServer
+from pgregent.ports.time_limits import time_limit
+
+PROMOTION_WAIT_S = 10.0
+"""Seconds for which a member that exits waits to see its successor promoted."""
+PROMOTION_POLL_S = 0.02
 
 log = logging.getLogger("pgregent")
 
@@ -96,12 +103,16 @@ class Agent:
         self._poller = ServerPoller(state, server, self._executor, clock, self.post)
         self._done = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
-        self._cas_tasks: set[asyncio.Task[None]] = set()
+        self._spawned: set[asyncio.Task[None]] = set()
         self._addresses: dict[str, tuple[str, int]] = {}
         self._addresses_of: tuple[Durable | None, float] = None, 0.0
         """From which durable state the addresses were last chosen, and when."""
         self._peer_addresses = PeerAddresses()
         self._duplicate_addresses = DuplicateAddressCheck(state)
+        self._heard_timeline = 0
+        """The newest timeline on which a peer has reported WAL."""
+        self._archive_duty: Duty | None = None
+        """Set if the archive may have to be completed after `run`."""
 
     def post(self, event: Event) -> None:
         """Queue an event for the core."""
@@ -168,6 +179,22 @@ class Agent:
             raise Unavailable("agent", f"task {ended[0].get_name()} ended unexpectedly")
         log.info("agent exiting on request: %s", self.state.why)
 
+    async def close(self) -> None:
+        """After `run`, archive the WAL that a stopped server has left, and disconnect from the
+        guard. Call this once the other members know that this one is gone, so that no failover
+        waits for it. Raises ArchiveIncomplete."""
+        if self._archive_duty is None:
+            await self._server.close()
+        else:
+            try:
+                await self._server.complete_archive(self._archive_duty is Duty.SUCCESSOR)
+            finally:
+                await self._quit()
+
+    def _report_archiving(self, why: str) -> None:
+        register = self.state.register
+        self._announce(Announce("archiving", why, register.term if register else 0))
+
     async def _handle_events(self) -> None:
         while True:
             events = await self._inbox.take()
@@ -176,6 +203,8 @@ class Agent:
             self._schedule_tick()
 
     async def _handle(self, event: Event, following: Event | None) -> None:
+        if isinstance(event, Leave):
+            self._server.prepare_exit(self._report_archiving)
         if not self.state.agent.settled:
             self._before_step(self.state)
         effects = step(self.state, event, self._clock.now(), self._clock.epoch(), following)
@@ -191,6 +220,8 @@ class Agent:
             self.unsettled.set()
         if isinstance(event, PeerHeard):
             self._duplicate_addresses.check(event.record)
+            if (position := event.record.position) is not None:
+                self._heard_timeline = max(self._heard_timeline, position.timeline)
             if not self.state.agent.settled and self._poller.is_wanted_after(event.record):
                 self._poller.poll_soon()
 
@@ -221,13 +252,13 @@ class Agent:
     async def _perform(self, effect: Effect) -> None:
         match effect:
             case WriteRegister():
-                spawn(self._cas_tasks, self.dcs.write_register(effect))
+                spawn(self._spawned, self.dcs.write_register(effect))
             case Publish():
                 self._publish(effect)
             case PutMember():
                 self.dcs.put_member(effect)
             case RemoveMember(name):
-                spawn(self._cas_tasks, self.dcs.remove_member(name))
+                spawn(self._spawned, self.dcs.remove_member(name))
             case Announce():
                 self._announce(effect)
             case Exit():
@@ -238,9 +269,25 @@ class Agent:
                 self._executor.start(effect)
 
     async def _exit(self) -> None:
+        if self._server.may_have_unarchived_wal():
+            spawn(self._spawned, self._exit_once_duty_is_known())
+        else:
+            await self._quit()
+            self._done.set()
+
+    async def _exit_once_duty_is_known(self) -> None:
+        """Runs beside the main loop, which still has to receive the successor's heartbeats."""
+        until = self._clock.now() + time_limit(PROMOTION_WAIT_S)
+        duty = archive_duty(self.state, self._heard_timeline)
+        while duty is Duty.UNDECIDED and self._clock.now() < until:
+            await asyncio.sleep(PROMOTION_POLL_S)
+            duty = archive_duty(self.state, self._heard_timeline)
+        self._archive_duty = duty
+        self._done.set()
+
+    async def _quit(self) -> None:
         with contextlib.suppress(Unavailable, Refused):
             await self._server.quit()
-        self._done.set()
 
     def _publish(self, effect: Publish) -> None:
         if self.peers is None:

@@ -41,6 +41,7 @@ from pgregent.core.cluster_view import is_foreign_register
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.migration.adoption import is_untouched
 from pgregent.core.state import State
+from pgregent.ports.postgres import ArchiveIncomplete
 
 log = logging.getLogger("pgregent")
 
@@ -74,6 +75,9 @@ def run_agent(loaded: Loaded, load_config: Callable[[], Loaded]) -> int:
             uvloop.run(_run(config, state_dir, bin_dir, load_config))
         except Unavailable as error:
             log.error("agent exiting after an error: %s", error)
+            return 1
+        except ArchiveIncomplete as error:
+            log.error("%s", error)
             return 1
     return 0
 

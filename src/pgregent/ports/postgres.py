@@ -10,6 +10,7 @@ from enum import Enum
 from typing import Protocol
 
 from pgregent.core.effects import FindLosses
+from pgregent.core.errors import Refused
 from pgregent.core.events import LossesFound, Promoted, Sealed, SuspensionChanged, Upgraded
 from pgregent.core.types.observation import Postgres
 from pgregent.core.types.register import Position, Restore, Upgrade
@@ -24,6 +25,10 @@ DISK_PROBE_EVERY = 1.0
 
 AUTH_FILE_MARK = b"; kept up to date by pgregent"
 """Ends the agent's line in PgBouncer's auth_file; PgBouncer ignores what follows the password."""
+
+
+class ArchiveIncomplete(Refused):
+    """The WAL archive may lack files of a member whose agent exits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,7 +174,8 @@ class PostgresServer(Protocol):
     async def stop(self, immediate: bool, hands_over: bool = False) -> None:
         """Stop until no process is left. A fast shutdown that makes no progress is killed. With
         `hands_over`, return once a primary has shut down and sent its WAL: only later effects wait
-        for the postmaster's exit."""
+        for the postmaster's exit. After `prepare_exit`, the same holds for a server that waits only
+        for its archiver."""
         ...
 
     async def run_script(self, command: tuple[str, ...]) -> str:
@@ -319,6 +325,20 @@ class PostgresServer(Protocol):
 
     async def probe(self, host: str, port: int) -> Answer:
         """Tell how another member's server answers a new connection in 0.2 s + two round trips."""
+        ...
+
+    def prepare_exit(self, report: Callable[[str], None]) -> None:
+        """From now on, let a shutdown finish the file that is being archived, because the agent is
+        about to exit. `report` gets the progress of any wait for the archive."""
+        ...
+
+    def may_have_unarchived_wal(self) -> bool:
+        """Whether `complete_archive` is needed; never before `prepare_exit`."""
+        ...
+
+    async def complete_archive(self, has_successor: bool) -> None:
+        """Archive the WAL that the stopped server has left, unless a successor will. Raises
+        ArchiveIncomplete with the names of the files that the archive may lack."""
         ...
 
     async def quit(self) -> None:

@@ -147,7 +147,8 @@ class LocalServer:
 
     async def observe(self) -> Postgres:
         supervisor, watchdog = self._supervisor, self._supervisor.watchdog
-        if not supervisor.closing and (supervisor.guard is None or watchdog.failure):
+        is_ending = supervisor.closing or supervisor.is_exiting
+        if not is_ending and (supervisor.guard is None or watchdog.failure):
             with contextlib.suppress(Refused, Unavailable):
                 await watchdog.set_up(await supervisor.connect(), self.config.watchdog)
         with contextlib.suppress(Unavailable):
@@ -299,6 +300,18 @@ class LocalServer:
 
     async def suspend_at(self, at: float | None) -> bool:
         return await self._supervisor.suspend_at(at)
+
+    def prepare_exit(self, report: Callable[[str], None]) -> None:
+        if self._supervisor.exit_wait is None:
+            self._supervisor.exit_wait = self._archiving.exit_wait(report)
+
+    def may_have_unarchived_wal(self) -> bool:
+        return self._supervisor.exit_wait is not None and self._archiving.may_have_unarchived_wal
+
+    async def complete_archive(self, has_successor: bool) -> None:
+        if (wait := self._supervisor.exit_wait) is not None:
+            await self._supervisor.connect()  # The archiver may still be finishing a file.
+            await self._archiving.complete(self.config, wait, has_successor)
 
     async def quit(self) -> None:
         self._supervisor.closing = True
@@ -604,6 +617,7 @@ class LocalServer:
     async def rewind(self, source: Upstream, lost_from: int = 0) -> None:
         await self._supervisor.stop_unguarded()
         await self.storage.require_for_start()
+        self._archiving.forget_data()
         if lost_from and (kept := await self._files(diverged_wal.save, self.config, lost_from)):
             size = sum(segment.stat().st_size for segment in kept.iterdir())
             self._on_set_aside(kept, size)
@@ -619,6 +633,7 @@ class LocalServer:
         self, source: Upstream, donor: Donor | None = None, basebackup: bool = False
     ) -> None:
         config, stop = await self._clone_config(source, basebackup), self._supervisor.stop_unguarded
+        self._archiving.forget_data()
         await self._replacement.replace_with_clone(config, source, donor, stop)
         self.storage.forget()
 
@@ -627,6 +642,7 @@ class LocalServer:
 
     async def set_aside(self, restore: Restore, install: bool) -> None:
         await self._supervisor.stop_unguarded()
+        self._archiving.forget_data()
         self._observer.primary_flush_lsn = self._observer.upstream_lsn = 0
         move = partial(cut_over.set_aside, self.config, restore, install)
         await self._replacement.set_aside(self.config, move)

@@ -2,11 +2,12 @@
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import Any
 
 from pgregent.adapters.postgres import slot_files, start_failure
 from pgregent.adapters.postgres.adoption import unmanaged
+from pgregent.adapters.postgres.archive.exit_wait import ExitWait
 from pgregent.adapters.postgres.asyncio_tasks import POLL_INTERVAL, now
 from pgregent.adapters.postgres.monitor import server_log
 from pgregent.adapters.postgres.monitor.observer import Observer
@@ -25,8 +26,8 @@ from pgregent.adapters.postgres.process.guard_client import (
 )
 from pgregent.adapters.postgres.process.shutdown import (
     WALSENDER_TIMEOUT,
+    FastShutdown,
     have_children_ended,
-    stop_fast,
 )
 from pgregent.adapters.postgres.process.suspension import Suspension
 from pgregent.adapters.postgres.process.watchdog import Watchdog
@@ -62,6 +63,8 @@ class Supervisor:
         self.watchdog = Watchdog(lease)
         self.suspension = Suspension()
         self.closing = False
+        self.exit_wait: ExitWait | None = None
+        """Set once the agent is about to exit."""
         self.is_standby = False
         """True if this agent started the server as a standby and has not begun to promote it."""
         self._is_starting = False
@@ -86,13 +89,14 @@ class Supervisor:
         return None if self._guard is None or self._guard.closed.is_set() else self._guard
 
     @property
-    def _is_exiting(self) -> bool:
+    def is_exiting(self) -> bool:
+        """True while the postmaster of a server that counts as stopped has not exited."""
         return self._exiting is not None and not self._exiting.done()
 
     async def connect(self) -> Guard:
         """Return the guard; connect to it or spawn it if necessary. Whatever starts a server or
         changes its files calls this first, and so waits for a postmaster that is still exiting."""
-        if self._exiting is not None and self._is_exiting:
+        if self._exiting is not None and self.is_exiting:
             await asyncio.wait({self._exiting})
         async with self._connecting:
             return self.guard or await self._connect()
@@ -125,7 +129,7 @@ class Supervisor:
             case Exited(ended):
                 self._exited_start_number = ended.start
                 self._observer.record_exit()
-                if not self._stopping and not self._is_exiting:
+                if not self._stopping and not self.is_exiting:
                     how = f"signal {ended.signal}" if ended.signal else f"exit code {ended.code}"
                     why = f"the postmaster exited ({ended.cause or how})"
                     if self._is_starting and ended.code == EXIT_STARTUP_FAILED:
@@ -138,7 +142,7 @@ class Supervisor:
                     else:
                         self.on_exit(why)
             case DeadlinePassed():
-                if not self._is_exiting:
+                if not self.is_exiting:
                     self.on_exit("the lease expired, so the guard killed PostgreSQL")
             case GuardLost(reason):
                 if not self.closing:
@@ -250,22 +254,23 @@ class Supervisor:
             else:
                 postmaster = self._observer.postmaster
                 consumers = await self._logical_walsender_pids()
-                shutdown = stop_fast(guard, self._config(), postmaster, consumers)
-                if hands_over and postmaster is not None:
-                    await self._wait_until_only_exiting(guard, shutdown, postmaster)
+                shutdown = FastShutdown(self._config(), postmaster, consumers, self.exit_wait)
+                if (hands_over or self.exit_wait) and postmaster is not None:
+                    await self._wait_until_only_exiting(guard, shutdown, postmaster, hands_over)
                 else:
-                    await shutdown
+                    await shutdown.run(guard)
         finally:
             self._stopping = False
         self._observer.record_exit()
 
     async def _wait_until_only_exiting(
-        self, guard: Guard, shutdown: Awaitable[None], postmaster: int
+        self, guard: Guard, shutdown: FastShutdown, postmaster: int, hands_over: bool
     ) -> None:
-        task = asyncio.ensure_future(shutdown)
+        task = asyncio.ensure_future(shutdown.run(guard))
         try:
             while not (await asyncio.wait({task}, timeout=POLL_INTERVAL))[0]:
-                if await asyncio.to_thread(self._is_only_exiting, postmaster):
+                is_over = hands_over and await asyncio.to_thread(self._is_only_exiting, postmaster)
+                if is_over or shutdown.is_only_archiving:
                     # It can fail only with the guard, whose loss is reported as an event.
                     self._exiting = asyncio.gather(task, return_exceptions=True)
                     await self._lift_leases(guard)

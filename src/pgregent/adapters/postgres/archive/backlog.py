@@ -57,8 +57,7 @@ async def _push(
     errors: list[Exception] = []
     for name in names:
         try:
-            if not await lookup.is_archived_by_cp(config, command, name):
-                await _run(config, command, name)
+            await archive_file(config, command, name, COMMAND_S)
         except (Refused, Unavailable) as error:
             failures[name] += 1
             errors.append(error)
@@ -70,9 +69,12 @@ async def _push(
         raise errors[-1]
 
 
-async def _run(config: ServerConfig, command: str, name: str) -> None:
-    """Run archive_command in the data directory, like PostgreSQL. Raises Refused, Unavailable."""
+async def archive_file(config: ServerConfig, command: str, name: str, timeout: float) -> None:
+    """Run archive_command in the data directory, like PostgreSQL, unless it is known that the
+    archive has the file. Raises Refused, Unavailable."""
+    if await lookup.is_archived_by_cp(config, command, name):
+        return
     argv = tools.shell_argv(config.data_dir, command, {"p": f"pg_wal/{name}", "f": name})
     env = {"PGPASSFILE": str(config.passfile), "PGDATA": str(config.data_dir.absolute())}
     output = config.state_dir / "archive_command.out"
-    await tools.run_command(argv, env, config.owner, output_file=output, timeout=COMMAND_S)
+    await tools.run_command(argv, env, config.owner, output_file=output, timeout=timeout)

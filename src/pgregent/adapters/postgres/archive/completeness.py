@@ -4,10 +4,18 @@ import asyncio
 import logging
 import math
 import time
+from collections.abc import Callable
 from dataclasses import replace
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.archive import archive_status, backlog, saved_state, standby_slot
+from pgregent.adapters.postgres.archive import (
+    archive_status,
+    backlog,
+    saved_state,
+    standby_slot,
+    stopped_server,
+)
+from pgregent.adapters.postgres.archive.exit_wait import ExitWait
 from pgregent.adapters.postgres.archive.old_timelines import OldTimelineArchiver
 from pgregent.adapters.postgres.archive.saved_state import ArchiveState
 from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Job
@@ -24,7 +32,7 @@ from pgregent.core.divergence import diverged_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING
-from pgregent.ports.postgres import FOLLOWED, Upstream
+from pgregent.ports.postgres import FOLLOWED, ArchiveIncomplete, Upstream
 
 PASS_EVERY = 1.0
 BUSY_PASS_EVERY = 0.05
@@ -72,6 +80,15 @@ class Archiving:
         self._backlog = Job()
         self._backlog_attempts = Attempts(backlog.PAUSES)
         self._standby = False
+        self._system_id = ""
+        """That of the server that has last answered; empty if its data has been replaced."""
+        self._last_run = stopped_server.LastRun()
+
+    @property
+    def may_have_unarchived_wal(self) -> bool:
+        """False if no server has run on this data under this agent, or none that archives."""
+        status = self._last_run.status
+        return bool(self._system_id) and (status is None or status.mode != "off")
 
     @property
     def problems(self) -> tuple[Problem, ...]:
@@ -81,6 +98,7 @@ class Archiving:
 
     def before_start(self, config: ServerConfig, upstream: Upstream | None) -> None:
         """Prepare the files of a stopped server that is about to start. Blocks."""
+        self._last_run = stopped_server.LastRun()
         notes = saved_state.read(config.state_dir)
         if not notes.watermark:
             return
@@ -114,6 +132,7 @@ class Archiving:
             self._job.start(self._loop.run, AFTER_PROMOTION if can_wait else 0.0)
         self._loop.config, self._loop.upstream = config, upstream
         self._standby = seen.state is PgState.STANDBY
+        self._system_id = seen.system_id or self._system_id
         is_leader = upstream is not None and upstream.name == FOLLOWED
         # The other cluster may need these files before it can be promoted and followed.
         may_swap_roles = is_leader and bool(config.restore_command) and not diverged_at(seen)
@@ -121,7 +140,9 @@ class Archiving:
         if self._standby and (in_lineage or may_swap_roles) and self._backlog.is_due(math.inf):
             connection = self._observer.connection
             self._backlog.start(backlog.archive, config, connection, self._backlog_attempts)
+            self._last_run.may_archive_backlog = True
         elif diverged_at(seen):
+            self._last_run.may_archive_backlog = False
             self._backlog.cancel()
             self._backlog_attempts.reset()
 
@@ -129,8 +150,35 @@ class Archiving:
         """Cancel all work, because the server stops or starts, or the agent shuts down."""
         self._job.cancel()
         self._backlog.cancel()
+        if self._loop is not None:
+            self._last_run.status = self._loop.status or self._last_run.status
+            self._last_run.inherited = self._loop.inherited or self._last_run.inherited
         self._loop = None
         self._backlog_attempts.reset()
+
+    def forget_data(self) -> None:
+        """Archive nothing at the exit, because the data is being replaced or rewound."""
+        self._system_id = ""
+
+    def exit_wait(self, report: Callable[[str], None]) -> ExitWait:
+        """Return how to wait for the archive before the agent exits."""
+        status = (self._loop and self._loop.status) or self._last_run.status
+        return ExitWait(report, library_archives=status is not None and not status.command)
+
+    async def complete(self, config: ServerConfig, wait: ExitWait, has_successor: bool) -> None:
+        """Archive what the stopped server has left. Raises ArchiveIncomplete."""
+        try:
+            control = await asyncio.to_thread(config.control_data)
+            # A major upgrade that can still be undone must leave no trace in the archive.
+            if str(control.system_identifier) == self._system_id:
+                await stopped_server.complete_archive(
+                    config, control, self._files, self._last_run, wait, has_successor=has_successor
+                )
+        except ArchiveIncomplete:
+            raise
+        except (Refused, Unavailable, OSError) as error:
+            text = f"could not check that the WAL archive is complete: {error}"
+            raise ArchiveIncomplete(text) from error
 
 
 def _archive_shutdown_checkpoint(config: ServerConfig, notes: ArchiveState) -> None:
@@ -153,7 +201,9 @@ class _ArchiveLoop:
         self.upstream: Upstream | None = None
         self._conn: sql.Connection | None = None
         self._watermark = standby_slot.Watermark()
-        self._inherited: OldTimelineArchiver | None = None
+        self.inherited: OldTimelineArchiver | None = None
+        self.status: Status | None = None
+        """As of the last pass."""
         self._archived_count = -1
         self._progress_at = time.monotonic()
         self._passes, self._wakes = Attempts(PASS_PAUSES), Attempts(WAKE_PAUSES)
@@ -164,21 +214,21 @@ class _ArchiveLoop:
 
     @property
     def problems(self) -> tuple[Problem, ...]:
-        inherited = () if self._inherited is None else self._inherited.problems
+        inherited = () if self.inherited is None else self.inherited.problems
         failing = self._passes.problems("checking the WAL archive", after=STALLED_AFTER)
         return (*self._stuck, *inherited, *failing, *([UNKNOWN] if self._guessed else []))
 
     @property
     def has_seen_primary(self) -> bool:
         """True if a pass has found the server to be a primary."""
-        return self._inherited is not None
+        return self.inherited is not None
 
     async def run(self, delay: float) -> None:
         """Run until cancelled, or until archive_mode is off, which only a restart can change."""
         try:
             await asyncio.sleep(delay)
             while await self._try_pass():
-                busy = self._inherited is not None and self._inherited.is_busy
+                busy = self.inherited is not None and self.inherited.is_busy
                 soon = busy and time.monotonic() - self._progress_at < FAILING_AFTER
                 await asyncio.sleep(
                     self._passes.pause_left or (BUSY_PASS_EVERY if soon else PASS_EVERY)
@@ -218,7 +268,7 @@ class _ArchiveLoop:
 
     async def _run_pass(self, config: ServerConfig, conn: sql.Connection) -> bool:
         """Run one pass. Return True if archive_mode is on or always."""
-        status = await archive_queries.status(conn)
+        status = self.status = await archive_queries.status(conn)
         self.has_slot = bool(status.slot_lsn)
         self._stuck = await self._check_progress(config, status)
         stored = await asyncio.to_thread(saved_state.read, config.state_dir)
@@ -252,23 +302,23 @@ class _ArchiveLoop:
     ) -> tuple[ArchiveState, int]:
         """Return the new state, and the first segment that the slot must keep."""
         await self._watermark.close()
-        if self._inherited is None or self._inherited.timeline != status.timeline:
-            self._inherited = OldTimelineArchiver(status.timeline, self._files, self._wake_archiver)
-        notes = await self._inherited.run_pass(config, status, notes)
-        if self._inherited.needs_success and time.monotonic() - self._switched_at > SWITCH_EVERY:
+        if self.inherited is None or self.inherited.timeline != status.timeline:
+            self.inherited = OldTimelineArchiver(status.timeline, self._files, self._wake_archiver)
+        notes = await self.inherited.run_pass(config, status, notes)
+        if self.inherited.needs_success and time.monotonic() - self._switched_at > SWITCH_EVERY:
             idle = not await asyncio.to_thread(archive_status.ready_files, config)
             # PostgreSQL 14 counts a success up to half a second late.
             if idle and time.monotonic() - self._progress_at > PASS_EVERY:
                 self._switched_at = time.monotonic()
                 await archive_queries.switch_segment(conn, status.segment_size)
         # A primary keeps .ready segments anyway. The slot shows standbys the unmarked ones.
-        return notes, notes.watermark if self._inherited.has_pending_segments else 0
+        return notes, notes.watermark if self.inherited.has_pending_segments else 0
 
     async def _check_progress(self, config: ServerConfig, status: Status) -> tuple[Problem, ...]:
         """Return the problems if the archiver makes no progress, and wake a failing one."""
         runs = status.mode == "always" or (status.mode == "on" and status.timeline > 0)
         waits = runs and bool(await asyncio.to_thread(archive_status.ready_files, config))
-        busy = self._inherited is not None and self._inherited.needs_success
+        busy = self.inherited is not None and self.inherited.needs_success
         now = time.monotonic()
         if status.archived_count != self._archived_count or not (waits or busy):
             self._archived_count, self._progress_at = status.archived_count, now

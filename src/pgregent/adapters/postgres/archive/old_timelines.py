@@ -92,7 +92,7 @@ class OldTimelineArchiver:
         await self._update_pending(config, status)
         if self._history_due:
             try:
-                self._history_queued = await self._queue_history(config, status, notes.history)
+                self._history_queued = await self.queue_history(config, status, notes.history)
             except (Refused, Unavailable, OSError) as error:
                 # The watermark must still advance: the slots of all members follow it.
                 self._history.note_failure(error)
@@ -103,6 +103,16 @@ class OldTimelineArchiver:
         size = status.segment_size
         numbers = (segment_number(name, size) for name in left if archive_status.is_segment(name))
         return replace(notes, watermark=min([status.lsn // size, *numbers]), guessed=False)
+
+    async def queue_segments_again(
+        self, config: ServerConfig, status: Status, notes: ArchiveState
+    ) -> None:
+        """Once the server has stopped, queue the files that no pass has queued, or that are being
+        skipped."""
+        if not self._segments_queued:
+            await self._queue_segments(config, status, notes)
+        skipped = [name for name, one in self._pending.items() if one.skipped_at_count is not None]
+        await self._queue(config, skipped)
 
     async def _queue(self, config: ServerConfig, names: Sequence[str]) -> None:
         if names:
@@ -154,7 +164,7 @@ class OldTimelineArchiver:
                 gone.append(name)
         return here, gone
 
-    async def _queue_history(self, config: ServerConfig, status: Status, done: int) -> bool:
+    async def queue_history(self, config: ServerConfig, status: Status, done: int) -> bool:
         """Queue the history files above timeline `done`. Return False if it is too early."""
         if self.timeline in (1, done):
             return True

@@ -14,11 +14,12 @@ COMMAND_GRACE_S = 1.0
 TICKS = os.sysconf("SC_CLK_TCK")
 
 
-def stop(config: ServerConfig, postmaster: int) -> None:
+def stop(config: ServerConfig, postmaster: int, grace: float = COMMAND_GRACE_S) -> None:
     """Stop the archiver if the shutdown checkpoint has been written.
 
     After SIGTERM it starts no further command (otherwise pgarch.c tries a failing one three times),
-    and exits once a signal ends the running command. The segment stays marked as not archived.
+    and exits once a signal ends the running command. That happens after `grace` seconds, and the
+    segment then stays marked as not archived.
     """
     with contextlib.suppress(OSError):
         if not is_shut_down(config.data_dir, or_in_recovery=True):
@@ -26,7 +27,7 @@ def stop(config: ServerConfig, postmaster: int) -> None:
         for archiver in _archivers(postmaster):
             os.kill(archiver, signal.SIGTERM)
             for command in children_titled(archiver, b""):
-                if _age(command) > COMMAND_GRACE_S:
+                if _age(command) > grace:
                     os.kill(command, signal.SIGTERM)
 
 

@@ -1,0 +1,33 @@
+"""Decides who completes the WAL archive when a member exits.
+
+A member that has been promoted archives all WAL from before its timeline, at the latest when it
+exits itself. Until then nobody does, so a former primary must not leave before it knows.
+"""
+
+from enum import Enum, auto
+
+from pgregent.core.state import State
+from pgregent.core.types.observation import PgState
+
+
+class Duty(Enum):
+    """Who archives the WAL that this member's stopped server has left."""
+
+    THIS_MEMBER = auto()
+    SUCCESSOR = auto()
+    UNDECIDED = auto()
+    """Another member is about to be promoted, but may still be stopped before that."""
+
+
+def archive_duty(state: State, heard_timeline: int) -> Duty:
+    """`heard_timeline` is the newest timeline on which a peer has reported WAL. A peer that has
+    stopped since then no longer reports it."""
+    register = state.register
+    if register is None or register.is_standby_cluster or state.is_primary:
+        return Duty.THIS_MEMBER
+    if heard_timeline >= register.term:
+        return Duty.SUCCESSOR
+    record = state.recent_record(register.primary.name)
+    if record is None or (record.leaving and record.state is PgState.STOPPED):
+        return Duty.THIS_MEMBER
+    return Duty.UNDECIDED
