@@ -212,9 +212,9 @@ async def serve(
         if keeper is not None:
             await keeper.remove_keys()
         await channel.close()
-        await server.close()
         await runner.cleanup()
         await callbacks.close()
+        await agent.close()
 
 
 def _processes(server: LocalServer) -> Mapping[str, int | None]:
