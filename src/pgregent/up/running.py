@@ -20,6 +20,7 @@ from pgregent.up.supervise import EXIT_BAD_INPUT, ProcessSpec, Supervised
 _TAIL_POLL_S = 0.05
 _STATUS_POLL_S = 0.2
 _STOP_TIMEOUT_S = 60.0
+"""Counts from the signal, or from an agent's last report that it waits for the archive."""
 _GATE_STOP_TIMEOUT_S = 5.0
 
 
@@ -61,6 +62,7 @@ class ClusterSupervisor:
         self._files = [EventFile(cluster.events_file(n.name), from_end=True) for n in cluster.nodes]
         self._signals, self._last_progress = 0, ""
         self._signalled = asyncio.Event()
+        self._stop_progress_at = 0.0
 
     async def run(self) -> int:
         """Start or adopt all processes, then wait for a signal or until no agent can start."""
@@ -126,6 +128,8 @@ class ClusterSupervisor:
         events: list[Event] = [event for file in self._files for event in file.poll()]
         for event in sorted(events, key=_when):
             self._printer.show(event)
+            if event.get("event") == "archiving":
+                self._stop_progress_at = time.monotonic()
 
     async def _become_ready(self) -> None:
         """Report `ready` once writes are accepted and a failover would work, however long that
@@ -171,11 +175,11 @@ class ClusterSupervisor:
         for agent in self._agents.values():
             agent.stop(signal.SIGINT)
         self._progress("stopping the cluster: shutting down all members")
-        deadline = time.monotonic() + time_limit(_STOP_TIMEOUT_S)
+        self._stop_progress_at = time.monotonic()
         signals_before = self._signals
-        while (
-            not all_ended.done() and time.monotonic() < deadline and self._signals <= signals_before
-        ):
+        while not all_ended.done() and self._signals <= signals_before:
+            if time.monotonic() - self._stop_progress_at > time_limit(_STOP_TIMEOUT_S):
+                break
             await asyncio.wait({all_ended}, timeout=_STATUS_POLL_S)
             if left := self._still_running():
                 self._progress(f"stopping: waiting for {', '.join(left)}")
@@ -189,7 +193,7 @@ class ClusterSupervisor:
             await asyncio.wait(pending, timeout=time_limit(_GATE_STOP_TIMEOUT_S))
         if self._errors():
             return EXIT_BAD_INPUT
-        return 1 if self._still_running() else 0
+        return 1 if self._still_running() or self._stop_failures() else 0
 
     def _still_running(self) -> list[str]:
         """Describe the agents and PostgreSQL servers that are still running."""
@@ -205,11 +209,17 @@ class ClusterSupervisor:
         supervised = (*self._agents.values(), *self._entry)
         return [f"{s.spec.name}: {s.error}" for s in supervised if s.error]
 
+    def _stop_failures(self) -> list[str]:
+        """Describe the agents that have stopped with an error, such as an incomplete archive."""
+        return [f"{s.spec.name}: {s.stop_failure}" for s in self._agents.values() if s.stop_failure]
+
     def _final_message(self, code: int) -> str:
         if code == 0:
             return "everything is stopped"
         left = self._still_running()
-        parts = [*self._errors(), *([f"still running: {', '.join(left)}"] if left else [])]
+        parts = [*self._errors(), *self._stop_failures()]
+        if left:
+            parts.append(f"still running: {', '.join(left)}")
         return "; ".join(parts) or "stopped"
 
 

@@ -14,6 +14,7 @@ from pgregent.config.lockfile import Lock, lock_holder, pass_lock, try_lock
 from pgregent.ports.time_limits import FACTOR_VARIABLE
 from pgregent.up.event_log import Emit, Event, own_event
 
+EXIT_FAILED = 1
 EXIT_BAD_INPUT = 2
 _STABLE_AFTER_S = 2.0
 _BACKOFF_FIRST_S, _BACKOFF_MAX_S = 0.1, 1.0
@@ -44,6 +45,8 @@ class Supervised:
     pid: int | None = None
     stopping: bool = False
     error: str | None = None
+    stop_failure: str = ""
+    """The error with which the process has ended after it was told to stop."""
     _pidfd: int = -1
     _log_start: int = 0
     _wake: asyncio.Event = field(default_factory=asyncio.Event)
@@ -64,6 +67,8 @@ class Supervised:
                 self.error = self._last_error()
                 self.emit(self._event("exited", f"cannot start: {self.error}", code=code))
                 return
+            if self.stopping and code == EXIT_FAILED:
+                self.stop_failure = self._last_error()
             failures = failures + 1 if time.monotonic() - started_at < _STABLE_AFTER_S else 0
             delay = min(_BACKOFF_MAX_S, _BACKOFF_FIRST_S * 2 ** (failures - 1)) if failures else 0
             if why:
