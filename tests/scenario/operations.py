@@ -15,7 +15,7 @@ from pgregent.drill.writers import Writers
 from tests import patience
 from tests.cluster import sickness
 from tests.cluster.processes import belonging_to, send, working_in
-from tests.scenario import copies
+from tests.scenario import cluster_stop, copies
 from tests.scenario.backups import PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.contents import stored_keys
@@ -115,6 +115,10 @@ class Operations:
         say(f"    {name}")
         cluster.stop(name)
         cluster.start(name)
+
+    def stop_cluster(self) -> None:
+        self._start_absent()
+        cluster_stop.stop_and_restore(self._system, self._writers, self._random)
 
     def lose_successor(self) -> None:
         """The primary's agent is stopped, and its successor's as soon as that is chosen. The third
@@ -625,6 +629,7 @@ class Operations:
 OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "switchover": (Operations.switchover, 5),
     "stop": (Operations.stop, 2),
+    "stop-cluster": (Operations.stop_cluster, 1),
     "lose-successor": (Operations.lose_successor, 1),
     "agent-without-dcs": (Operations.agent_without_dcs, 1),
     "kill": (Operations.kill, 5),
@@ -672,7 +677,14 @@ WITH_SITES = frozenset(
 USING_BACKUPS = ("backup-run", "staging", "restore-copy", "backup-test")
 """After each of these, the archive is checked by a restore."""
 WITH_PGBACKREST = ("restore", *USING_BACKUPS)
-NOT_IN_RELEASES = ("upgrade", "minor", "lose-successor", "agent-without-dcs", *USING_BACKUPS)
+NOT_IN_RELEASES = (
+    "upgrade",
+    "minor",
+    "stop-cluster",
+    "lose-successor",
+    "agent-without-dcs",
+    *USING_BACKUPS,
+)
 """Operations whose names begin like this are not drawn for an earlier release."""
 MAJOR_UPGRADES = (
     "upgrade",
