@@ -4,7 +4,7 @@ services:
     image: localhost/postgres:pgregent
     container_name: pg-third
     restart: always
-    stop_grace_period: 60s
+    stop_grace_period: 30m
     hostname: pg-third
     # It uses the image that pg-master builds.
     depends_on:

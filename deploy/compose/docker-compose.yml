@@ -10,7 +10,7 @@ services:
     image: localhost/postgres:pgregent
     container_name: pg-master
     restart: always
-    stop_grace_period: 60s
+    stop_grace_period: 30m
     hostname: pg-master
     environment: &environment
       POSTGRES_USER: postgres
@@ -36,7 +36,7 @@ services:
     image: localhost/postgres:pgregent
     container_name: pg-slave
     restart: always
-    stop_grace_period: 60s
+    stop_grace_period: 30m
     hostname: pg-slave
     environment: *environment
     ports:
