@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from psycopg.conninfo import make_conninfo
 
+from pgregent.adapters import faults
 from pgregent.adapters.postgres.archive.saved_state import FILE
 from tests.cluster.cluster import Cluster
 from tests.cluster.configured import HOST, ConfiguredCluster
@@ -18,6 +19,7 @@ from tests.waiting import LIMIT_S, until
 pytestmark = pytest.mark.slow
 
 NEWEST = "SELECT max(i) FROM rows"
+ARCHIVER = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'archiver'"
 BACKLOG = 3
 
 
@@ -164,6 +166,19 @@ def test_the_successor_does_not_wait_for_an_archive_that_hangs(cluster: Archivin
     assert cluster.archive.restored(NEWEST) == last
 
 
+def test_a_successor_that_is_stopped_before_its_promotion_inherits_nothing(bin_dir: Path) -> None:
+    with Archiving(bin_dir, ("n1", "n2")) as pair:
+        pair.postgresql = {**pair.postgresql, "pre_promote": "sleep 3600"}
+        pair.create()
+        primary = pair.resume()
+        with pair.archive.that("is-slow"):
+            last = write(pair, primary, BACKLOG)
+            stop_successor_when_chosen(pair, primary)
+            codes = pair.exit_codes()
+        assert pair.archive.restored(NEWEST) == last
+        assert codes == {0}
+
+
 @pytest.mark.parametrize("fault", ["fails", "hangs"])
 def test_a_single_member_names_what_is_missing(bin_dir: Path, fault: Any) -> None:
     with Archiving(bin_dir, ("n1",)) as single:
@@ -219,13 +234,15 @@ def test_an_archive_library_gets_the_backlog(bin_dir: Path) -> None:
         pair.use(library | {"basic_archive.archive_directory": str(pair.archive.wal)})
         pair.create()
         primary = pair.resume()
-        pair.archive.wal.chmod(0o500)
-        last = write(pair, primary, 40)
-        pair.archive.wal.chmod(0o700)
-        terminate_all(pair, primary)
-        codes = pair.exit_codes()
+        pair.follow_events()
+        ((archiver,),) = pair.sql(primary, ARCHIVER)
+        with faults.frozen([archiver]):
+            last = write(pair, primary, BACKLOG)
+            terminate_all(pair, primary)
+            pair.events.wait_named("archiving", member=primary)
+        pair.exit_codes()
         assert pair.archive.restored(NEWEST) == last
-        assert codes == {0}
+        assert pair.exit_codes(primary) == {0}
 
 
 def test_up_waits_for_the_archive_and_reports_its_failure(bin_dir: Path) -> None:
