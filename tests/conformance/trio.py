@@ -334,7 +334,7 @@ class FakeServer:
     async def admit(self) -> None:
         await self._do(self._port.admit())
 
-    async def checkpoint(self) -> None:
+    async def checkpoint(self, hands_over: bool = False) -> None:
         await self._do(self._port.checkpoint())
 
     async def keep_slots(self, members: tuple[str, ...]) -> None:

@@ -21,4 +21,9 @@ def seconds_to(addresses: Collection[str]) -> float:
     """Return the round trip to a host with these addresses. If no agent is known there (PostgreSQL
     may use another network), return the longest to any member."""
     there = [seconds for address, seconds in _members.values() if address in addresses]
-    return max(there or [seconds for _, seconds in _members.values()], default=0.0)
+    return max(there) if there else longest()
+
+
+def longest() -> float:
+    """Return the longest round trip to any member."""
+    return max((seconds for _, seconds in _members.values()), default=0.0)

@@ -159,7 +159,8 @@ class Executor:
             if isinstance(effect, Barrier):
                 await self._server.barrier(synchronous_standby_names(effect.sync_set))
             elif isinstance(effect, Checkpoint):
-                await self._server.checkpoint()
+                operations = self._state.operations
+                await self._server.checkpoint(bool(operations.switchover or operations.leaving))
             elif isinstance(effect, PrepareClone):
                 source = self._upstream(effect.source)
                 donor = self._clone_source(effect)

@@ -244,8 +244,8 @@ class PostgresServer(Protocol):
         """Commit under `names` and return when it was acknowledged without a warning."""
         ...
 
-    async def checkpoint(self) -> None:
-        """Run CHECKPOINT."""
+    async def checkpoint(self, hands_over: bool = False) -> None:
+        """CHECKPOINT. A primary that `hands_over` next may also fill its WAL segment."""
         ...
 
     async def initdb(self) -> str:

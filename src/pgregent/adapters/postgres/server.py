@@ -41,6 +41,7 @@ from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.restore import cut_over
 from pgregent.adapters.postgres.sealed_wal import SealedWal
+from pgregent.adapters.postgres.segment_switch import SegmentFiller
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.slots import logical, physical
 from pgregent.adapters.postgres.slots.manager import MemberSlots
@@ -101,6 +102,7 @@ class LocalServer:
             self._config, self.followed, self._observer, self._supervisor, self._files
         )
         self._wal = SealedWal(self._observer, self._files)
+        self._filler = SegmentFiller()
         self._replay = ReplayMonitor(self._observer)
         self._stuck = StuckStandbyMonitor(self._observer)
         self._replacement = Replacement(self._files, on_set_aside)
@@ -570,9 +572,14 @@ class LocalServer:
             self.config.local, self.config.superuser, names=names, timeout=BARRIER_TIMEOUT
         )
 
-    async def checkpoint(self) -> None:
+    async def checkpoint(self, hands_over: bool = False) -> None:
         async with self.config.local_session() as conn:
-            await promotion.checkpoint(conn, self._observer.postmaster)
+            if hands_over:
+                await self._filler.checkpoint_and_fill(
+                    conn, self._observer.postmaster, self.config.data_dir
+                )
+            else:
+                await promotion.checkpoint(conn, self._observer.postmaster)
 
     def followed(self) -> Upstream:
         if (found := self.config.upstream_cluster) is None:
