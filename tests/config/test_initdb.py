@@ -15,6 +15,7 @@ def test_options_are_passed_on() -> None:
     given = "[encoding: LATIN1, locale: C, data-checksums, no-locale, wal-segsize: 1024]"
     expected = ["--encoding=LATIN1", "--locale=C", "--data-checksums", "--no-locale"]
     assert options(given) == ((*expected, "--wal-segsize=1024"), "")
+    assert options("[wal-segsize: 1]") == (("--wal-segsize=1",), "")
     assert options("[data-checksums: true]") == (("--data-checksums",), "")
     assert options("{encoding: UTF8, no-locale: true}") == (("--encoding=UTF8", "--no-locale"), "")
     assert options("[data-checksums: false]")[0] is None

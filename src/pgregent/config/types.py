@@ -339,7 +339,7 @@ def _initdb_option(name: object, text: object, expected: str) -> str:
         )
     if text is False:
         raise ValueError(f"initdb's options without `{name}: false`: leave it out")
-    return f"--{name}" if text in ("", True) else f"--{name}={parameter_text(text)}"
+    return f"--{name}" if text == "" or text is True else f"--{name}={parameter_text(text)}"
 
 
 HOST_PORT = PlainValidator(parse_host_port)
