@@ -7,7 +7,7 @@ from pathlib import Path
 
 from tests.cluster.plain import own
 from tests.cluster.upgrades import UpgradeCluster
-from tests.waiting import until
+from tests.waiting import LIMIT_S, until
 
 
 class DiskCluster(UpgradeCluster):
@@ -37,6 +37,18 @@ class DiskCluster(UpgradeCluster):
 
     def unmount(self, name: str) -> None:
         self._run_on(name, "umount", "--lazy", self.volume)
+
+    def make_read_only(self, name: str) -> None:
+        self._run_on(name, "mount", "-o", "remount,bind,ro", self.volume)
+
+    def list_in_fstab(self, name: str) -> None:
+        """Only this member's mount namespace sees the entry."""
+        fstab = self.base / f"fstab-{name}"
+        fstab.write_text(f"/dev/sdb {self.volume} ext4 nofail 0 2\n")
+        self._run_on(name, "mount", "--bind", fstab, "/etc/fstab")
+
+    def wait_ended(self, name: str) -> None:
+        self._managers[name].wait(LIMIT_S)
 
     def problems(self, name: str) -> set[str]:
         """The kinds of the problems that a member reports about itself."""

@@ -1,5 +1,6 @@
 """Members that lack the disk of a tablespace, of pg_wal or of the data directory."""
 
+import json
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -7,9 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.core.types.problem_kinds import STORAGE_INCOMPLETE, STORAGE_MISSING
+from pgregent.adapters.postgres.storage.markers import LIST_FILE
+from pgregent.core.types.problem_kinds import (
+    STORAGE_INCOMPLETE,
+    STORAGE_MISSING,
+    TABLESPACE_STALLED,
+)
 from tests import releases
 from tests.cluster.disks import DiskCluster
+from tests.cluster.processes import alive
 from tests.waiting import until
 
 pytestmark = pytest.mark.needs("namespaces")
@@ -53,6 +60,17 @@ def assert_waits(cluster: DiskCluster, name: str, directory: Path) -> None:
     assert listed.code == 1 and str(directory) in listed.out, listed.message
 
 
+def wait_recorded(cluster: DiskCluster, *, has_data: bool) -> None:
+    """Wait until all agents have seen the tablespace in this state."""
+
+    def recorded(name: str) -> list[bool]:
+        parts = json.loads((cluster.base / name / "data" / LIST_FILE).read_text())
+        return [part["has_data"] for part in parts.values()]
+
+    for name in cluster.names:
+        until("the record", lambda name=name: recorded(name) == [has_data], ignoring=OSError)
+
+
 def copy(source: Path, target: Path) -> Path:
     subprocess.run(["cp", "-a", source, target], check=True)
     return target
@@ -90,6 +108,7 @@ def test_a_standby_waits_for_its_disk_and_takes_over_with_all_rows(cluster: Disk
 
 def test_another_disk_is_not_taken_for_the_members_own(cluster: DiskCluster) -> None:
     start_with_tablespace(cluster)
+    wait_recorded(cluster, has_data=True)
     snapshot = copy(cluster.disk("b"), cluster.base / "snapshot")
     add_rows(cluster, "a")
     wait_rows(cluster, 2000, "b")
@@ -100,8 +119,14 @@ def test_another_disk_is_not_taken_for_the_members_own(cluster: DiskCluster) -> 
         assert_waits(cluster, "b", cluster.volume)
         cluster.stop("b")
         cluster.unmount("b")
-    cluster.mount("b", copy(cluster.disk("b"), cluster.base / "larger-disk"))
-    cluster.start("b").wait_healthy()
+    (link,) = (cluster.base / "b/data/pg_tblspc").iterdir()
+    link.unlink()
+    link.symlink_to(snapshot)
+    cluster.start("b")
+    assert_waits(cluster, "b", snapshot)
+    link.unlink()
+    link.symlink_to(copy(cluster.disk("b"), cluster.base / "larger-disk"))
+    cluster.wait_healthy()
     wait_rows(cluster, 2000, "b")
     assert not cluster.was_cloned("b")
 
@@ -215,3 +240,90 @@ def test_a_primary_that_boots_without_a_linked_directory(cluster: DiskCluster, p
     cluster.wait_passing("/primary", "a")
     wait_rows(cluster, 1000, "a", "b")
     assert not cluster.was_cloned("a")
+
+
+def start_with_empty_tablespace(cluster: DiskCluster) -> None:
+    cluster.start("a").wait_passing("/primary")
+    cluster.start("b", "c").wait_healthy()
+    cluster.sql("a", f"CREATE TABLESPACE big LOCATION '{cluster.volume}'")
+    wait_recorded(cluster, has_data=False)
+
+
+def test_ordinary_work_causes_no_outage(cluster: DiskCluster) -> None:
+    start_with_empty_tablespace(cluster)
+    cluster.sql("a", "CREATE DATABASE old TABLESPACE big")
+    wait_recorded(cluster, has_data=True)
+    for name in cluster.names:
+        (marker,) = cluster.disk(name).glob("pgsql_tmp*")
+        marker.unlink()
+        until(f"{name} marks its disk again", marker.exists)
+    cluster.sql("a", "DROP DATABASE old")
+    cluster.stop(*cluster.names)
+    cluster.start().wait_healthy()
+    assert not any(map(cluster.was_cloned, cluster.names))
+
+
+def test_a_late_mount_hides_the_first_table_of_a_tablespace(cluster: DiskCluster) -> None:
+    start_with_empty_tablespace(cluster)
+    cluster.stop("b")
+    cluster.unmount("b")
+    cluster.sql("a", "CREATE TABLE orders (i int) TABLESPACE big")
+    add_rows(cluster, "a")
+    cluster.start("b")
+    tables = cluster.mount_point("b").glob
+    until("b replays into the mount point", lambda: any(tables("PG_*/*/[0-9]*")), every=0.01)
+    cluster.mount("b")
+    assert_waits(cluster, "b", cluster.volume)
+    assert cluster.cli("reinit", "b", "--force", "--wait").code == 0
+    wait_rows(cluster, 1000, "b")
+
+
+def test_a_late_mount_hides_a_clone_and_its_state(cluster: DiskCluster) -> None:
+    """Without an entry in fstab, the member takes itself for a new one."""
+
+    def start_b() -> None:
+        cluster.postgresql = {"data_dir": str(cluster.volume / "data")}
+        cluster.start("b")
+        cluster.postgresql = {}
+
+    cluster.start("a").wait_passing("/primary")
+    start_b()
+    cluster.start("c").wait_healthy()
+    cluster.sql("a", "CREATE TABLE orders (i int)")
+    cluster.stop("b")
+    cluster.unmount("b")
+    start_b()
+    add_rows(cluster, "a")
+    wait_rows(cluster, 1000, "b")
+    hidden = int((cluster.mount_point("b") / "data/postmaster.pid").read_text().split()[0])
+    cluster.mount("b")
+    cluster.wait_ended("b")
+    assert not alive(hidden)
+    start_b()
+    add_rows(cluster, "a")
+    wait_rows(cluster, 2000, "b")
+    cluster.stop("b")
+
+
+def test_a_new_member_waits_for_a_disk_that_fstab_lists(cluster: DiskCluster) -> None:
+    cluster.start("a").wait_passing("/primary")
+    cluster.unmount("b")
+    cluster.unmount("b")  # The mount point itself is a bind mount in this rig.
+    cluster.list_in_fstab("b")
+    cluster.postgresql = {"data_dir": str(cluster.volume / "data")}
+    cluster.start("b")
+    cluster.wait_problem("b", STORAGE_MISSING)
+    cluster.mount("b")
+    cluster.restart_agent("b")
+    cluster.wait_passing("/replica", "b")
+    assert not (cluster.volume / "data").exists()
+    cluster.stop("b")
+
+
+def test_a_standby_with_a_read_only_tablespace_is_not_preferred(cluster: DiskCluster) -> None:
+    start_with_empty_tablespace(cluster)
+    cluster.make_read_only("b")
+    cluster.wait_problem("b", TABLESPACE_STALLED)
+    cluster.wait_json("a", "/pgregent/status", "candidates", ["c"])
+    cluster.kill("a")
+    cluster.wait_passing("/primary", "c")

@@ -94,8 +94,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="a standby keeps running without a disk",
         file="core/step.py",
-        old="elif stop_without_storage(state):",
-        new="elif False:",
+        old=" or stop_without_storage(state):",
+        new=":",
         why="It serves reads that lack rows.",
         caught_by=MISSING_DISKS + "test_a_standby_is_stopped_at_once_although_the_primary_is_gone",
         says="n2 is stopped",

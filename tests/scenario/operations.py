@@ -681,6 +681,7 @@ NOT_IN_RELEASES = (
     "upgrade",
     "minor",
     "stop-cluster",
+    "missing-disk",
     "lose-successor",
     "agent-without-dcs",
     *USING_BACKUPS,

@@ -322,6 +322,16 @@ class LocalServer:
 
     async def close(self) -> None:
         self._supervisor.closing = True
+        if self.storage.is_covered and (guard := self._supervisor.guard) is not None:
+            # The next agent would find neither this guard nor its server.
+            log.error(
+                "a disk was mounted over %s: stopping the server whose files it hides; these may "
+                "have newer data than the disk",
+                self.config.data_dir,
+            )
+            with contextlib.suppress(Refused, Unavailable):
+                await guard.kill()
+                await guard.quit()
         self._background.cancel_all()
         self._archiving.stop()
         self._replay.reset()

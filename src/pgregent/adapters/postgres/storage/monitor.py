@@ -64,7 +64,12 @@ class StorageMonitor:
         self._is_inspected = False
         self._state_dir: os.stat_result | None = None
         self.restart_agent: Callable[[], None] = lambda: None
-        """Called once a disk is mounted over the state directory, and so has the member's state."""
+        """Called if `is_covered`: the next agent has to use the state on the mounted disk."""
+
+    @property
+    def is_covered(self) -> bool:
+        """True if a disk was mounted over the data directory and the state directory."""
+        return self._fault is _COVERED
 
     async def with_finding(self, seen: Postgres) -> Postgres:
         """Return `seen` with the fault that the last inspection has found."""
@@ -72,7 +77,7 @@ class StorageMonitor:
         if not self._is_inspected:
             self._is_inspected = True
             await self._try(self._inspect, HANGS_AFTER if is_stopped else 0.0)
-        if self._fault is _COVERED:
+        if self.is_covered:
             self.restart_agent()
         if not any(problem.kind == TABLESPACE_STALLED for problem in seen.problems):
             for location in self._inspection.read_only[:1]:
