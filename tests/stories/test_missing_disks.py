@@ -11,6 +11,7 @@ from tests.sim.mounts import mount, unmount
 from tests.sim.storage import DATA, PARTS, TABLESPACE, WAL
 from tests.sim.truth import ask_why
 from tests.stories.story import Story
+from tests.stories.test_sites import configure
 
 
 def boot_without(story: Story, name: str, part: str) -> None:
@@ -116,3 +117,12 @@ def test_reinit_gives_a_lost_disk_up(part: str) -> None:
     assert story["n2"].agent is not None
     story["n2"].agent.post(Reinitialize(False))
     story.well()
+
+
+def test_a_tablespace_is_not_given_up_while_a_standby_has_it() -> None:
+    story = Story()
+    configure(story, paused=True)
+    story.run(2.0)
+    boot_without(story, "n1", TABLESPACE)
+    story.run(10.0)
+    assert code_of(storage_loss_refusal(state_of(story, "n1"))) == "no_loss"

@@ -122,3 +122,13 @@ def test_commits_wait_for_the_checkpoint_if_the_last_standby_dies(operation: str
     story.never_acknowledges("n1", 5.0)
     story.run(CHECKPOINT + 5.0)
     story.acknowledges("n1")
+
+
+def test_members_that_are_all_told_to_stop_keep_their_synchronous_standbys() -> None:
+    story = Story(clients=False, before_stop=("2", "0"))
+    for node in story.cluster.nodes.values():
+        node.leave()
+    story.until("all have left", lambda: all(n.left for n in story.cluster.nodes.values()), 60.0)
+    story["n2"].start_agent()
+    story["n3"].start_agent()
+    story.until("a standby serves", lambda: story.serves("n2") or story.serves("n3"), 25.0)

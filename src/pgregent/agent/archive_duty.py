@@ -1,12 +1,14 @@
 """Decides who completes the WAL archive when a member exits.
 
 A member that has been promoted archives all WAL from before its timeline, at the latest when it
-exits itself. Until then nobody does, so a former primary must not leave before it knows.
+exits itself. Until then nobody does, so a former primary must not leave before it knows. WAL that
+has diverged from the successor's does not belong in the archive.
 """
 
 from enum import Enum, auto
 
 from pgregent.core.state import State
+from pgregent.core.timelines import fork_from
 from pgregent.core.types.observation import PgState
 
 
@@ -25,7 +27,9 @@ def archive_duty(state: State, heard_timeline: int) -> Duty:
     register = state.register
     if register is None or register.is_standby_cluster or state.is_primary:
         return Duty.THIS_MEMBER
-    if heard_timeline >= register.term:
+    fork = fork_from(register, state.postgres.disk_timeline)
+    has_diverged = fork is not None and 0 < fork.start <= state.postgres.checkpoint_lsn
+    if heard_timeline >= register.term or has_diverged:
         return Duty.SUCCESSOR
     record = state.recent_record(register.primary.name)
     if record is None or (record.leaving and record.state is PgState.STOPPED):

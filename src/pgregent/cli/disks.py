@@ -20,8 +20,6 @@ from pgregent.core.types.problem_kinds import (
 _ACCEPT_S = 60.0
 _PRIMARY_S = 90.0
 """Seconds to wait for a primary, besides its recovery. An election may wait for a lease."""
-_NO_LOSS = "no_loss"
-"""The code with which a member refuses, because its disk is back or it can be cloned."""
 
 
 @click.command("disks")
@@ -91,7 +89,7 @@ def _start_without_disks(target: Target, statuses: Statuses) -> str:
         except Refused as refused:
             refusals.append(refused)
             click.echo(f"{name}: not started: {refused}")
-    if len(refusals) == len(faulty) and any(refused.code != _NO_LOSS for refused in refusals):
+    if len(refusals) == len(faulty):
         raise refusals[0]
 
     def why_no_primary(current: Statuses) -> str:

@@ -162,7 +162,7 @@ def _open(state: State, role: Primary, register: Register) -> None:
 
 def _update_sync_set(state: State, role: Primary, register: Register) -> None:
     # When all members stop, the set stays, so that any of them can take over after the next start.
-    if state.operations.cluster_stops or awaits_sites(state, register):
+    if _all_stop(state, register.sync_set) or awaits_sites(state, register):
         return
     streaming = streaming_members(state)
     _note_streams(state, role, register.sync_set, streaming)
@@ -179,6 +179,15 @@ def _update_sync_set(state: State, role: Primary, register: Register) -> None:
         if state.dcs.cas is not None and role.announced_sync_set != wanted:
             role.announced_sync_set = wanted
             state.announce("rule", f"{why}; now {wanted.effect}")
+
+
+def _all_stop(state: State, sync_set: SyncSet) -> bool:
+    """Whether the whole cluster stops, or this primary and all standbys of `sync_set` were each
+    told to shut down."""
+    if state.operations.leaving is None:
+        return False
+    records = (state.last_record(member.name) for member in sync_set.members)
+    return state.operations.cluster_stops or all(r is not None and r.leaving for r in records)
 
 
 def _note_streams(

@@ -10,6 +10,7 @@ Changes: server.
 from pgregent.core.effects import Clone, Promote, Stop
 from pgregent.core.operations.reinitialize import why_cannot_clone
 from pgregent.core.operations.restart import end_restart
+from pgregent.core.primary.giving_way import others_could_take_over
 from pgregent.core.reasons import NO_CLUSTER, Reason
 from pgregent.core.requests import request
 from pgregent.core.state import State
@@ -61,4 +62,10 @@ def storage_loss_refusal(state: State) -> str:
         return Reason("no_data", "it has no data directory: mount its disk, or restore a backup")
     if not state.is_primary and not why_cannot_clone(state, register):
         return Reason("no_loss", f"nothing need be lost: run `pgregent reinit {state.me.name}`")
+    if state.is_primary and not storage.allows_start and others_could_take_over(state, register):
+        return Reason(
+            "no_loss",
+            "nothing need be lost: a standby has all data, and takes over unless the cluster is "
+            "paused or the DCS is unavailable; see `pgregent why`",
+        )
     return ""

@@ -66,6 +66,9 @@ async def complete_archive(
             inherited = OldTimelineArchiver(control.timeline, files, lambda: None)
     elif control.state in ("shut down in recovery", "in archive recovery"):
         if mode != "always" and not last_run.may_archive_backlog:
+            if left := await asyncio.to_thread(archive_status.ready_files, config):
+                why = "the server was stopped before its WAL was known to be the cluster's"
+                raise _incomplete(config, describe(left), why)
             return
         inherited = None
     elif has_successor:
