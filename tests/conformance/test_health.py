@@ -3,14 +3,15 @@
 import os
 import signal
 
+import psycopg
 import pytest
 
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.conf.auto_conf import read_owned_settings
-from pgregent.adapters.postgres.monitor import safety_settings
+from pgregent.adapters.postgres.monitor import checksums, safety_settings
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.types.observation import PgState
-from pgregent.core.types.problem_kinds import DURABILITY_REDUCED, MEMBER_UNFIT
+from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE, DURABILITY_REDUCED, MEMBER_UNFIT
 from tests.cluster.chaos.disks import Disk
 from tests.cluster.chaos.net import run as run_program
 from tests.conformance import pg
@@ -129,3 +130,22 @@ async def test_a_disk_that_is_full_or_hangs(members: Members) -> None:
         await server.stop(immediate=True)
         await server.observe()
         run_program("umount", "--lazy", str(disk.place))
+
+
+@pytest.mark.postgresql(15, 18)
+async def test_a_failed_checksum_is_reported_until_the_count_is_reset(
+    members: Members, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(checksums, "CHECK_EVERY", 0.1)
+    server = await primary(members)
+    await run(server, "CREATE TABLE public.damaged AS SELECT generate_series(1, 1000)")
+    # This writes the pages past shared_buffers, so that the next query reads the file.
+    await run(server, "VACUUM FULL public.damaged")
+    path = (await shown(server, "SELECT pg_relation_filepath('public.damaged')"))[0][0]
+    with (server.config.data_dir / str(path)).open("r+b") as file:
+        os.pwrite(file.fileno(), b"damage", 8000)
+    with pytest.raises(psycopg.errors.DataCorrupted):
+        await run(server, "SELECT count(*) FROM public.damaged")
+    await reports(server, CHECKSUM_FAILURE, "checksums")
+    await run(server, "SELECT pg_stat_reset()")
+    await reports(server, CHECKSUM_FAILURE, "")

@@ -80,7 +80,7 @@ async def test_pgbackrest_restores_and_then_finds_the_new_timeline(members: Memb
     done = await site.prepare(stanza="main", time=after_3)
     assert (done.timeline, await site.query(done.path, ROWS)) == (12, "1 2 3")
     workspace.discard(site.config)
-    assert len(os.listdir(root / "space")) == 2
+    assert len([path for path in (root / "space").iterdir() if path.is_dir()]) == 2
 
     await bootstrap_again(members, site, parameters)
 

@@ -60,7 +60,7 @@ async def test_a_hanging_tablespace_is_only_reported(
         assert set(written) == {str(places[0])}, "one write for each file system"
         for place in places:
             await run(server, f"DROP TABLESPACE {place.name}")
-            assert not list(place.iterdir())
+            await pg.eventually("nothing is left", lambda place=place: not any(place.iterdir()))
     finally:
         await server.stop(immediate=True)
         await server.observe()

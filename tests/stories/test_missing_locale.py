@@ -1,8 +1,10 @@
-"""A standby that lacks a database's locale takes over only if no other can."""
+"""A standby that lacks a database's locale, or has a similar fault, takes over only if no other
+can."""
 
 import pytest
 
 from pgregent.core.heartbeat import record_of
+from pgregent.core.types import problem_kinds as kinds
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import LOCALE_MISSING, MEMBER_UNFIT
 from tests.stories.story import Story
@@ -31,6 +33,18 @@ def test_the_standby_with_the_locale_is_elected(lacking: str, sound: str) -> Non
     story["n1"].kill_server()
     story.primary_is(sound, 1.0)
     story.well()
+
+
+@pytest.mark.parametrize(
+    "kind", [kinds.CHECKSUM_FAILURE, kinds.TABLESPACE_STALLED, kinds.STORAGE_INCOMPLETE]
+)
+def test_a_standby_with_sound_data_is_elected(kind: str) -> None:
+    story = Story()
+    story.observes("n2", problems=(Problem(kind, "a fault"),))
+    story.run(1.0)
+    assert is_unfit(story, "n2")
+    story["n1"].kill_server()
+    story.primary_is("n3", 1.0)
 
 
 def test_if_all_standbys_lack_it_one_takes_over_without_delay() -> None:
