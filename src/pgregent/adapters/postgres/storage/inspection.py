@@ -1,4 +1,4 @@
-"""One inspection of a member's disks, and the upkeep of their markers. All methods block."""
+"""Inspects a member's disks. All methods block."""
 
 import math
 import os
@@ -10,12 +10,13 @@ from pathlib import Path
 
 from pgregent.adapters.failure_log import warn_once
 from pgregent.adapters.postgres import state_files, tablespaces
-from pgregent.adapters.postgres.atomic_files import exists, file_errors, fsync_dir, make_dir
+from pgregent.adapters.postgres.atomic_files import exists, file_errors
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.storage import contents, first_sight, markers, mounts
 from pgregent.adapters.postgres.storage.contents import WAL
 from pgregent.adapters.postgres.storage.markers import KnownPart
 from pgregent.adapters.postgres.storage.open_directory import OpenDirectory
+from pgregent.adapters.postgres.storage.upkeep import Upkeep, create_directory
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.storage.parts import (
     Content,
@@ -57,8 +58,7 @@ class Inspection:
         self._missed_earlier: frozenset[str] | None = None
         self._is_temporary: dict[str, bool] = {}
         self._data_disk: DataDisk | None = None
-        self._marked_control_file = 0
-        """The modification time that pg_control had when the markers were last advanced."""
+        self._upkeep = Upkeep()
 
     def run(self, config: ServerConfig, *, running: bool, marks: bool) -> Storage | None:
         """Return the storage's fault, if any. With `marks`, also record the parts that are in
@@ -76,7 +76,7 @@ class Inspection:
         if running or self._start_at > -math.inf:
             self._keep_open(config, parts)
         if marks or self._seen_away:
-            self._record(config, known, parts, running=running, marks=marks)
+            self._upkeep.record(config, known, parts, running=running, marks=marks)
         if marks and (fault is None or fault.allows_start):
             self._record_data_disk(config)
         return fault
@@ -91,10 +91,10 @@ class Inspection:
                 continue
             try:
                 if mounts.unmounted_above(Path(part.location)) is None:
-                    _create_directory(config, part)
+                    create_directory(config, part)
             except (Refused, Unavailable) as error:
                 warn_once(f"starting without {part.name}, which had only temporary files: {error}")
-        self._marked_control_file, self._data_disk = 0, None
+        self._upkeep, self._data_disk = Upkeep(), None
         self._start_at = time.monotonic()
         return self.run(config, running=False, marks=True)
 
@@ -113,7 +113,7 @@ class Inspection:
         doubt = "" if is_primary else StorageCondition.DOUBTFUL.value
         for key, part in lost.items():
             if part.content in _WITHOUT_DIRECTORY:
-                _create_directory(config, part)
+                create_directory(config, part)
             with file_errors(f"could not write to {part.location}"):
                 has_data = part.content is Content.DATA
                 new = KnownPart(location=part.location, has_data=has_data, doubt=doubt)
@@ -252,40 +252,6 @@ class Inspection:
         is_standby = exists(config.data_dir / "standby.signal")
         return StorageCondition.INCOMPLETE if is_standby else StorageCondition.DOUBTFUL
 
-    def _record(
-        self,
-        config: ServerConfig,
-        known: Mapping[str, KnownPart],
-        parts: Mapping[str, Part],
-        *,
-        running: bool,
-        marks: bool,
-    ) -> None:
-        """Save what was found. The markers advance whenever pg_control has changed, so a copy of a
-        disk from before the last checkpoint is recognized. Recovery repairs a later copy."""
-        changed_at = (config.data_dir / "global" / "pg_control").stat().st_mtime_ns
-        advances = changed_at != self._marked_control_file
-        existing = contents.locations(config.data_dir)
-        new = {key: part for key, part in known.items() if existing.get(key) == part.location}
-        for key, part in parts.items():
-            doubt = part.doubt.value if part.doubt else ""
-            if marks and not why_missing(part):
-                marked = _marked(config, part, known.get(key), advances=advances)
-                new[key] = replace(marked, doubt=doubt)
-            elif key in known or running:
-                before = known.get(key, KnownPart(location=part.location, has_data=True))
-                new[key] = replace(before, has_data=part.had_data, doubt=doubt)
-        try:
-            if new != known:
-                markers.write_list(config, new)
-        except OSError as error:
-            warn_once(f"could not record the disks of {config.data_dir}: {error.strerror}")
-            _remove_markers([*new.values()], kept=known)
-            return
-        _remove_markers([*known.values()], kept=new)
-        if marks:
-            self._marked_control_file = changed_at
-
 
 def _is_wal_apart(config: ServerConfig, location: str, known: KnownPart | None) -> bool:
     """True if pg_wal is a link or a mount point, or may be an empty mount point."""
@@ -308,42 +274,3 @@ def _is_read_only(part: Part) -> bool:
     with suppress(OSError):
         return not part.is_wal and bool(os.statvfs(part.location).f_flag & os.ST_RDONLY)
     return False
-
-
-def _marked(
-    config: ServerConfig, part: Part, known: KnownPart | None, *, advances: bool
-) -> KnownPart:
-    """Mark a part that is in place, and return its record. A disk that takes no writes keeps its
-    old marker, or stays without one."""
-    has_data = part.content is Content.DATA
-    unmarked = KnownPart(location=part.location, has_data=has_data)
-    new = replace(known or unmarked, location=part.location, has_data=has_data)
-    if part.marker is Marker.CURRENT:
-        with suppress(OSError):
-            return replace(new, counter=markers.advance(new)) if advances else new
-        return new
-    # The files of a part in doubt may be in a mount point, and the disk may still come.
-    if part.doubt is None:
-        with suppress(OSError):
-            return markers.create(config, new)
-    return unmarked
-
-
-def _remove_markers(parts: list[KnownPart], *, kept: Mapping[str, KnownPart]) -> None:
-    names = {part.marker for part in kept.values()}
-    for part in parts:
-        if part.marker not in names:
-            with suppress(OSError):
-                markers.remove(part)
-
-
-def _create_directory(config: ServerConfig, part: Part) -> None:
-    """Create a tablespace's empty directory, which PostgreSQL does only in CREATE TABLESPACE and
-    during recovery. Raises Refused, Unavailable."""
-    location = Path(part.location)
-    directory = location / f"PG_{config.major}_{config.control_data().catalog_version}"
-    with file_errors("could not create directory", name_file=True):
-        for path in (tablespaces.without_marker(location), location, directory):
-            if not exists(path):
-                make_dir(path, config.owner)
-                fsync_dir(path.parent)
