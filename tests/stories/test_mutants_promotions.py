@@ -90,7 +90,11 @@ def test_a_switchover_requires_a_candidate_with_all_wal() -> None:
     story["n2"].kill_server()
     story.run(3.0)
     story.acknowledges("n1")
+    story.cluster.checkpoint_seconds = (0.01, 0.01)  # Too short for n2 to leave the set.
+    server = story["n1"].server
+    assert server is not None
     story["n1"].leave()
+    story.until("n1 shuts down", lambda: server.stopping, 10.0)
     story["n3"].kill()
     story.run(10.0)
     assert not story.serves("n2")
