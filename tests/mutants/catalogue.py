@@ -472,7 +472,7 @@ names = {h.name for h in holders}
         old="    renew_eligibility(state)\n",
         new="",
         why="The member is elected after its host is gone, and the next election needs its vote.",
-        caught_by=ELECTIONS + "test_a_member_that_shuts_down_after_its_vote_is_not_elected",
+        caught_by=ELECTIONS + "test_a_member_that_shuts_down_after_its_vote_is_not_elected[SIGINT]",
         says="n3 elected a member that is gone",
         breaks_safety=False,
     ),

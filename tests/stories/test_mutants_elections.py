@@ -289,7 +289,8 @@ def test_a_data_directory_under_repair_is_not_started_to_vote() -> None:
     story.well(90)
 
 
-def test_a_member_that_shuts_down_after_its_vote_is_not_elected() -> None:
+@pytest.mark.parametrize("how", ["SIGTERM", "SIGINT"])
+def test_a_member_that_shuts_down_after_its_vote_is_not_elected(how: str) -> None:
     """Its machine may be removed next, and the next election would need it. The member that ends
     the election learns of the shutdown only from the DCS."""
     story = Story()
@@ -302,7 +303,7 @@ def test_a_member_that_shuts_down_after_its_vote_is_not_elected() -> None:
         return vote is not None and vote.eligible
 
     story.until("n2 votes, also in the DCS", voted, 3.0)
-    story["n2"].leave()
+    story["n2"].leave(whole_cluster=how == "SIGINT")
     story.run(1.0)
     story.dcs.slow["n2"] = 60.0
     story.until("n2 has left", lambda: story["n2"].agent is None, 10.0)
