@@ -8,6 +8,8 @@ import pytest
 from pgregent.core.effects import WriteRegister
 from pgregent.core.events import Leave, Restart, Switchover
 from pgregent.core.failover.election import with_election
+from pgregent.core.verdict import Condition
+from tests.sim.truth import ask_why
 from tests.stories.story import Story
 from tests.stories.test_sites import configure, state_of
 from tests.stories.test_upgrade import begin
@@ -132,3 +134,12 @@ def test_members_that_are_all_told_to_stop_keep_their_synchronous_standbys() -> 
     story["n2"].start_agent()
     story["n3"].start_agent()
     story.until("a standby serves", lambda: story.serves("n2") or story.serves("n3"), 25.0)
+
+
+def test_why_admits_commits_that_wait_for_the_checkpoint() -> None:
+    story = during_checkpoint(Story(2), "restart")
+    story["n2"].kill()
+    story.run(5.0)
+    agent = story["n1"].agent
+    assert agent is not None
+    assert ask_why(agent).condition is Condition.COMMITS_BLOCKED

@@ -137,6 +137,8 @@ def _with_primary(state: State, register: Register, heard: Records) -> Verdict:
     remedy = f"bring back {' or '.join(needed) or 'a standby that may be synchronous'}"
     if members and not needed:
         remedy = f"check the network, the disk and the WAL replay of {', '.join(members)}"
+    elif not (members or sync_set.strict):
+        remedy = f"wait for the checkpoint on {name}: until it ends, PostgreSQL holds these commits"
     elif not record.dcs_ok or record.dcs_lost:
         remedy += ", or the DCS"
     elif state.settings.minimum_k:
