@@ -225,6 +225,7 @@ class Chaos:
                 node.freeze()
             case "shuts down" if node.agent is not None:
                 node.leave()
+                self._power_off_after(node, node.agent)
             case "is cut off":
                 others = [n for n in self.cluster.nodes if n != node.name]
                 ends = [("peers", o) for o in (*others, "gate")] + [("sql", o) for o in others]
@@ -233,6 +234,15 @@ class Chaos:
                 self.block(ways, for_good=True)
             case _:
                 node.kill(silently=how == "dies silently")
+
+    def _power_off_after(self, node: Node, agent: SimAgent) -> None:
+        """A host that shuts down ends the server of an agent that has crashed meanwhile."""
+        if node.expected or node.left:
+            return
+        if node.agent is agent:
+            self.world.call(1.0, None, self._power_off_after, node, agent)
+        else:
+            node.kill()
 
     def _operator(self) -> None:
         """With all members present, restore the newest copy of the register, and reclone servers

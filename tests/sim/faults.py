@@ -474,6 +474,6 @@ def mislead(chaos: Chaos) -> bool:
         return False
     seq = known.seq + chaos.random.choice((0, 0, 1, 5, 1000))
     node.say(f"is pointed at the DCS of another cluster (seq {seq})")
-    dcs.misled[node.name] = replace(known, seq=seq, system_id="another")
+    dcs.misled[node.name] = replace(known, seq=seq, system_id="another", upgrade=None, restore=None)
     chaos.later(lambda: dcs.misled.pop(node.name, None))
     return True

@@ -78,7 +78,8 @@ def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
     else:
         useful = [s for s in servers.values() if s.accepts_logins and chaos.whole(s.node)]
     for server in useful:
-        if server.node.name in said.needed and server.node.expected:
+        # A member whose agent is down is needed, although its server runs.
+        if server.node.name in said.needed and server.node.expected and server.node.agent:
             yield f"{server.node.name} is missing"
     if candidate_for_loss(said) and chaos.can_have_primary([n for n in nodes if n.agent]):
         yield "a loss may have to be accepted"
