@@ -424,7 +424,9 @@ class Port:
     def checkpoint(self) -> Work:
         yield self.world.between(0.001, 0.01)
         server = self._running()
-        seconds = self.world.between(*self.node.cluster_.checkpoint_seconds)
+        shortest, longest = self.node.cluster_.checkpoint_seconds
+        # Commits may wait for the checkpoint, so a slow step must not make it outlast L11.
+        seconds = min(self.world.between(shortest, longest), longest)
         server.checkpoint_ends = max(server.checkpoint_ends, self.world.now) + seconds
         yield from self._await_checkpoint(server)
 
