@@ -3,6 +3,7 @@
 All functions block, and raise OSError.
 """
 
+import errno
 import os
 import re
 from collections.abc import Iterator
@@ -26,9 +27,12 @@ def locations(data_dir: Path) -> dict[str, str]:
     tablespaces = sorted(f"pg_tblspc/{name}" for name in _names(data_dir / "pg_tblspc"))
     for key in (WAL, *tablespaces):
         link = data_dir / key
-        with suppress(OSError):  # It is no link, or was just dropped.
+        try:
             if key == WAL or link.name.isdigit():
                 found[key] = str(link.parent / link.readlink())
+        except OSError as error:
+            if error.errno not in (errno.EINVAL, errno.ENOENT):  # No link, or just dropped.
+                raise
     return found
 
 
