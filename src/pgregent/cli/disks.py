@@ -74,7 +74,8 @@ def _serving_member(statuses: Statuses) -> str:
     """The primary that serves, or the running leader of a standby cluster; else empty."""
     for name, status in statuses.by_node.items():
         leads = status and status.get("standby_leader") == name and status["state"] == "running"
-        if leads or (status and status["serving"]):
+        # `serving` describes the cluster, so the standbys report it too.
+        if leads or (status and status["serving"] and status["primary"] == name):
             return name
     return ""
 
