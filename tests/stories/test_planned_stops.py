@@ -115,7 +115,8 @@ def test_the_set_stays_while_the_whole_cluster_stops() -> None:
 
 @pytest.mark.parametrize("operation", ["switchover", "restart"])
 def test_commits_wait_for_the_checkpoint_if_the_last_standby_dies(operation: str) -> None:
-    """The agent does its part at once, but only the checkpointer can release the commits."""
+    """The core does its part at once. The real adapter then releases the commits with a stand-in
+    for the standby. The simulator has none, as if the stand-in's login were refused."""
     story = during_checkpoint(Story(nodes=2, clients=False), operation)
     server = story["n1"].server
     assert server is not None

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from pgregent.adapters.postgres.asyncio_tasks import POLL_INTERVAL, FileRunner, Poll
+from pgregent.adapters.postgres.commit_release import CommitRelease
 from pgregent.adapters.postgres.conf import access_files, conf_files
 from pgregent.adapters.postgres.conf.conf_files import RoleSettings
 from pgregent.adapters.postgres.monitor.observer import Observer
@@ -38,6 +39,7 @@ class LiveConfig:
         self.open_to_clients: bool | None = None
         """Whether pg_hba.conf accepts clients; None if an earlier agent wrote the file."""
         self.role = RoleSettings()
+        self.commit_release = CommitRelease(observer, files, reload=supervisor.reload)
         self.changed_at = 0.0
         """Unix time of the last reload that changed parameters."""
 
@@ -85,6 +87,7 @@ class LiveConfig:
     async def try_role(self, role: RoleSettings) -> bool:
         """Write and reload a change of the role that no commit's safety depends on. Return True on
         success."""
+        self.commit_release.forbid()
         self.role = role
         with contextlib.suppress(Refused, Unavailable):
             await self._files(conf_files.write_role, self._config(), role)
@@ -107,6 +110,7 @@ class LiveConfig:
     async def lock_out_writers(self) -> None:
         """Close pg_hba.conf, and make superusers, whom it still accepts, read-only by default. The
         next change of the role undoes the latter."""
+        self.commit_release.forbid()
         await self._files(conf_files.write_role, self._config(), self.role, read_only=True)
         await self.set_open_to_clients(False)
 

@@ -156,6 +156,8 @@ class LocalServer:
         with contextlib.suppress(Unavailable):
             await supervisor.find_started_server()
         observed = await self._observer.observe()
+        self._live.commit_release.start_due_task(observed)
+        observed = self._live.commit_release.without_stand_in(observed)
         if observed.state is PgState.PRIMARY and observed.position is not None:
             await self._correct_history(observed.position.timeline)
         self._health.start_due_tasks(observed, self._live.role.names)
@@ -250,6 +252,7 @@ class LocalServer:
             self.config, config_dir=self._config_dir, running_address=None, custom_conf=custom
         )
         self._use_start_config(config)
+        self._live.commit_release.forbid()
         role = self._live.role = RoleSettings(label, names, upstream, standbys)
         self._live.open_to_clients = standby
         self._replay.reset()
@@ -290,6 +293,7 @@ class LocalServer:
         guard = await self._supervisor.connect()
         self._background.cancel_all()
         self._archiving.stop()
+        self._live.commit_release.forbid()
         await self._supervisor.stop(guard, immediate, hands_over)
         if not immediate:
             await self.storage.record_shutdown()
@@ -321,6 +325,7 @@ class LocalServer:
         await self.close()
 
     async def close(self) -> None:
+        await self._live.commit_release.close()
         self._supervisor.closing = True
         if self.storage.is_covered and (guard := self._supervisor.guard) is not None:
             # The next agent would find neither this guard nor its server.
@@ -398,6 +403,7 @@ class LocalServer:
 
     async def _apply_role(self, role: RoleSettings, **options: bool) -> None:
         """`options` are those of `conf_files.write_role`."""
+        self._live.commit_release.forbid()
         self._live.role = role
         self.tuning.reset()
         self._background.cancel_upstream_tasks()
@@ -571,6 +577,7 @@ class LocalServer:
                         await promotion.checkpoint(conn, self._observer.postmaster)
                     if all_walsenders:
                         await config_queries.wait_for_walsender_reload(conn)
+                    self._live.commit_release.allow(self._live.role)
                     return
         raise Refused(f"synchronous_standby_names is still {current!r}, expected {names!r}")
 
@@ -578,6 +585,7 @@ class LocalServer:
         await self._live.set_open_to_clients(True)
 
     async def barrier(self, names: str) -> None:
+        names = names or self._live.commit_release.names
         await barrier_queries.commit_barrier(
             self.config.local, self.config.superuser, names=names, timeout=BARRIER_TIMEOUT
         )

@@ -69,6 +69,10 @@ class PgStatus:
         return receiver if receiver is not None and receiver.status == "streaming" else None
 
 
+STAND_IN = "pgregent@stand-in"
+"""The application_name of the connection in commit_release.py, which is no standby. No member has
+this ID. The @ makes `wait_for_walsender_reload` wait for its walsender too."""
+
 _OBSERVE: LiteralString = """
 SELECT r.in_recovery,
        current_setting('server_version_num')::int AS version,
@@ -117,6 +121,7 @@ async def observe(conn: Connection, *, timeout: float = 1.0) -> PgStatus:
 def _status(row: Mapping[str, Any]) -> PgStatus:
     walreceiver = None if row["walreceiver"] is None else _walreceiver(row["walreceiver"])
     received = 0 if walreceiver is None else walreceiver.received_timeline
+    senders = (sender for sender in row["walsenders"] if sender["application_name"] != STAND_IN)
     return PgStatus(
         version=row["version"],
         system_identifier=row["system_identifier"],
@@ -130,7 +135,7 @@ def _status(row: Mapping[str, Any]) -> PgStatus:
         replay_paused=row["replay_pause"] != "not paused",
         synchronous_standby_names=row["synchronous_standby_names"],
         walreceiver=walreceiver,
-        walsenders=tuple(_walsender(sender) for sender in row["walsenders"]),
+        walsenders=tuple(_walsender(sender) for sender in senders),
         waiting_xid=row["waiting_xid"] or 0,
         replayed_at=row["replayed_at"] or 0.0,
         wal_segment_size=row["wal_segment_size"],
