@@ -47,6 +47,10 @@ class DiskCluster(UpgradeCluster):
         fstab.write_text(f"/dev/sdb {self.volume} ext4 nofail 0 2\n")
         self._run_on(name, "mount", "--bind", fstab, "/etc/fstab")
 
+    def set_tags(self, name: str, **tags: object) -> None:
+        """The member has these tags from its next start on."""
+        self._tags = {**self._tags, name: tags}
+
     def wait_ended(self, name: str) -> None:
         self._managers[name].wait(LIMIT_S)
 

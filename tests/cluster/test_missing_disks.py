@@ -158,8 +158,13 @@ def test_a_lost_disk_needs_one_command(cluster: DiskCluster) -> None:
     assert cluster.cli("reinit", "c", "--force", "--wait").code == 0
     wait_rows(cluster, 1000, "c")
 
+    # The command has to find a primary that is not the first member.
     cluster.wait_healthy()
-    cluster.stop(*cluster.names)
+    assert cluster.cli("switchover", "--candidate", "b", "--force").code == 0
+    assert cluster.wait_healthy() == "b"
+    cluster.stop("a")  # It must not take over while the others stop.
+    cluster.set_tags("a", nofailover=True)
+    cluster.stop("b", "c")
     for name in cluster.names:
         cluster.mount(name, cluster.directory(f"empty-{name}"))
     cluster.start()
@@ -169,6 +174,8 @@ def test_a_lost_disk_needs_one_command(cluster: DiskCluster) -> None:
     assert done.code == 0, done.message + cluster.tail()
     until("all storage is sound", lambda: cluster.cli("disks").code == 0)
     primary = cluster.wait_healthy()
+    assert primary != "a"
+    assert f"{primary}: runs as the primary" in done.out
     cluster.sql(primary, "TRUNCATE orders")
     add_rows(cluster, primary)
     wait_rows(cluster, 1000, *cluster.names)
@@ -214,9 +221,8 @@ def test_a_standby_that_ran_without_its_disk_under_an_earlier_release(cluster: D
     assert [*filter(cluster.was_cloned, cluster.names)] == ["b"]
 
 
-@pytest.mark.parametrize("part", ["data/pg_wal", "data"])
-def test_a_primary_that_boots_without_a_linked_directory(cluster: DiskCluster, part: str) -> None:
-    """The primary has committed alone, so the cluster has to wait for its disk."""
+def start_with_link(cluster: DiskCluster, part: str) -> Path:
+    """Start the member a alone, with this directory on its second disk. Return the link."""
     cluster.start("a").wait_passing("/primary")
     cluster.stop("a")
     link = cluster.base / "a" / part
@@ -225,6 +231,31 @@ def test_a_primary_that_boots_without_a_linked_directory(cluster: DiskCluster, p
     link.symlink_to(cluster.volume / link.name)
     cluster.directory("root-a", link.name)
     cluster.start("a").wait_passing("/primary")
+    return link
+
+
+def test_a_copy_of_pg_wal_from_after_the_last_checkpoint_is_refused(cluster: DiskCluster) -> None:
+    """PostgreSQL would recover from it without an error, and no other member has the rows."""
+    start_with_link(cluster, "data/pg_wal")
+    cluster.sql("a", "CREATE TABLE orders (i int)")
+    snapshot = copy(cluster.disk("a"), cluster.base / "snapshot")
+    record = cluster.base / "a/data" / LIST_FILE
+    for _ in range(2):  # The snapshot may already have the marker of the first new record.
+        before = record.read_text()
+        cluster.sql("a", "INSERT INTO orders SELECT generate_series(1, 1000)")
+        until("the new WAL is recorded", lambda before=before: record.read_text() != before)
+    cluster.kill("a")
+    cluster.mount("a", snapshot)
+    cluster.start("a")
+    assert_waits(cluster, "a", cluster.volume)
+    cluster.mount("a")
+    wait_rows(cluster, 2000, "a")
+
+
+@pytest.mark.parametrize("part", ["data/pg_wal", "data"])
+def test_a_primary_that_boots_without_a_linked_directory(cluster: DiskCluster, part: str) -> None:
+    """The primary has committed alone, so the cluster has to wait for its disk."""
+    link = start_with_link(cluster, part)
     cluster.start("b")
     cluster.sql("a", "CREATE TABLE orders (i int)")
     wait_rows(cluster, 0, "b")

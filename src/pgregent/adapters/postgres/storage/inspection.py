@@ -28,6 +28,7 @@ from pgregent.core.storage.parts import (
     why_missing,
 )
 from pgregent.core.types.observation import Storage, StorageCondition
+from pgregent.core.types.register import Position
 
 STATE_FILE = "storage.json"
 START_WITHIN = 10.0
@@ -48,7 +49,12 @@ class Inspection:
     """Remembers what is costly to find out about one data directory."""
 
     def __init__(self) -> None:
-        self.has_other_disks = False
+        self.has_other_disks = True
+        """False only once an inspection has shown that there are none."""
+        self.wal_end: Position | None = None
+        """The end of the WAL when the server was last observed."""
+        self.read_error = ""
+        """Why the last inspection had to skip a part of the running server, if it had to."""
         self.read_only: tuple[str, ...] = ()
         """The locations of the tablespaces whose file systems are read-only."""
         self._seen_away: set[str] = set()
@@ -63,6 +69,7 @@ class Inspection:
     def run(self, config: ServerConfig, *, running: bool, marks: bool) -> Storage | None:
         """Return the storage's fault, if any. With `marks`, also record the parts that are in
         place. Raises OSError if the data directory cannot be read."""
+        self.read_error = ""
         if running:
             self._start_at = -math.inf
         elif time.monotonic() - self._start_at > START_WITHIN:
@@ -76,7 +83,9 @@ class Inspection:
         if running or self._start_at > -math.inf:
             self._keep_open(config, parts)
         if marks or self._seen_away:
-            self._upkeep.record(config, known, parts, running=running, marks=marks)
+            self._upkeep.record(
+                config, known, parts, running=running, marks=marks, wal_end=self.wal_end
+            )
         if marks and (fault is None or fault.allows_start):
             self._record_data_disk(config)
         return fault
@@ -118,6 +127,7 @@ class Inspection:
                 has_data = part.content is Content.DATA
                 new = KnownPart(location=part.location, has_data=has_data, doubt=doubt)
                 known[key] = markers.create(config, new)
+            self._open.pop(key, None)
         with file_errors("could not write", name_file=True):
             markers.write_list(config, known)
         self._seen_away.clear()
@@ -186,12 +196,16 @@ class Inspection:
             marker = _check_marker(config, known, location)
             if opened is not None and marker is Marker.ABSENT and opened.is_in_place():
                 marker = Marker.NOT_EXPECTED  # Somebody has taken it for a temporary file.
+            elif opened is not None and marker is Marker.CURRENT and opened.is_displaced():
+                # This is a copy, and the server still writes to its open files on the original.
+                marker = Marker.OUTDATED
             elif opened is not None and marker is not Marker.CURRENT:
                 # Its first table may have been created since the last inspection.
                 had_data = had_data or opened.has_tables()
         except OSError as failure:
             if running:
-                return None  # An error proves nothing. monitor/tablespace_disks.py reports it.
+                self.read_error = f"could not read {location}: {failure.strerror}"
+                return None  # An error does not prove that the disk is missing.
             content, marker = Content.NO_LOCATION, Marker.NOT_EXPECTED
             error = f"it cannot be read ({failure.strerror})"
         if known is None:

@@ -24,6 +24,7 @@ from pgregent.core.storage.parts import Marker
 LIST_FILE = f"global/{DISK_MARKER}disks.json"
 """It is in a subdirectory, because pg_rewind does copy such a name from the top level."""
 _DIGITS = 20
+_LINE = _DIGITS + 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,6 +36,8 @@ class KnownPart:
     marker: str = ""
     """The marker's file name; empty if the location has none."""
     counter: int = 0
+    wal_counter: int = 0
+    """The second line of pg_wal's marker, which advances whenever the WAL has grown."""
     doubt: str = ""
     """The value of a `StorageCondition` if the server has run without this part."""
 
@@ -60,8 +63,13 @@ def check(known: KnownPart, location: str) -> Marker:
         content = Path(location, known.marker).read_bytes()
     except (FileNotFoundError, NotADirectoryError):
         return Marker.ABSENT
+    text = content.decode(errors="replace")
+    counter, wal_counter = text[:_LINE], text[_LINE:]
+    # Recovery replays WAL that is newer than the data directory, but older WAL lacks commits.
+    if known.wal_counter and wal_counter < _text(known.wal_counter):
+        return Marker.OUTDATED
     # The marker is advanced before the list, so a crash can leave it one ahead.
-    is_current = content.decode(errors="replace") in map(_text, (known.counter, known.counter + 1))
+    is_current = counter in map(_text, (known.counter, known.counter + 1))
     return Marker.CURRENT if is_current else Marker.OUTDATED
 
 
@@ -77,19 +85,30 @@ def create(config: ServerConfig, part: KnownPart) -> KnownPart:
     except OSError:
         path.unlink(missing_ok=True)
         raise
-    return replace(part, marker=name, counter=part.counter + 1)
+    return replace(part, marker=name, counter=part.counter + 1, wal_counter=0)
 
 
 def advance(known: KnownPart) -> int:
-    """Raise the marker's counter, and return it. This creates no file, so it needs no free space,
-    and cannot mark the mount point of a disk that has just been unmounted."""
+    """Raise the marker's counter, and return it."""
+    _write_line(known, 0, known.counter + 1)
+    return known.counter + 1
+
+
+def advance_wal(known: KnownPart) -> int:
+    """Raise the marker's `wal_counter`, and return it."""
+    _write_line(known, 1, known.wal_counter + 1)
+    return known.wal_counter + 1
+
+
+def _write_line(known: KnownPart, line: int, counter: int) -> None:
+    """This creates no file, so it needs no free space, and cannot mark the mount point of a disk
+    that has just been unmounted."""
     fd = os.open(Path(known.location, known.marker), os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
     try:
-        os.write(fd, _text(known.counter + 1).encode())
+        os.pwrite(fd, _text(counter).encode(), line * _LINE)
         os.fdatasync(fd)
     finally:
         os.close(fd)
-    return known.counter + 1
 
 
 def remove(known: KnownPart) -> None:

@@ -13,9 +13,11 @@ from dataclasses import replace
 
 from pgregent.adapters.failure_log import warn_once
 from pgregent.adapters.postgres.asyncio_tasks import now
+from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.storage import mounts
 from pgregent.adapters.postgres.storage.inspection import Inspection
+from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.storage.parts import storage_problem
 from pgregent.core.types.observation import (
@@ -26,7 +28,7 @@ from pgregent.core.types.observation import (
     Storage,
     StorageCondition,
 )
-from pgregent.core.types.problem_kinds import TABLESPACE_STALLED
+from pgregent.core.types.problem_kinds import TABLESPACE_STALLED, WORK_FAILING
 from pgregent.ports.time_limits import time_limit
 
 CHECK_EVERY = 1.0
@@ -34,6 +36,10 @@ CHECK_EVERY = 1.0
 BRIEFLY = 0.1
 """Seconds for which a failover waits for an inspection. A disk that hangs must not block it."""
 HANGS_AFTER = 5.0
+"""Seconds after which an inspection that hangs or keeps failing is reported."""
+_NO_PAUSES = Backoff(0.0, 0.0)
+"""A failed inspection does not delay the next, because a disk could vanish unnoticed meanwhile."""
+_WORK = "checking the disks"
 _END = 1 << 32
 """The value that ends the thread, where a request adds 1."""
 _HANGS = Storage(
@@ -62,6 +68,7 @@ class StorageMonitor:
         self._fault: Storage | None = None
         self._fault_since = self._busy_since = math.inf
         self._is_inspected = False
+        self._attempts = Attempts(_NO_PAUSES)
         self._state_dir: os.stat_result | None = None
         self.restart_agent: Callable[[], None] = lambda: None
         """Called if `is_covered`: the next agent has to use the state on the mounted disk."""
@@ -74,6 +81,7 @@ class StorageMonitor:
     async def with_finding(self, seen: Postgres) -> Postgres:
         """Return `seen` with the fault that the last inspection has found."""
         is_stopped = seen.state in (PgState.STOPPED, PgState.ABSENT)
+        self._inspection.wal_end = seen.position
         if not self._is_inspected:
             self._is_inspected = True
             await self._try(self._inspect, HANGS_AFTER if is_stopped else 0.0)
@@ -83,7 +91,9 @@ class StorageMonitor:
             for location in self._inspection.read_only[:1]:
                 text = f"the disk of the tablespace in {location} is read-only"
                 seen = replace(seen, problems=(*seen.problems, Problem(TABLESPACE_STALLED, text)))
-        hangs = is_stopped and now() - self._busy_since >= time_limit(HANGS_AFTER)
+        if failing := self._failing_work(is_stopped=is_stopped):
+            seen = replace(seen, problems=(*seen.problems, *failing))
+        hangs = is_stopped and self._hangs()
         if (storage := self._fault or (_HANGS if hangs else None)) is None:
             return seen
         seen = replace(seen, storage=storage, problems=(*seen.problems, storage_problem(storage)))
@@ -129,6 +139,17 @@ class StorageMonitor:
         if wake_up is not None:
             os.eventfd_write(wake_up, _END)
 
+    def _hangs(self) -> bool:
+        return now() - self._busy_since >= time_limit(HANGS_AFTER)
+
+    def _failing_work(self, *, is_stopped: bool) -> tuple[Problem, ...]:
+        """The warning that the disks are not watched. For a stopped server, a disk that hangs is
+        reported as missing instead."""
+        if self._hangs() and not is_stopped:
+            text = f"{_WORK} keeps failing: a disk does not respond; check the mounts and `dmesg`"
+            return (Problem(WORK_FAILING, text),)
+        return self._attempts.problems(_WORK, after=time_limit(HANGS_AFTER))
+
     def _refuse_fault(self) -> None:
         if (fault := self._fault) is not None and not fault.allows_start:
             raise Refused(fault.text, "storage_missing")
@@ -169,6 +190,7 @@ class StorageMonitor:
             except RuntimeError as error:  # The process limit is reached.
                 os.close(wake_up)
                 self._is_inspected = False
+                self._attempts.note_failure(error)
                 raise Unavailable("disk", f"could not check the disks: {error}") from error
             self._wake_up = wake_up
         return self._wake_up
@@ -190,10 +212,16 @@ class StorageMonitor:
     def _inspect_regularly(self) -> None:
         try:
             self._do(self._inspect)
-        except OSError:
-            pass  # The data directory is being replaced, or the server's own checks report it.
+        except OSError as error:  # This also happens briefly while the data directory is replaced.
+            self._attempts.note_failure(error)
         except Exception as error:
             warn_once(f"could not check the disks of the data directory: {error!r}")
+            self._attempts.note_failure(repr(error))
+        else:
+            if read_error := self._inspection.read_error:
+                self._attempts.note_failure(read_error)
+            else:
+                self._attempts.reset()
 
     def _serve(self, work: Work, done: Future[None]) -> None:
         if done.set_running_or_notify_cancel():

@@ -26,5 +26,9 @@ class OpenDirectory:
             return os.path.samestat(os.fstat(self._fd), self._path.stat())
         return False
 
+    def is_displaced(self) -> bool:
+        """True if this directory still exists, but its path no longer leads to it."""
+        return not self.is_in_place() and os.fstat(self._fd).st_nlink > 0
+
     def has_tables(self) -> bool:
         return contents.has_relation_files(Path(f"/proc/self/fd/{self._fd}"))
