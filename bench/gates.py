@@ -26,7 +26,7 @@ from bench.signals import exit_on_sigterm
 from bench.tables import Figures, markdown, print_progress, show_logs_on_failure
 from pgregent.adapters.entry.sockets import raise_descriptor_limit
 from pgregent.api.route_stream import MAX_GATES
-from pgregent.core.route_reports import PATH
+from pgregent.core.routing.route_reports import PATH
 from pgregent.drill.verdict import LOST
 from tests.cluster import servers
 from tests.cluster.cluster import Cluster

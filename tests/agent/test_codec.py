@@ -14,7 +14,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.events import PeerHeard, RegisterRead
 from pgregent.core.state import State
 from pgregent.core.step import step
-from pgregent.core.synchronous_standbys import with_old_sets_dropped, with_set_appended
+from pgregent.core.synchronous.sync_sets import with_old_sets_dropped, with_set_appended
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record

@@ -18,8 +18,8 @@ from pgregent.adapters.entry.sockets import raise_descriptor_limit
 from pgregent.adapters.tls_reload import new_context
 from pgregent.api import server
 from pgregent.api.route_stream import KEEP_ALIVE_S, MAX_GATES, RouteStream
-from pgregent.core.route_reports import PATH, RouteReport, routing_record
-from pgregent.core.routes import Routes, TimedRecord, route
+from pgregent.core.routing.route_reports import PATH, RouteReport, routing_record
+from pgregent.core.routing.routes import Routes, TimedRecord, route
 from pgregent.core.types.observation import Postgres
 from pgregent.core.types.register import Incarnation, Register, Term
 from pgregent.watchers.route_streams import RouteStreams

@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from pgregent.api.client import Statuses
-from pgregent.client import restored_primary
+from pgregent.client import lost_register
+from pgregent.client.lost_register import PrimarySearch
 from pgregent.client.output import Steps
 from pgregent.client.rest import NoAnswer
-from pgregent.client.restored_primary import PrimarySearch
 from pgregent.client.target import Target
 from pgregent.core.codec import plain
 from pgregent.core.errors import Unavailable
@@ -75,9 +75,9 @@ def agents(monkeypatch: pytest.MonkeyPatch) -> Agents:
     found = Agents()
     monkeypatch.setattr("pgregent.client.output.time", found)
     monkeypatch.setattr("pgregent.client.follow.time", found)
-    monkeypatch.setattr(restored_primary, "time", found)
-    monkeypatch.setattr(restored_primary, "poll_agents", found.poll)
-    monkeypatch.setattr(restored_primary, "call_agent", found.call)
+    monkeypatch.setattr(lost_register, "time", found)
+    monkeypatch.setattr(lost_register, "poll_agents", found.poll)
+    monkeypatch.setattr(lost_register, "call_agent", found.call)
     return found
 
 
@@ -161,7 +161,7 @@ def test_a_better_candidate_is_promoted_instead(agents: Agents, monkeypatch: pyt
         agents.statuses["n2"] = status(N2, ALONE, given_up="n3", given_up_code="better_candidate")
         agents.statuses["n3"] = status(N3, ALONE, lsn="1/0")
 
-    monkeypatch.setattr(restored_primary, "call_agent", vote)
+    monkeypatch.setattr(lost_register, "call_agent", vote)
     agents.failure(status(N2, ALONE), status(N3, ALONE))
     assert agents.asked == ["n2", "n3"]
 
@@ -171,7 +171,7 @@ def test_a_request_without_answer_is_not_repeated(agents: Agents, monkeypatch: p
         agents.asked.append(name)
         raise NoAnswer(name, "timed out")
 
-    monkeypatch.setattr(restored_primary, "call_agent", lose)
+    monkeypatch.setattr(lost_register, "call_agent", lose)
     agents.failure(status(N2, ALONE))
     assert agents.asked == ["n2"]
 

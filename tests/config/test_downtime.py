@@ -8,7 +8,7 @@ from pgregent.config.downtime import estimate_downtime
 from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import Pgregent
 from pgregent.config.timers import timing_settings
-from pgregent.core.tolerance import describe_tolerance
+from pgregent.core.reports.tolerance import describe_tolerance
 
 WAITS = Dcs(synchronous_mode="on")
 

@@ -13,7 +13,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.agent.settings import build_server_config, load_custom_conf
 from pgregent.config.load import check_config
 from pgregent.config.schema import AgentConfig
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
 from tests.conformance.trio import SERVERS_END_AFTER, label

@@ -16,11 +16,11 @@ from pathlib import Path
 from typing import LiteralString
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.atomic_files import Owner, write_file
-from pgregent.adapters.postgres.capture import tool_environment
 from pgregent.adapters.postgres.process import installation, tools
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.core.errors import Unavailable
+from pgregent.utilities.atomic_files import Owner, write_file
+from pgregent.utilities.capture import tool_environment
 from tests import waiting
 from tests.places import KEPT, fast_parent
 from tests.ports import free_port

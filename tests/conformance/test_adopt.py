@@ -15,12 +15,12 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.agent.state_file import StateFile
 from pgregent.cli import main as program
 from pgregent.config.lockfile import hold_lock
 from pgregent.core.codec import decode, encode
 from pgregent.core.types.register import Register
+from pgregent.utilities.atomic_files import write_file
 from tests.cluster.command import Finished, run_cli
 from tests.cluster.processes import kill_all_of
 from tests.conformance import etcd_servers, pg

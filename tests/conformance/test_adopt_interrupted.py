@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.postmaster import postmaster_of, save_pid_file
 from pgregent.adapters.postgres.process.guard_client import is_guard_running
 from pgregent.agent.state_file import StateFile
@@ -17,6 +16,7 @@ from pgregent.core.codec import encode
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.register import NOBODY
 from pgregent.migration import adopt
+from pgregent.utilities.atomic_files import write_file
 from tests.cluster.command import COMMAND, clean_environment, run_cli
 from tests.conformance import pg
 from tests.conformance.test_adopt import Host, etcd, host, servers

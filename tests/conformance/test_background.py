@@ -8,8 +8,8 @@ import pytest
 from pgregent.adapters.postgres import background
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import divergence
-from pgregent.core.divergence import diverged_at
 from pgregent.core.types.observation import PgState, Postgres
+from pgregent.core.wal.divergence import diverged_at
 from pgregent.ports.postgres import Upstream
 
 UPSTREAM = Upstream("the upstream cluster", "db1", 5432)

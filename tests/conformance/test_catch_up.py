@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from pgregent.core.errors import Unavailable
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from tests.conformance.trio import any_of, real_standbys, real_trio
 
 NOBODY = placeholder_names()

@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.datadir import clone
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
+from pgregent.utilities.atomic_files import write_file
 from tests.conformance import pg
 from tests.conformance.refusals import refused
 from tests.conformance.trio import RealTrio, label

@@ -14,7 +14,7 @@ from pgregent.adapters.postgres.wal.layout import PAGE, record_start
 from pgregent.adapters.postgres.wal.segment_files import install_segment
 from pgregent.adapters.postgres.wal.segments import format_lsn, segment_name
 from pgregent.core.errors import Refused
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT
 from tests.conformance.segments import SEGMENT_SIZE

@@ -8,7 +8,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.conf_format import BASE_CONF
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.register import Position
 from tests.conformance.trio import Trio, label
 from tests.waiting import LIMIT_S

@@ -11,8 +11,8 @@ import pytest
 import yaml
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.process import tools
+from pgregent.utilities.atomic_files import write_file
 from tests.conformance import pg
 from tests.conformance.agents import Agent, Agents
 from tests.conformance.test_agent_post_bootstrap import serves

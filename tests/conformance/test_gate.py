@@ -24,7 +24,7 @@ from psycopg.conninfo import make_conninfo
 from pgregent.adapters.entry import protocol
 from pgregent.adapters.entry.gate import Gate
 from pgregent.core.errors import Refused
-from pgregent.core.routes import Address, Routes
+from pgregent.core.routing.routes import Address, Routes
 from tests.cluster.plain import as_postgres, own
 from tests.places import make_directory
 from tests.ports import free_port

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres.asyncio_tasks import now
 from pgregent.adapters.postgres.process import guard_client, liveness
 from pgregent.core.events import SuspensionChanged
+from pgregent.utilities.asyncio_tasks import now
 from tests.conformance import pg
 from tests.conformance.test_clone import member
 from tests.conformance.trio import RealTrio

@@ -2,7 +2,7 @@
 
 from pgregent.adapters.entry.haproxy import Node
 from pgregent.adapters.entry.haproxy_runtime import HaproxyEntry, ServerState
-from pgregent.core.routes import Routes
+from pgregent.core.routing.routes import Routes
 
 N1, N2 = ("127.0.0.1", 5001), ("127.0.0.1", 5002)
 

@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.conf import hba
 from pgregent.adapters.postgres.conf.hba import Login
 from pgregent.config.hba_syntax import hba_errors
 from pgregent.core.errors import Unavailable
+from pgregent.utilities.atomic_files import write_file
 from tests.conformance import pg
 
 REJECTS = ("local all all reject", "host all all all reject")

@@ -19,8 +19,8 @@ from pgregent.adapters.postgres.process import liveness
 from pgregent.adapters.postgres.process.guard_client import Guard, Started
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core import responsiveness
 from pgregent.core.errors import Unavailable
+from pgregent.core.fitness import responsiveness
 from pgregent.core.types.observation import PgState
 from pgregent.ports.postgres import Answer
 from tests.conformance import pg

@@ -10,7 +10,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.wal.timelines import HistoryEntry, history_files, parse_history
 from pgregent.core.errors import Unavailable
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.observation import PgState
 from tests.conformance.trio import label, real_standbys, real_trio
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Position
 from tests.conformance import pg

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.conf import access_files, dry_run, logging_collector
 from pgregent.adapters.postgres.datadir import clone, replica_method, swap
 from pgregent.adapters.postgres.preflight import check_files
@@ -19,6 +18,7 @@ from pgregent.adapters.postgres.server_config import DEFAULT_HBA, ServerConfig
 from pgregent.config.load import check_config
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
+from pgregent.utilities.atomic_files import write_file
 from tests.config.test_load import MINIMAL
 from tests.conformance import pg
 from tests.conformance.members import NOBODY, SMALL, Members, shown, streams, upstream

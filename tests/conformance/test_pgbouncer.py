@@ -17,7 +17,7 @@ from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.adapters.postgres.conf.saved_passwords import _update_auth_file
 from pgregent.adapters.postgres.sql import Credentials
 from pgregent.core.codec import decode, encode
-from pgregent.core.routes import Routes
+from pgregent.core.routing.routes import Routes
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import PauseRequest, PoolerReport, Record
 from pgregent.core.types.register import Incarnation, Register

@@ -13,7 +13,7 @@ from pgregent.adapters.postgres import server as real
 from pgregent.adapters.postgres.monitor.walreceiver import Walreceiver
 from pgregent.adapters.postgres.process.guard_client import Guard
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Position
 from tests.cluster.servers import bin_dir_of

@@ -8,11 +8,11 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import Owner, file_error, write_file
 from pgregent.adapters.postgres.conf.auto_conf import strip_auto_conf
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Credentials
 from pgregent.core.errors import Bug, Refused
+from pgregent.utilities.atomic_files import Owner, file_error, write_file
 
 UPSTREAM = conf_format.Upstream("10.0.0.1", 5432, "repl", Path("/secret's/pass\\file"), "node 1")
 

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres import conf_format, promotion, sql
-from pgregent.adapters.postgres.atomic_files import remove_file
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.queries import barrier as barrier_queries
 from pgregent.adapters.postgres.queries import config as config_queries
@@ -27,6 +26,7 @@ from pgregent.adapters.postgres.wal.timelines import (
     write_stubs,
 )
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.atomic_files import remove_file
 from tests.conformance.pg import (
     ADMIN,
     SUPERUSER,

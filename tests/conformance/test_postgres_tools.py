@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.datadir.rewind import run_pg_rewind
 from pgregent.adapters.postgres.process import installation, tools
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.atomic_files import write_file
 from tests.cluster.servers import bin_dir_of
 from tests.conformance import pg as fixture
 from tests.conformance.pg import Pg, Servers, eventually

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from tests.conformance.trio import real_standbys, real_trio
 
 

@@ -12,7 +12,7 @@ from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.wal import control_file
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from tests.conformance.trio import any_of, label, real_standbys, real_trio
 
 NOBODY = placeholder_names()

@@ -7,9 +7,9 @@ import pytest
 
 from pgregent.adapters.postgres import background
 from pgregent.adapters.postgres.standby import catch_up_from_archive, divergence
-from pgregent.core.divergence import diverged_at
 from pgregent.core.timing import LONG_WAIT
 from pgregent.core.types.observation import NEEDS_CLONE, PgState, Postgres
+from pgregent.core.wal.divergence import diverged_at
 from pgregent.ports.postgres import Upstream
 
 UPSTREAM = Upstream("the upstream cluster", "db1", 5432)

@@ -12,7 +12,6 @@ from types import SimpleNamespace
 import pytest
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.datadir import recovery
 from pgregent.adapters.postgres.restore import plan, prepare, workspace
 from pgregent.adapters.postgres.restore.request import RestoreRequest, parse_time
@@ -21,6 +20,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.timelines import STUB
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
+from pgregent.utilities.atomic_files import write_file
 from tests.conformance import pg
 from tests.conformance.refusals import refused
 from tests.conformance.restores import ROWS, Site

@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import LiteralString
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Position
+from pgregent.utilities.atomic_files import write_file
 from tests.conformance import pg
 from tests.conformance.members import NOBODY, SMALL, Members, run, shown, upstream
 from tests.conformance.refusals import refused

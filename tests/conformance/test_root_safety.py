@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres.root_safety import changeable_part
+from pgregent.utilities.root_safety import changeable_part
 from tests.places import make_directory
 
 pytestmark = pytest.mark.needs("root", "postgresql-15")

@@ -9,7 +9,7 @@ import pytest
 from pgregent.adapters import round_trips
 from pgregent.adapters.faults import frozen
 from pgregent.adapters.postgres.archive.saved_state import read
-from pgregent.adapters.postgres.segment_switch import Wal, useful_padding
+from pgregent.adapters.postgres.segment_filling import Wal, useful_padding
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.wal.segments import segment_name
 from tests.conformance.members import shown

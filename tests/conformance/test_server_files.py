@@ -16,7 +16,6 @@ from typing import Any, LiteralString
 import pytest
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.atomic_files import Owner
 from pgregent.adapters.postgres.preflight import check_configuration, check_files
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.server import LocalServer
@@ -27,6 +26,7 @@ from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded
 from pgregent.config.schema import AgentConfig, Credentials
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.atomic_files import Owner
 from tests.api.certificates import Authority
 from tests.conformance import pg
 from tests.conformance.members import NOBODY, SMALL, Members, run, shown, streams, upstream

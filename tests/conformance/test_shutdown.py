@@ -10,8 +10,6 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import now
-from pgregent.adapters.postgres.capture import tool_environment
 from pgregent.adapters.postgres.postmaster import children_titled
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.server import LocalServer
@@ -19,6 +17,8 @@ from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState
+from pgregent.utilities.asyncio_tasks import now
+from pgregent.utilities.capture import tool_environment
 from tests.conformance import pg
 from tests.conformance.test_clone import NOBODY, configure, directory, follow, member, session
 from tests.conformance.trio import RealTrio

@@ -22,9 +22,9 @@ from pgregent.adapters.postgres.monitor import (
 from pgregent.adapters.postgres.monitor.probe import fault_in
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.slots import logical
-from pgregent.core import responsiveness
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
+from pgregent.core.fitness import responsiveness
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import CATALOG_LOCKED, WRAPAROUND
 from tests.conformance import pg

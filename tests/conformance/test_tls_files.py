@@ -4,7 +4,7 @@ import os
 import stat
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import write_file
+from pgregent.utilities.atomic_files import write_file
 from tests.conformance.members import NOBODY, Members, run, upstream
 from tests.conformance.refusals import refused
 from tests.conformance.test_liveness import primary

@@ -20,7 +20,7 @@ from pgregent.adapters.postgres.wal.records import WalFiles
 from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.adapters.postgres.wal.timelines import newest_segments
 from pgregent.core.errors import Unavailable
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.observation import PgState
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE

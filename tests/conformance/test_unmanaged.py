@@ -8,7 +8,6 @@ from pathlib import Path
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.adoption import patroni_files, unmanaged
 from pgregent.adapters.postgres.adoption.unmanaged import foreign_postmaster
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.conf import access_files
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -16,6 +15,7 @@ from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.timelines import STUB, history_name
 from pgregent.core.migration.adoption import DataDir, EndedTimeline
 from pgregent.core.types.observation import PgState
+from pgregent.utilities.atomic_files import write_file
 from tests.conformance import pg
 from tests.conformance.members import NOBODY
 from tests.conformance.trio import end

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from pgregent.adapters.postgres.wal.timelines import HistoryEntry, history_files, parse_history
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from tests.conformance.trio import label, real_standbys, real_trio
 
 NOBODY = placeholder_names()

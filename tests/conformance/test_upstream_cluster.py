@@ -12,9 +12,9 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.slots import physical_copies
 from pgregent.adapters.postgres.standby import catch_up_from_archive, upstream_archive
 from pgregent.adapters.postgres.wal.timelines import newest_segments
-from pgregent.core.divergence import diverged_at
 from pgregent.core.types.observation import NEEDS_CLONE
 from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_MISSING, STANDBY_STUCK
+from pgregent.core.wal.divergence import diverged_at
 from tests.conformance import pg
 from tests.conformance.members import NOBODY, Members, run, upstream
 from tests.conformance.segments import SEGMENT_SIZE
@@ -30,7 +30,7 @@ def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("COMPARE_AFTER", "COMPARE_EVERY"):
         monkeypatch.setattr(background, name, 0.1)
     monkeypatch.setattr(catch_up_from_archive, "RETRY_S", 0.1)
-    monkeypatch.setattr("pgregent.core.divergence.LONG_WAIT", 0.5)
+    monkeypatch.setattr("pgregent.core.wal.divergence.LONG_WAIT", 0.5)
 
 
 async def first_site(members: Members) -> LocalServer:

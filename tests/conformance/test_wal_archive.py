@@ -16,11 +16,11 @@ import pytest
 
 import pgregent
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.timelines import STUB, history_name, write_stubs
+from pgregent.utilities.atomic_files import write_file
 from tests.conformance.pg import Pg, Servers, copy_tree, eventually, servers_of, streams
 from tests.conformance.segments import SEGMENT_SIZE
 from tests.waiting import LIMIT_S

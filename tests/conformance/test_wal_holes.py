@@ -14,7 +14,7 @@ import pytest
 
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg

@@ -14,7 +14,7 @@ from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal import records
 from pgregent.adapters.postgres.wal.layout import PAGE
 from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.ports.postgres import Upstream
 from tests.conformance import pg
 from tests.conformance.segments import SEGMENT_SIZE

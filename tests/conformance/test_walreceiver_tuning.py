@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres import conf_format, sql, walreceiver_tuning
-from pgregent.adapters.postgres.asyncio_tasks import Poll, now
-from pgregent.adapters.postgres.atomic_files import temporary_path
 from pgregent.adapters.postgres.conf import conf_files
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
+from pgregent.utilities.asyncio_tasks import Poll, now
+from pgregent.utilities.atomic_files import temporary_path
 from tests.conformance import pg
 from tests.conformance.trio import any_of, label, real_standbys, real_trio
 

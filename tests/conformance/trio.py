@@ -17,16 +17,16 @@ from typing import Any, TypeVar
 import psycopg
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.atomic_files import Owner
 from pgregent.adapters.postgres.datadir import roles
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import Promoted, Sealed
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.observation import Postgres
 from pgregent.core.types.register import Incarnation
 from pgregent.ports.postgres import Upstream
+from pgregent.utilities.atomic_files import Owner
 from tests.conformance import pg
 from tests.ports import free_port
 from tests.sim.cluster import Cluster

@@ -132,7 +132,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="a new agent resigns for its predecessor",
-        file="core/cluster_view.py",
+        file="core/cluster/view.py",
         old="may_have_served = register.term",
         new="may_have_served = 0",
         why="The commits that the winner acknowledged alone are lost.",
@@ -156,7 +156,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="older sync set dropped at the CAS",
-        file="core/synchronous_standbys.py",
+        file="core/synchronous/sync_sets.py",
         old="sync_sets=with_sync_set(mixed, sync_set), why=why",
         new="sync_sets=(sync_set,), why=why",
         why="Until the new names take effect, commits are acknowledged under the old sync set.",
@@ -234,7 +234,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="empty standby names on a standby",
-        file="core/synchronous_standbys.py",
+        file="core/synchronous/sync_sets.py",
         old="return f'ANY 1 (\"{PLACEHOLDER}\")'",
         new='return ""',
         why="A promotion begins without the sync flag, so commits wait for no standby.",
@@ -243,7 +243,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="minimum ignored by a new primary",
-        file="core/synchronous_standbys.py",
+        file="core/synchronous/sync_sets.py",
         old="""\
 < state.settings.minimum_k:
         return SyncSet(primary, 0, (), strict=True)""",
@@ -256,7 +256,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="mix of sync sets not listed",
-        file="core/synchronous_standbys.py",
+        file="core/synchronous/sync_sets.py",
         old="return () if mixed in (*sync_sets, sync_set) else (mixed,)",
         new="return ()",
         why="While k changes, walsenders release commits that satisfy neither sync set.",
@@ -274,7 +274,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="standby past the fork counted",
-        file="core/synchronous_standbys.py",
+        file="core/synchronous/sync_sets.py",
         old="""\
         current = current and record.upstream_timeline == register.term
 """,
@@ -285,7 +285,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="standby without a walsender counted",
-        file="core/synchronous_standbys.py",
+        file="core/synchronous/sync_sets.py",
         old="not application_names(state, record.incarnation) & labels",
         new="not labels",
         why="The sync set keeps a standby that confirms nothing.",
@@ -315,7 +315,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="an outage is judged by old records",
-        file="core/verdict.py",
+        file="core/reports/verdict.py",
         old="peer.record if writes else state.recent_record(name, NEWS_WITHIN)",
         new="peer.record",
         why="`why` says that a dead primary accepts writes.",
@@ -371,7 +371,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="lost register restored twice with one number",
-        file="core/dcs_restore.py",
+        file="core/cluster/lost_register.py",
         old="known = max(register.seq, register.round, state.durable.dcs_restore_seq)",
         new="known = max(register.seq, register.round)",
         why="After the wall clock is set back, a restore reuses an earlier number.",
@@ -607,7 +607,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="no barrier for any single standby",
-        file="core/synchronous_standbys.py",
+        file="core/synchronous/sync_sets.py",
         old="all(newest.members == (one.primary,) for one in older)",
         new="len(newest.members) == 1",
         why="The old sets are dropped although the new standby lacks commits, and it is elected.",
@@ -616,7 +616,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="no barrier for a successor that has restarted",
-        file="core/synchronous_standbys.py",
+        file="core/synchronous/sync_sets.py",
         old="if state.server.closed_to_clients or role.promotion.parent",
         new="if role.promotion.parent",
         why="Clients read commits that the old primary lacks, and that member takes over again.",
@@ -636,7 +636,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="older register accepted",
-        file="core/cluster_view.py",
+        file="core/cluster/view.py",
         old="            _note_register_lost(state, register.seq)\n",
         new="""\
             state.durable = replace(state.durable, register=register)
@@ -647,7 +647,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="lost register restored during an election",
-        file="core/dcs_restore.py",
+        file="core/cluster/lost_register.py",
         old="    if state.in_election:\n",
         new="    if not register:\n",
         why="The election may already have chosen a new primary.",
@@ -656,7 +656,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="lost register restored during a switchover",
-        file="core/dcs_restore.py",
+        file="core/cluster/lost_register.py",
         old="if state.durable.handover_seq == register.seq:",
         new="if state.durable.handover_seq < 0:",
         why="The switchover may already have named the new primary.",
@@ -665,7 +665,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="lost register restored although copies differ",
-        file="core/dcs_restore.py",
+        file="core/cluster/lost_register.py",
         old="and record.register.is_copy_of(register)",
         new="and record.register.term == register.term",
         why="A newer copy may name another primary or sync set.",
@@ -674,7 +674,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="lost register restored on old heartbeats",
-        file="core/dcs_restore.py",
+        file="core/cluster/lost_register.py",
         old=">= loss.beat",
         new=">= 0",
         why="The members may have elected a primary since those heartbeats.",
@@ -684,7 +684,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="lost register restored with the next numbers",
-        file="core/dcs_restore.py",
+        file="core/cluster/lost_register.py",
         old="fresh = max(known + SEQ_JUMP, int(state.epoch * 1000))",
         new="fresh = register.seq + 1",
         why="Votes and copies from before the loss are mistaken for the restored register's.",
@@ -694,7 +694,7 @@ names = {h.name for h in holders}
     # The lease
     Mutant(
         name="sealed member grants a lease",
-        file="core/lease.py",
+        file="core/fencing/lease.py",
         old="register is None or state.in_election else",
         new="register is None else",
         why="A member that voted for a new primary keeps the old one serving.",
@@ -703,7 +703,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="grant of another term accepted",
-        file="core/lease.py",
+        file="core/fencing/lease.py",
         old="if peer.granted_term != register.term:",
         new="if not peer.granted_term:",
         why="The grant was meant for another primary.",
@@ -712,7 +712,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="grants of an older sync set counted",
-        file="core/lease.py",
+        file="core/fencing/lease.py",
         old="    sync_set = register.sync_set\n    if needed == 0",
         new="    sync_set = register.sync_sets[0]\n    if needed == 0",
         why="That set may have been dropped without a reply, so the other members can elect.",
@@ -721,7 +721,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="grant of a recreated member counted",
-        file="core/lease.py",
+        file="core/fencing/lease.py",
         old="peer.record is None or peer.record.incarnation != member:",
         new="peer.record is None:",
         why="The sender has the name of a member of the sync set, but is not that member.",
@@ -730,7 +730,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="one grant where two have to confirm",
-        file="core/lease.py",
+        file="core/fencing/lease.py",
         old="return granted[needed - 1] if len(granted) >= needed else",
         new="return granted[0] if granted else",
         why="The other members suffice for an election.",
@@ -739,7 +739,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="grant counted from the reply",
-        file="core/cluster_view.py",
+        file="core/cluster/view.py",
         old="max(peer.granted_at, sent), record.grant",
         new="state.now, record.grant",
         why="The reply may be old when it arrives.",
@@ -748,7 +748,7 @@ names = {h.name for h in holders}
     ),
     Mutant(
         name="read counted from when it is handled",
-        file="core/cluster_view.py",
+        file="core/cluster/view.py",
         old="""\
 state.dcs.read_at = max(state.dcs.read_at, asked_at)
             if not register.electing:""",
@@ -761,7 +761,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="lease never expires",
-        file="core/lease.py",
+        file="core/fencing/lease.py",
         old="return until is None or state.now < until",
         new="return True",
         why="A cut-off primary serves stale reads forever.",
@@ -770,7 +770,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="guard given a deadline that never comes",
-        file="core/lease.py",
+        file="core/fencing/lease.py",
         old="    at = guard_deadline(state)\n",
         new="    at = guard_deadline(state) and state.now + 1e6\n",
         why="Nothing stops a cut-off primary, whose clients then read stale data.",
@@ -779,7 +779,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="serving without a lease",
-        file="core/heartbeat.py",
+        file="core/heartbeats/heartbeat.py",
         old="        and has_lease(state)\n",
         new="",
         why="A cut-off primary serves stale reads while its guard is late.",
@@ -825,7 +825,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="routing during an election",
-        file="core/routes.py",
+        file="core/routing/routes.py",
         old="    if newest.electing:",
         new="    if newest.round < 0:",
         why="The primary is about to be replaced.",
@@ -834,7 +834,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="routing on a heartbeat of an earlier term",
-        file="core/routes.py",
+        file="core/routing/routes.py",
         old=" or not _current(primary, newest):",
         new=":",
         why="The member was primary before, but does not serve in the new term yet.",
@@ -917,7 +917,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="a vote is no high-water mark",
-        file="core/wal_high_water.py",
+        file="core/wal/high_water.py",
         old="(is_sealed or record.upstream_timeline",
         new="(record.upstream_timeline",
         why="A voter that restarts with damaged WAL votes again, without acknowledged commits.",
@@ -928,7 +928,7 @@ state.dcs.read_at = state.now
     # Sites
     Mutant(
         name="local standbys confirm beside remote ones",
-        file="core/sites.py",
+        file="core/synchronous/sites.py",
         old="others[: max(0, k - len(preferred))]",
         new="others",
         why="A commit is then only in the primary's site.",
@@ -937,7 +937,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="a member without a site is remote",
-        file="core/sites.py",
+        file="core/synchronous/sites.py",
         old='''"" != site_of(state, name) != site_of(state, other) != ""''',
         new="site_of(state, name) != site_of(state, other)",
         why="It may be beside the primary.",
@@ -946,7 +946,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="protection judged by the last sync set",
-        file="core/site_problems.py",
+        file="core/synchronous/site_problems.py",
         old="for sync_set in register.sync_sets)",
         new="for sync_set in register.sync_sets[-1:])",
         why="Earlier commits reach the other site only with the barrier.",
@@ -1001,7 +1001,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="standby without an agent stays in the sync set",
-        file="core/synchronous_standbys.py",
+        file="core/synchronous/sync_sets.py",
         old="    streaming -= _without_agent(state, streaming)\n",
         new="",
         why="No election can get the standby's vote.",
@@ -1156,7 +1156,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="mix of sync sets with the new k",
-        file="core/synchronous_standbys.py",
+        file="core/synchronous/sync_sets.py",
         old="min(r.k for r in real), tuple(sorted(members))",
         new="sync_set.k, tuple(sorted(members))",
         why="While k rises, walsenders that still wait for fewer standbys release commits.",
@@ -1194,7 +1194,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="any sync set may agree to a restore",
-        file="core/dcs_restore.py",
+        file="core/cluster/lost_register.py",
         old="if not register.sync_set.can_elect(absent):",
         new="if not all(sync_set.can_elect(absent) for sync_set in register.sync_sets):",
         why="The older sets may have been dropped without a reply.",
@@ -1213,7 +1213,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="newest grant used where two have to grant",
-        file="core/lease.py",
+        file="core/fencing/lease.py",
         old="""\
     return granted[needed - 1] if len(granted) >= needed else float("-inf")""",
         new="""\
@@ -1224,7 +1224,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="minimum enforced before a member could clone",
-        file="core/synchronous_standbys.py",
+        file="core/synchronous/sync_sets.py",
         old="(can_open or not _surely_gone(state, gone))",
         new="True",
         why="A new primary that lost its only standby never serves, so no member can join it.",
@@ -1235,7 +1235,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="deadline sent to the guard counted as confirmed",
-        file="core/lease.py",
+        file="core/fencing/lease.py",
         old="return sync_set.k == 0 or kept is not None",
         new="return sync_set.k == 0 or state.server.deadline is not None",
         why="Another member can be elected, and nothing stops this server.",
@@ -1244,7 +1244,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="lost register restored with its old round",
-        file="core/dcs_restore.py",
+        file="core/cluster/lost_register.py",
         old="again = replace(register, seq=fresh, round=fresh, electing=False, why=why)",
         new="again = replace(register, seq=fresh, electing=False, why=why)",
         why="Votes of an election before the loss count in the next one.",
@@ -1272,7 +1272,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="one grant where each member could be elected alone",
-        file="core/lease.py",
+        file="core/fencing/lease.py",
         old="needed = len(sync_set.members) if sync_set.asynchronous else sync_set.k",
         new="needed = 1 if sync_set.asynchronous else sync_set.k",
         why="The other standby can be elected meanwhile.",
@@ -1291,7 +1291,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="restored register marks no loss",
-        file="core/dcs_restore.py",
+        file="core/cluster/lost_register.py",
         old="NOBODY, 0, lost_from, why",
         new="NOBODY, 0, 0, why",
         why="The old primary is rewound, and with it the only copy of its last commits.",
@@ -1348,7 +1348,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="lost WAL ignored",
-        file="core/wal_high_water.py",
+        file="core/wal/high_water.py",
         old="return known is not None and end < known",
         new="return False",
         why="A member restored from a snapshot votes without commits that it confirmed.",
@@ -1357,7 +1357,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="only replayed WAL counts against a snapshot",
-        file="core/wal_high_water.py",
+        file="core/wal/high_water.py",
         old="record.flushed_lsn if current and not record.has_cascaded_wal else 0",
         new="0",
         why="A restored primary starts behind a standby whose replay is held back.",
@@ -1366,7 +1366,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="short lease promised before the guard confirms",
-        file="core/short_lease.py",
+        file="core/fencing/short_lease.py",
         old="    if lease.confirmed:\n",
         new="    if True:\n",
         why="Two nodes acknowledge commits.",
@@ -1375,7 +1375,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="revoked promise used",
-        file="core/short_lease.py",
+        file="core/fencing/short_lease.py",
         old=" or promise.seq != register.seq - 1",
         new="",
         why="Two nodes acknowledge commits.",
@@ -1384,7 +1384,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="expired promise used",
-        file="core/short_lease.py",
+        file="core/fencing/short_lease.py",
         old=" or state.dcs.register_seen_at > promise.until",
         new="",
         why="Two nodes acknowledge commits.",
@@ -1393,7 +1393,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="promise forgotten without a write",
-        file="core/short_lease.py",
+        file="core/fencing/short_lease.py",
         old="if lease.seq != register.seq and not register.electing:",
         new="if True:",
         why="Two nodes acknowledge commits.",
@@ -1411,7 +1411,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="short lease not waited for",
-        file="core/short_lease.py",
+        file="core/fencing/short_lease.py",
         old="return granted + promise.seconds * DRIFT",
         new="return granted",
         why="Two nodes acknowledge commits.",
@@ -1420,7 +1420,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="suspension taken for a failure",
-        file="core/agent_restart.py",
+        file="core/fencing/agent_restart.py",
         old="    if may_be_suspended(state):\n",
         new="    if False:\n",
         why="A crash of the agent causes a failover, which can lose commits.",
@@ -1430,7 +1430,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="any report counts as drained",
-        file="core/poolers.py",
+        file="core/routing/poolers.py",
         old="report is not None and report.drained == pause.number",
         new="report is not None",
         why="A planned change aborts running transactions.",
@@ -1440,7 +1440,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="poolers forgotten by the next agent",
-        file="core/poolers.py",
+        file="core/routing/poolers.py",
         old="for name in r.poolers or ())",
         new="for name in ())",
         why="A planned change silently goes ahead without a pooler.",
@@ -1450,7 +1450,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="pause needs no renewal",
-        file="core/pause_timer.py",
+        file="core/routing/pause_timer.py",
         old="min(self.limit_at, self.requested_at + RECOVERY_LIMIT)",
         new="self.limit_at",
         why="Clients stay paused for minutes after the agents have died.",
@@ -1469,7 +1469,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="deadline lifted during a promotion",
-        file="core/guard.py",
+        file="core/fencing/guard.py",
         old=" and not server.may_be_promoted:",
         new=":",
         why="Nothing stops the new primary if its agent dies.",
@@ -1478,7 +1478,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="report of a suspension ignored",
-        file="core/guard.py",
+        file="core/fencing/guard.py",
         old="state.now if event.is_suspended else ",
         new="",
         why="The agent takes its suspended server for one that hangs.",
@@ -1580,7 +1580,7 @@ state.dcs.read_at = state.now
     # Network faults
     Mutant(
         name="cut-off primary serves for its whole lease",
-        file="core/lease.py",
+        file="core/fencing/lease.py",
         old="    return min(end, contact_at + state.settings.isolation_timeout)",
         new="    return end",
         why="A failover loses twice as many commits as with Patroni.",
@@ -1589,7 +1589,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="primary killed at the end of its lease",
-        file="core/lease.py",
+        file="core/fencing/lease.py",
         old="    return max(0.0, state.settings.kill_after - lease)",
         new="    return 0.0",
         why="A short fault of the whole network ends all sessions.",
@@ -1599,7 +1599,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="known damage forgotten by a restart",
-        file="core/damaged_wal.py",
+        file="core/wal/damaged_wal.py",
         old="Position(end.timeline, postgres.replay_lsn + 1)",
         new="Position(end.timeline, 0)",
         why="A restarted standby is promoted without the commits behind its damaged WAL.",
@@ -1666,7 +1666,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="early voter renews the lease",
-        file="core/lease.py",
+        file="core/fencing/lease.py",
         old="state.in_election else register.term",
         new="register.electing else register.term",
         why="A replaced primary serves stale reads, and a lost register is restored over its heir.",
@@ -1675,7 +1675,7 @@ state.dcs.read_at = state.now
     ),
     Mutant(
         name="lost register restored on the word of early voters",
-        file="core/dcs_restore.py",
+        file="core/cluster/lost_register.py",
         old="        and not has_voted_early(record, register)\n",
         new="",
         why="The old primary goes on beside a new one that only the lost register named.",

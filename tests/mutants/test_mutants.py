@@ -59,5 +59,5 @@ ROUTES = GATE + "test_routes_to_the_primary_of_the_newest_register"
 def test_only_the_expected_assertion_catches_a_mutant(
     old: str, new: str, catcher: str, why: str, copy: Path
 ) -> None:
-    mutant = Mutant("a bug", "core/routes.py", old, new, "It is made up.", catcher, "S1: ")
+    mutant = Mutant("a bug", "core/routing/routes.py", old, new, "It is made up.", catcher, "S1: ")
     assert why_not_caught(mutant, copy).startswith(why)

@@ -20,7 +20,7 @@ from pgregent.adapters.postgres.process import liveness
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from tests.conformance import pg
 from tests.conformance.trio import Trio, any_of, label, real_trio
 from tests.waiting import LIMIT_S, eventually

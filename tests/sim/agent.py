@@ -67,14 +67,14 @@ from pgregent.core.events import (
     UpgradeEnded,
 )
 from pgregent.core.failover.suspicion import wants_probe
-from pgregent.core.heartbeat import serving
+from pgregent.core.heartbeats.heartbeat import serving
+from pgregent.core.replication.upstream import REMOTE
 from pgregent.core.state import State
 from pgregent.core.step import step
-from pgregent.core.synchronous_standbys import placeholder_names, synchronous_standby_names
+from pgregent.core.synchronous.sync_sets import placeholder_names, synchronous_standby_names
 from pgregent.core.timing import HEARTBEAT, READ_EVERY
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Register
-from pgregent.core.upstream import REMOTE
 from tests.sim.assertions import broken_rules
 from tests.sim.fake_upgrade import Upgrader
 from tests.sim.world import Proc, Task, Work

@@ -28,12 +28,12 @@ from pgregent.core.effects import (
     Start,
     WriteRegister,
 )
-from pgregent.core.lease import has_lease
+from pgregent.core.fencing.lease import has_lease
 from pgregent.core.state import State
-from pgregent.core.timelines import is_accepted_loss
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register, SyncSet
+from pgregent.core.wal.timelines import is_accepted_loss
 
 Rules = Iterator[tuple[bool, str]]
 

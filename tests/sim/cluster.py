@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
-from pgregent.core.routes import TimedRecord, replaces, route
+from pgregent.core.routing.routes import TimedRecord, replaces, route
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register

@@ -3,12 +3,11 @@
 from typing import TYPE_CHECKING
 
 from pgregent.core.effects import Announce
-from pgregent.core.heartbeat import serving
+from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.primary.admission import admits_clients
-from pgregent.core.site_problems import site_problems
-from pgregent.core.sites import awaits_sites, configured_site
 from pgregent.core.state import State
-from pgregent.core.timelines import is_accepted_loss
+from pgregent.core.synchronous.site_problems import site_problems
+from pgregent.core.synchronous.sites import awaits_sites, configured_site
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import SITE_UNPROTECTED
 from pgregent.core.types.record import early_round
@@ -20,6 +19,7 @@ from pgregent.core.types.register import (
     Register,
     Upgrade,
 )
+from pgregent.core.wal.timelines import is_accepted_loss
 from tests.sim.fake_postgres import Server
 from tests.sim.fake_wal import CATCH_UP, Wal, holds
 from tests.sim.ledger import Ledger

@@ -1,6 +1,6 @@
 """Watches the times in which no commit is acknowledged: L11 and L12."""
 
-from pgregent.core.verdict import Condition
+from pgregent.core.reports.verdict import Condition
 from tests.sim.agent import SimAgent
 from tests.sim.chaos import Chaos
 from tests.sim.operators import ask_to_accept_loss

@@ -7,12 +7,10 @@ that stays done.
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from pgregent.core.damaged_wal import damage_problem
-from pgregent.core.divergence import diverged_at
 from pgregent.core.effects import FindLosses
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import LossesFound, Promoted, Sealed
-from pgregent.core.responsiveness import is_state_unknown
+from pgregent.core.fitness.responsiveness import is_state_unknown
 from pgregent.core.types.observation import (
     NEEDS_CLONE,
     Divergence,
@@ -23,6 +21,8 @@ from pgregent.core.types.observation import (
 )
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT
 from pgregent.core.types.register import Position
+from pgregent.core.wal.damaged_wal import damage_problem
+from pgregent.core.wal.divergence import diverged_at
 from tests.sim.fake_postgres import Server
 from tests.sim.fake_wal import CATCH_UP, Conf, Disk, extends
 from tests.sim.storage import TABLESPACE, require_storage, with_storage

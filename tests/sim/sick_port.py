@@ -7,8 +7,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.responsiveness import SessionError, login_interval, session_fault
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.fitness.responsiveness import SessionError, login_interval, session_fault
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.observation import PgState, Postgres, Problem, Stuck
 from pgregent.core.types.problem_kinds import (
     CATALOG_LOCKED,

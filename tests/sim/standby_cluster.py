@@ -4,11 +4,11 @@ up."""
 
 from typing import Any
 
+from pgregent.core.replication.upstream import REMOTE
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
 from pgregent.core.types.settings import Settings
-from pgregent.core.upstream import REMOTE
 from tests.sim.chaos import Chaos
 from tests.sim.cluster import Cluster
 from tests.sim.fake_wal import Disk, Wal, extends

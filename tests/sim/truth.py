@@ -7,10 +7,10 @@ from typing import Any
 
 from pgregent.api.dcs_survey import DcsSurvey
 from pgregent.api.status import verdict_fields
-from pgregent.core.heartbeat import record_of
-from pgregent.core.short_lease import promised_seconds
+from pgregent.core.fencing.short_lease import promised_seconds
+from pgregent.core.heartbeats.heartbeat import record_of
+from pgregent.core.reports.verdict import Condition, Verdict, verdict
 from pgregent.core.state import State
-from pgregent.core.verdict import Condition, Verdict, verdict
 from tests.sim.agent import SimAgent
 from tests.sim.chaos import Chaos
 

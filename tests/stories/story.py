@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from pgregent.core.heartbeat import serving
+from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import Register
 from tests.sim.cluster import Cluster

@@ -7,7 +7,7 @@ from pgregent.core.effects import Promote
 from pgregent.core.events import AcceptLoss, RestoreDcs
 from pgregent.core.operations.accepted_loss import loss_refusal, missing_members
 from pgregent.core.reasons import code_of
-from pgregent.core.timelines import is_accepted_loss
+from pgregent.core.wal.timelines import is_accepted_loss
 from tests.stories.story import Story
 
 PATIENCE = 8.0

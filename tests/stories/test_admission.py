@@ -1,7 +1,7 @@
 """The entry point need not wait for a new primary's barrier, if nothing that clients can read there
 can be lost."""
 
-from pgregent.core.routes import route
+from pgregent.core.routing.routes import route
 from tests.stories.story import Story
 
 

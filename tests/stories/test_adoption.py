@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pgregent.core.dcs_restore import restore_by_operator
+from pgregent.core.cluster.lost_register import restore_by_operator
 from pgregent.core.effects import WriteRegister
 from pgregent.core.errors import Refused
 from pgregent.core.failover.election import choose_winner
@@ -23,10 +23,10 @@ from pgregent.core.migration.adoption import (
 from pgregent.core.migration.release import Release, Stopped, release
 from pgregent.core.migration.standby_adoption import adopt_standby
 from pgregent.core.state.dcs import RegisterLoss
-from pgregent.core.timelines import Rejoin, rejoin
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.record import Vote
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet
+from pgregent.core.wal.timelines import Rejoin, rejoin
 from tests.stories.story import Story
 
 NOW = 1_700_000_000.0

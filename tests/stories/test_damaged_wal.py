@@ -7,7 +7,7 @@ import pytest
 
 from pgregent.api.status import estimate_loss
 from pgregent.core.effects import Clone, Rewind
-from pgregent.core.heartbeat import record_of
+from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import NEEDS_CLONE, Divergence, PgState
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT

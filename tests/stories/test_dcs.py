@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core.dcs_restore import SEQ_JUMP
+from pgregent.core.cluster.lost_register import SEQ_JUMP
 from pgregent.core.effects import WriteRegister
 from pgregent.core.events import CasAnswer, RegisterRead, RestoreDcs
 from pgregent.core.state import State

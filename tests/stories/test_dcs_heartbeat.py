@@ -5,9 +5,9 @@ from collections import deque
 import pytest
 
 from pgregent.core.events import Switchover
-from pgregent.core.explain import failover_candidates
-from pgregent.core.heartbeat import record_of
+from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.operations.accepted_loss import missing_members
+from pgregent.core.reports.explain import failover_candidates
 from pgregent.core.types.register import Position
 from tests.stories.story import Story
 

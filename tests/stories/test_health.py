@@ -2,9 +2,9 @@
 
 import pytest
 
-from pgregent.core.explain import failover_candidates
-from pgregent.core.forecast import forecasts
-from pgregent.core.heartbeat import record_of
+from pgregent.core.heartbeats.heartbeat import record_of
+from pgregent.core.reports.explain import failover_candidates
+from pgregent.core.reports.forecast import forecasts
 from pgregent.core.types.observation import Fault, Problem
 from pgregent.core.types.problem_kinds import DURABILITY_REDUCED
 from tests.stories.story import Story

@@ -3,7 +3,7 @@ can."""
 
 import pytest
 
-from pgregent.core.heartbeat import record_of
+from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.types import problem_kinds as kinds
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import LOCALE_MISSING, MEMBER_UNFIT

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from pgregent.core.routes import TimedRecord, route
+from pgregent.core.routing.routes import TimedRecord, route
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Register, SyncSet, Term

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 from pgregent.core.effects import Publish
 from pgregent.core.events import DeadlineConfirmed, Event, PeerHeard, RegisterRead, Tick
-from pgregent.core.heartbeat import serving
-from pgregent.core.lease import lease_end
+from pgregent.core.fencing.lease import lease_end
+from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.state import State
 from pgregent.core.step import step
 from pgregent.core.types.durable import Durable

@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from pgregent.core.events import Switchover
-from pgregent.core.heartbeat import record_of
+from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.state import State
 from pgregent.core.state.peer import Peer
-from pgregent.core.synchronous_standbys import streaming_members
+from pgregent.core.synchronous.sync_sets import streaming_members
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.observation import PgState, Postgres, Walsender
 from pgregent.core.types.record import Record

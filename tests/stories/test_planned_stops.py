@@ -8,7 +8,7 @@ import pytest
 from pgregent.core.effects import WriteRegister
 from pgregent.core.events import Leave, Restart, Switchover
 from pgregent.core.failover.election import with_election
-from pgregent.core.verdict import Condition
+from pgregent.core.reports.verdict import Condition
 from tests.sim.truth import ask_why
 from tests.stories.story import Story
 from tests.stories.test_sites import configure, state_of

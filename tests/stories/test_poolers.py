@@ -5,8 +5,8 @@ from collections.abc import Callable
 import pytest
 
 from pgregent.core.events import Event, Leave, PoolerHeard, Restart, Switchover
-from pgregent.core.pause_timer import PauseTimer
 from pgregent.core.reasons import code_of
+from pgregent.core.routing.pause_timer import PauseTimer
 from pgregent.core.state import State
 from pgregent.core.timing import LONG_WAIT, RECOVERY_LIMIT
 from pgregent.core.types.record import PoolerReport

@@ -7,8 +7,8 @@ import pytest
 
 from pgregent.core.backoff import Backoff, next_attempt_at
 from pgregent.core.errors import Unavailable
-from pgregent.core.forecast import forecasts
-from pgregent.core.heartbeat import record_of
+from pgregent.core.heartbeats.heartbeat import record_of
+from pgregent.core.reports.forecast import forecasts
 from pgregent.core.standby import when_to_clone
 from pgregent.core.types.observation import Postgres, Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING, FAILOVER_LAG, STANDBY_STUCK

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from pgregent.core.routes import Routes, TimedRecord, route
+from pgregent.core.routing.routes import Routes, TimedRecord, route
 from tests.stories.story import Story
 
 

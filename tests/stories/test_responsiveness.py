@@ -5,8 +5,8 @@ from math import inf
 
 import pytest
 
-from pgregent.core import responsiveness as r
-from pgregent.core.responsiveness import Responses, SessionError
+from pgregent.core.fitness import responsiveness as r
+from pgregent.core.fitness.responsiveness import Responses, SessionError
 
 NOW = 100.0
 CANNOT_FORK = SessionError("cannot fork", 97, after_authentication=False)

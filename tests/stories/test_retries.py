@@ -6,7 +6,7 @@ import pytest
 
 from pgregent.core.errors import Refused
 from pgregent.core.events import Reinitialize
-from pgregent.core.heartbeat import record_of
+from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.state import State
 from pgregent.core.timing import QUICK
 from pgregent.core.types.problem_kinds import WORK_FAILING

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from pgregent.core.effects import Publish
 from pgregent.core.events import PeerHeard, RegisterRead
-from pgregent.core.heartbeat import record_of
+from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.state import State
 from pgregent.core.step import step
 from pgregent.core.types.durable import Durable

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core.guard import instruct_guard
+from pgregent.core.fencing.guard import instruct_guard
 from pgregent.core.state import State
 from pgregent.core.state.server import ServerRun
 from pgregent.core.types.observation import Postgres

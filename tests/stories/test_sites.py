@@ -7,13 +7,13 @@ import pytest
 
 from pgregent.core.effects import Clone
 from pgregent.core.events import Switchover
-from pgregent.core.forecast import forecasts
-from pgregent.core.heartbeat import record_of
+from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.operations.handover import possible_candidates, with_switchover
-from pgregent.core.routes import route
-from pgregent.core.site_problems import settings_refusal, site_problems
+from pgregent.core.reports.forecast import forecasts
+from pgregent.core.reports.tolerance import silence_timeout
+from pgregent.core.routing.routes import route
 from pgregent.core.state import State
-from pgregent.core.tolerance import silence_timeout
+from pgregent.core.synchronous.site_problems import settings_refusal, site_problems
 from pgregent.core.types.problem_kinds import SITE_UNKNOWN, SITE_UNPROTECTED
 from pgregent.core.types.settings import CrossSite
 from tests.stories.story import Story

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from pgregent.core.cluster.standby_cluster import plan_demotion, plan_standby_cluster
 from pgregent.core.effect_results import handle_done
 from pgregent.core.effects import (
     Clone,
@@ -17,18 +18,17 @@ from pgregent.core.effects import (
 )
 from pgregent.core.events import Done, Sealed
 from pgregent.core.failover.standby_leader import as_standby_cluster, led_by
+from pgregent.core.heartbeats.problems import note_problems, problems
 from pgregent.core.operations.reinitialize import begin_reinitialize
-from pgregent.core.problems import note_problems, problems
-from pgregent.core.standby_cluster import plan_demotion, plan_standby_cluster
+from pgregent.core.replication.upstream import REMOTE
 from pgregent.core.state import State
-from pgregent.core.synchronous_standbys import make_sync_set
+from pgregent.core.synchronous.sync_sets import make_sync_set
 from pgregent.core.timing import GONE_AFTER, RESTART_TIME
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import NEEDS_CLONE, Divergence, PgState, Postgres
 from pgregent.core.types.record import Record, Vote
 from pgregent.core.types.register import Incarnation, Position, Register, Term
 from pgregent.core.types.settings import Settings
-from pgregent.core.upstream import REMOTE
 
 A, B, C = (Incarnation(name, name) for name in "abc")
 NOW = 1000.0

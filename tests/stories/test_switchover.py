@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core import explain
 from pgregent.core.effects import WriteRegister
 from pgregent.core.events import RestoreDcs, Switchover
 from pgregent.core.failover.election import with_election
-from pgregent.core.forecast import forecasts
-from pgregent.core.heartbeat import record_of
+from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.operations.switchover import switchover_refusal
 from pgregent.core.reasons import code_of
+from pgregent.core.reports import explain
+from pgregent.core.reports.forecast import forecasts
 from tests.sim.port import Port
 from tests.sim.world import Work
 from tests.stories.story import Story

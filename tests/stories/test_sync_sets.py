@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.core.synchronous_standbys import streaming_members
+from pgregent.core.synchronous.sync_sets import streaming_members
 from tests.stories.story import Story
 
 

@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
-from pgregent.core.heartbeat import record_of
+from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.operations.accepted_loss import why_loss_cannot_be_accepted
 from pgregent.core.reasons import code_of
-from pgregent.core.verdict import Verdict, verdict
+from pgregent.core.reports.verdict import Verdict, verdict
 from tests.sim.truth import agents_to_stop
 from tests.stories.story import Story
 from tests.stories.test_sites import configure, state_of

@@ -17,7 +17,7 @@ from pgregent.api.events import Events
 from pgregent.api.forward import SignedClient
 from pgregent.api.ui import streams
 from pgregent.api.ui.site import Site
-from pgregent.core.dcs_majority import Ensemble
+from pgregent.core.reports.dcs_majority import Ensemble
 from pgregent.core.state import State
 from tests.api import members
 from tests.api.members import LOOPBACK, node, primary

@@ -8,8 +8,8 @@ has diverged from the successor's does not belong in the archive.
 from enum import Enum, auto
 
 from pgregent.core.state import State
-from pgregent.core.timelines import fork_from
 from pgregent.core.types.observation import PgState
+from pgregent.core.wal.timelines import fork_from
 
 
 class Duty(Enum):

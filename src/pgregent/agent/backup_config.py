@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import Self
 
 from pgregent.adapters.postgres import incidents
-from pgregent.adapters.postgres.atomic_files import remove_file, write_file
 from pgregent.adapters.postgres.datadir import dynamic_copy
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.agent.dynamic_config import Check, DynamicConfig
@@ -19,6 +18,7 @@ from pgregent.core.state import State
 from pgregent.core.types.observation import PgState, Problem
 from pgregent.core.types.problem_kinds import WORK_FAILING
 from pgregent.ports.dcs import CasDone
+from pgregent.utilities.atomic_files import remove_file, write_file
 
 log = logging.getLogger("pgregent")
 

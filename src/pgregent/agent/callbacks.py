@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 
 from pgregent.adapters.postgres.process.scripts import run_script
 from pgregent.config.sections.callbacks import Callbacks as Section
-from pgregent.core.heartbeat import serving
+from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
 

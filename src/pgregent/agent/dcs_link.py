@@ -6,7 +6,7 @@ import logging
 from collections.abc import Awaitable, Callable
 
 from pgregent.agent.server_poller import POLL_UNSTABLE_S, slowdown
-from pgregent.core.cluster_view import is_foreign_register
+from pgregent.core.cluster.view import is_foreign_register
 from pgregent.core.codec import (
     Keys,
     decode,

@@ -7,8 +7,8 @@ from functools import partial
 from pgregent.agent.open_dcs import consul_options, etcd_options, zookeeper_options
 from pgregent.api.dcs_survey import DcsSurvey
 from pgregent.config.schema import AgentConfig
-from pgregent.core.dcs_majority import Ensemble
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.reports.dcs_majority import Ensemble
 from pgregent.ports.time_limits import time_limit
 
 SURVEY_S = 5.0

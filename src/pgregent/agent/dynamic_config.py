@@ -14,7 +14,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, cast
 
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.config.bounded_json import parse_json
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.dynamic import document
@@ -23,6 +22,7 @@ from pgregent.config.parse_thread import run_in_parse_thread
 from pgregent.config.sections.slots import SLOTS_KEYS
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasDone, CasResult, Dcs
+from pgregent.utilities.atomic_files import write_file
 
 log = logging.getLogger("pgregent")
 

@@ -61,11 +61,11 @@ from pgregent.core.events import (
     Upgraded,
     UpgradeEnded,
 )
+from pgregent.core.replication.upstream import REMOTE
 from pgregent.core.state import State
-from pgregent.core.synchronous_standbys import placeholder_names, synchronous_standby_names
+from pgregent.core.synchronous.sync_sets import placeholder_names, synchronous_standby_names
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, SyncSet
-from pgregent.core.upstream import REMOTE
 from pgregent.ports.clock import Clock
 from pgregent.ports.postgres import Answer, Donor, PostgresServer, Upstream
 

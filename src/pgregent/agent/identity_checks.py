@@ -9,7 +9,7 @@ from pgregent.agent.open_dcs import keys
 from pgregent.agent.patroni_keys.reader import Entries
 from pgregent.api.query_peers import get_json
 from pgregent.config.schema import AgentConfig
-from pgregent.core.cluster_view import is_foreign_register
+from pgregent.core.cluster.view import is_foreign_register
 from pgregent.core.codec import Keys, api_address, decode
 from pgregent.core.errors import Refused
 from pgregent.core.migration.adoption import PatroniState, why_superseded

@@ -37,7 +37,7 @@ from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded
 from pgregent.config.lockfile import hold_lock
 from pgregent.config.schema import AgentConfig
-from pgregent.core.cluster_view import is_foreign_register
+from pgregent.core.cluster.view import is_foreign_register
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.migration.adoption import is_untouched
 from pgregent.core.state import State

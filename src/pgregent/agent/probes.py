@@ -27,7 +27,7 @@ from pgregent.core.doctor.probes import Catalog, Probes
 from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Refused
 from pgregent.core.events import CheckPoolers, Event
-from pgregent.core.scripts import BEFORE_STOP, PRE_PROMOTE
+from pgregent.core.fitness.scripts import BEFORE_STOP, PRE_PROMOTE
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.unapplied import Unapplied

@@ -10,7 +10,7 @@ from pgregent.core.events import (
     Observed,
 )
 from pgregent.core.failover.suspicion import wants_probe
-from pgregent.core.heartbeat import serving
+from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.problem_kinds import SLOT_UNPROTECTED

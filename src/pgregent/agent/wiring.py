@@ -64,8 +64,8 @@ from pgregent.config.load import Loaded
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused
 from pgregent.core.events import Leave, Restart, RestartAgent
-from pgregent.core.site_problems import settings_refusal
 from pgregent.core.state import State
+from pgregent.core.synchronous.site_problems import settings_refusal
 from pgregent.core.types.observation import PgState
 from pgregent.ports import dcs as port
 from pgregent.ports.peers import Introduction

@@ -4,7 +4,7 @@ import time
 from collections.abc import Awaitable, Callable
 
 from pgregent.api.shared import Shared
-from pgregent.core.dcs_majority import Ensemble
+from pgregent.core.reports.dcs_majority import Ensemble
 from pgregent.ports.time_limits import time_limit
 
 SHARED_S = 0.5

@@ -9,12 +9,12 @@ from pgregent import __version__
 from pgregent.api.node import Node
 from pgregent.api.patroni_documents import COMPATIBLE_VERSION
 from pgregent.core.failover.damping import is_damped
-from pgregent.core.heartbeat import record_of
+from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.reasons import code_of
-from pgregent.core.tolerance import silence_timeout
+from pgregent.core.reports.tolerance import silence_timeout
+from pgregent.core.reports.verdict import Condition, verdict
 from pgregent.core.types import problem_kinds as kinds
 from pgregent.core.types.observation import PgState
-from pgregent.core.verdict import Condition, verdict
 
 STATES = {
     "initializing new cluster": 0,

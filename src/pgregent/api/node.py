@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 
 from pgregent.api.dcs_survey import DcsSurvey
 from pgregent.api.schedule import ScheduledRestart, ScheduledSwitchover
-from pgregent.core import explain
 from pgregent.core.effects import Clone, Initdb, Start, Stop
-from pgregent.core.heartbeat import record_of, serving
-from pgregent.core.lease import lease_end
+from pgregent.core.fencing.lease import lease_end
+from pgregent.core.heartbeats.heartbeat import record_of, serving
+from pgregent.core.reports import explain
 from pgregent.core.state import State
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.observation import PgState

@@ -13,7 +13,7 @@ from aiohttp import HttpVersion11, web
 from pgregent.api.node import Node, is_silent, primary_record
 from pgregent.api.responses import error_response
 from pgregent.core.codec import encode
-from pgregent.core.route_reports import (
+from pgregent.core.routing.route_reports import (
     PATH,
     RouteReport,
     routing_record,

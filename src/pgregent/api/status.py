@@ -13,9 +13,7 @@ from pgregent import __version__
 from pgregent.api.client import FORECAST_PATH
 from pgregent.api.node import Node, format_lsn, is_silent
 from pgregent.api.server import read_routes
-from pgregent.core import explain
 from pgregent.core.codec import plain
-from pgregent.core.damaged_wal import is_beyond_repair, replayable_end
 from pgregent.core.effects import (
     Clone,
     Promote,
@@ -26,8 +24,7 @@ from pgregent.core.effects import (
     Stop,
 )
 from pgregent.core.errors import Refused
-from pgregent.core.forecast import forecasts
-from pgregent.core.heartbeat import record_of
+from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.operations.accepted_loss import (
     Missing,
     missing_members,
@@ -35,9 +32,12 @@ from pgregent.core.operations.accepted_loss import (
     why_loss_cannot_be_accepted,
 )
 from pgregent.core.reasons import code_of
+from pgregent.core.reports import explain
+from pgregent.core.reports.forecast import forecasts
+from pgregent.core.reports.tolerance import explain_tolerance
+from pgregent.core.reports.verdict import Condition, Verdict, verdict
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
-from pgregent.core.tolerance import explain_tolerance
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import CANCELLED, Position, Register
@@ -51,7 +51,7 @@ from pgregent.core.types.status import (
     WalEnd,
     WorkStatus,
 )
-from pgregent.core.verdict import Condition, Verdict, verdict
+from pgregent.core.wal.damaged_wal import is_beyond_repair, replayable_end
 
 VERSION = 1
 

@@ -15,10 +15,10 @@ from pgregent.api.schedule import ScheduledSwitchover, SwitchoverSchedule, parse
 from pgregent.api.server import with_slash
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
-from pgregent.core.heartbeat import serving
+from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.operations.switchover import switchover_refusal
-from pgregent.core.site_problems import site_refusal
 from pgregent.core.state import State
+from pgregent.core.synchronous.site_problems import site_refusal
 from pgregent.core.types.register import Register
 from pgregent.ports.time_limits import time_limit
 

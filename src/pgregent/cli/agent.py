@@ -8,10 +8,10 @@ from pathlib import Path
 
 import click
 
-from pgregent.adapters.attempts import attempts
 from pgregent.cli.options import dir_option
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.attempts import attempts
 
 _TIMEOUT_S = 45.0
 

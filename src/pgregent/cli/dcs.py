@@ -7,9 +7,9 @@ import click
 from pgregent.api.client import Statuses
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
+from pgregent.client.lost_register import PrimarySearch, describe_refusals, restore_register
 from pgregent.client.members import require_member
 from pgregent.client.output import Steps
-from pgregent.client.restored_primary import PrimarySearch, describe_refusals, restore_register
 from pgregent.client.succession import Succession, longest_lease
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable

@@ -7,7 +7,6 @@ import signal
 from contextlib import suppress
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.datadir.dynamic_copy import COPY_FILE
 from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.restore import local_copy
@@ -20,6 +19,7 @@ from pgregent.client.restore import Restore
 from pgregent.client.target import Target, poll_agents
 from pgregent.config.load import load, parse_stored
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import file_errors
 
 
 def run(

@@ -4,7 +4,6 @@ import math
 import time
 from collections.abc import Callable, Iterator
 
-from pgregent.adapters.attempts import attempts
 from pgregent.api.client import Status, Statuses
 from pgregent.client.members import is_outage, state_message, verdict_lines
 from pgregent.client.output import Steps, warn
@@ -12,6 +11,7 @@ from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Unavailable
 from pgregent.core.reasons import Reason, code_of
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.attempts import attempts
 
 _POLL_S = 0.1
 _BEGIN_S = 2.0

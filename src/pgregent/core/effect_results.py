@@ -5,7 +5,6 @@ Changes: durable, operations, postgres, process, rejoining, retries, role, runni
 
 from dataclasses import replace
 
-from pgregent.core.cascading import verify_timeline
 from pgregent.core.effects import (
     AdmitClients,
     ApplySyncSet,
@@ -29,15 +28,16 @@ from pgregent.core.effects import (
 )
 from pgregent.core.events import Created, Done, Failed, Promoted, Sealed
 from pgregent.core.failover.election import vote_is_eligible
-from pgregent.core.health import was_suspended_during
+from pgregent.core.fitness.health import was_suspended_during
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.restore import note_set_aside
+from pgregent.core.replication.cascading import verify_timeline
 from pgregent.core.retries import START, action_name, note_failure, note_success
 from pgregent.core.standby.base_backup import handle_clone_result
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.state.server import ServerRun, ShortLease
-from pgregent.core.synchronous_standbys import synchronous_standby_names
+from pgregent.core.synchronous.sync_sets import synchronous_standby_names
 from pgregent.core.timing import RESTART_TIME
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState, Postgres

@@ -25,12 +25,12 @@ from pgregent.core.effects import (
     Stop,
     WriteRegister,
 )
-from pgregent.core.health import needs_restart, why_unfit
+from pgregent.core.fitness.health import needs_restart, why_unfit
+from pgregent.core.fitness.scripts import ensure_before_stop
 from pgregent.core.reasons import Reason
 from pgregent.core.retries import may_attempt
-from pgregent.core.scripts import ensure_before_stop
 from pgregent.core.state import State
-from pgregent.core.synchronous_standbys import synchronous_standby_names
+from pgregent.core.synchronous.sync_sets import synchronous_standby_names
 from pgregent.core.timing import DCS_FRESH, FAILOVER_TICK, HEARTBEAT, LATE_AFTER, TICK
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import PgState, StorageCondition
@@ -51,7 +51,7 @@ def write_register(state: State, register: Register) -> None:
 
 def write_new_term(state: State, register: Register) -> None:
     """Write a register that begins a term without an election, as in a switchover. The write may
-    succeed without a reply, so the attempt is first saved on disk; core/dcs_restore.py then knows
+    succeed without a reply, so the attempt is first saved on disk; core/cluster/lost_register.py then knows
     that this member's copy may be outdated."""
     replaced = state.register.seq if state.register is not None else 0
     if state.durable.handover_seq != replaced:
@@ -126,7 +126,7 @@ def _ends_seal(effect: PostgresEffect) -> bool:
 
 def _note_source(state: State, source: Incarnation, term: int) -> None:
     """If `source` is another standby, save on disk that this member streams from it. The timeline
-    received from there has to be verified later; see core/cascading.py."""
+    received from there has to be verified later; see core/replication/cascading.py."""
     register = state.register
     if register is not None and term and source != register.primary:
         state.durable = replace(state.durable, cascaded_from=source, cascaded_in_term=term)

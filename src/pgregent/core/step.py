@@ -11,9 +11,10 @@ server.
 
 from dataclasses import replace
 
-from pgregent.core.agent_restart import plan_agent_restart
-from pgregent.core.bootstrap import plan_bootstrap
-from pgregent.core.cluster_view import (
+from pgregent.core.cluster.bootstrap import plan_bootstrap
+from pgregent.core.cluster.lost_register import plan_restore, restore_by_operator
+from pgregent.core.cluster.standby_cluster import STAYS_STOPPED, plan_demotion, plan_standby_cluster
+from pgregent.core.cluster.view import (
     accept_register,
     handle_cas_result,
     handle_member_put,
@@ -21,7 +22,6 @@ from pgregent.core.cluster_view import (
     handle_peer_record,
     handle_register_read,
 )
-from pgregent.core.dcs_restore import plan_restore, restore_by_operator
 from pgregent.core.effect_results import (
     handle_done,
     handle_failed,
@@ -81,11 +81,15 @@ from pgregent.core.events import (
     UpgradeEnded,
 )
 from pgregent.core.failover.damping import note_failovers, reset_damping
-from pgregent.core.guard import explain_suspension, handle_suspension, instruct_guard
-from pgregent.core.health import silent_since, was_suspended_during
-from pgregent.core.heartbeat import is_beat_due, publish
-from pgregent.core.isolation import note_contact
-from pgregent.core.lease import handle_deadline_confirmed
+from pgregent.core.fencing.agent_restart import plan_agent_restart
+from pgregent.core.fencing.guard import explain_suspension, handle_suspension, instruct_guard
+from pgregent.core.fencing.lease import handle_deadline_confirmed
+from pgregent.core.fencing.short_lease import handle_suspend_confirmed
+from pgregent.core.fitness.health import silent_since, was_suspended_during
+from pgregent.core.fitness.isolation import note_contact
+from pgregent.core.fitness.scripts import handle_script_result, review_script
+from pgregent.core.heartbeats.heartbeat import is_beat_due, publish
+from pgregent.core.heartbeats.problems import note_problems
 from pgregent.core.operations.accepted_loss import begin_accepted_loss, plan_accepted_loss
 from pgregent.core.operations.failback import plan_failback
 from pgregent.core.operations.failback_losses import handle_losses
@@ -96,20 +100,16 @@ from pgregent.core.operations.restore import begin_cut_over, plan_cut_over
 from pgregent.core.operations.shutdown import begin_leaving, plan_leaving
 from pgregent.core.operations.switchover import begin_switchover, plan_switchover
 from pgregent.core.pace import can_share_decision, is_decision_due, is_routine, is_settled
-from pgregent.core.poolers import forget_silent_poolers, handle_pooler_report
 from pgregent.core.primary.plan import plan_primary
 from pgregent.core.primary.resignation import plan_resignation
-from pgregent.core.problems import note_problems
-from pgregent.core.read_only_lag import measure_replay_lag
 from pgregent.core.retries import explain_retries, review_retries
-from pgregent.core.scripts import handle_script_result, review_script
-from pgregent.core.short_lease import handle_suspend_confirmed
+from pgregent.core.routing.poolers import forget_silent_poolers, handle_pooler_report
+from pgregent.core.routing.read_only_lag import measure_replay_lag
 from pgregent.core.standby.plan import plan_standby
-from pgregent.core.standby_cluster import STAYS_STOPPED, plan_demotion, plan_standby_cluster
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary, Standby
 from pgregent.core.storage.plan import explain_storage, stop_without_storage
-from pgregent.core.synchronous_standbys import check_standby_names, note_walsenders
+from pgregent.core.synchronous.sync_sets import check_standby_names, note_walsenders
 from pgregent.core.timing import HEARD_WITHIN
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState, Postgres
@@ -118,7 +118,7 @@ from pgregent.core.upgrade.member import handle_upgrade_result
 from pgregent.core.upgrade.plan import plan_upgrade
 from pgregent.core.upgrade.primary import handle_upgrade_request
 from pgregent.core.upgrade.rollback import begin_rollback
-from pgregent.core.wal_high_water import note_own_vote
+from pgregent.core.wal.high_water import note_own_vote
 
 _OUTDATES_OBSERVATIONS = (
     Start | Stop | Initdb | Rewind | Clone | SetAside | Promote | Seal | CatchUp | CompleteWal

@@ -17,12 +17,12 @@ from typing import Self
 
 from pydantic import TypeAdapter, ValidationError
 
-from pgregent.adapters.postgres.atomic_files import remove_file, write_file
 from pgregent.core.errors import Refused
 from pgregent.hosts import certificates
 from pgregent.hosts.certificates import Ca
 from pgregent.hosts.merge import read_text
 from pgregent.hosts.services import CA
+from pgregent.utilities.atomic_files import remove_file, write_file
 
 CA_KEY = "ca.key"
 _CHANGE = ".ca-change.json"

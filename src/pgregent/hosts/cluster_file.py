@@ -11,7 +11,6 @@ from typing import Annotated, Any, Literal, cast
 import yaml
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PlainValidator, ValidationError
 
-from pgregent.adapters.postgres.atomic_files import list_dir
 from pgregent.adapters.postgres.process.installation import MAJOR_MAX, MAJOR_MIN
 from pgregent.config.closest_name import did_you_mean
 from pgregent.config.files import read_document
@@ -23,6 +22,7 @@ from pgregent.config.yaml_document import Document
 from pgregent.core.errors import Refused
 from pgregent.core.types.settings import site_key
 from pgregent.hosts.layouts import LayoutName
+from pgregent.utilities.atomic_files import list_dir
 
 NAME = "cluster.yml"
 DEFAULT_SEGMENT_MB = 16

@@ -2,7 +2,7 @@
 
 The rebuilt server starts empty. Its data may lack writes that only the lost majority had, and a
 member that was down would take an old register for the current one. To an empty DCS, the agents
-restore the register only if that cannot lose a commit; see core/dcs_restore.py.
+restore the register only if that cannot lose a commit; see core/cluster/lost_register.py.
 """
 
 import os
@@ -15,14 +15,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
-from pgregent.adapters.attempts import attempts
-from pgregent.adapters.postgres.atomic_files import file_errors, write_file
 from pgregent.core.errors import Refused
 from pgregent.hosts import etcd_join, other_hosts, systemd
 from pgregent.hosts.merge import Update, read_text
 from pgregent.hosts.other_hosts import AGENT, ETCD, ZOOKEEPER, Server, ask
 from pgregent.hosts.services import ETC, MANIFEST, SERVICES, Manifest
 from pgregent.hosts.step import Step
+from pgregent.utilities.atomic_files import file_errors, write_file
+from pgregent.utilities.attempts import attempts
 
 _ZOO_CFG, _ETCD_ENV = ETC / "zoo.cfg", ETC / "etcd.env"
 _LOST = "# Until `pgregent dcs rejoin`: "

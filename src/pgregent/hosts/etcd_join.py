@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from pgregent.adapters.attempts import attempts
-from pgregent.adapters.postgres.atomic_files import list_dir, remove_file, write_file
 from pgregent.core.errors import Unavailable
 from pgregent.hosts import other_hosts
 from pgregent.hosts.services import ETC, ETCD_PORT
+from pgregent.utilities.atomic_files import list_dir, remove_file, write_file
+from pgregent.utilities.attempts import attempts
 
 JOIN_FILE = ETC / "etcd-join.env"
 """Overrides etcd.env until the server has joined."""

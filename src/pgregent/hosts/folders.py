@@ -3,7 +3,6 @@
 from collections.abc import Collection, Iterable
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import file_errors, write_file
 from pgregent.core.errors import Refused
 from pgregent.hosts import authority, certificates, cluster_file, sites
 from pgregent.hosts.authority import CA_KEY, Authority
@@ -11,6 +10,7 @@ from pgregent.hosts.cluster_file import Cluster
 from pgregent.hosts.merge import Update, plan_update, read_text
 from pgregent.hosts.services import CA, HOST_PEM
 from pgregent.hosts.templates import host_files
+from pgregent.utilities.atomic_files import file_errors, write_file
 
 BASES, _AGENT = ".generated", "agent.yml"
 

@@ -7,16 +7,16 @@ import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import file_errors, write_file
 from pgregent.config.types import HostPort
 from pgregent.core.codec import decode
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.route_reports import RouteReport, is_of_cluster
-from pgregent.core.routes import Address
+from pgregent.core.routing.route_reports import RouteReport, is_of_cluster
+from pgregent.core.routing.routes import Address
 from pgregent.hosts import system_files, systemd
 from pgregent.hosts.merge import read_text
 from pgregent.hosts.services import CA, Service
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.atomic_files import file_errors, write_file
 from pgregent.watchers.gate import GateOptions, load_tls
 from pgregent.watchers.route_streams import read_report
 

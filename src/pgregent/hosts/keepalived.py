@@ -6,9 +6,9 @@ import subprocess
 import zlib
 
 from pgregent.adapters.entry.haproxy import Entry
-from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.core.errors import Refused
 from pgregent.hosts.cluster_file import Cluster
+from pgregent.utilities.atomic_files import file_errors
 
 _INTERFACE = "@INTERFACE@"
 

@@ -8,8 +8,8 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, file_errors, write_file
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import Owner, file_errors, write_file
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,11 +15,11 @@ from typing import Any, TypeVar
 
 import yaml
 
-from pgregent.adapters.attempts import attempts
 from pgregent.adapters.tls_reload import new_context
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.hosts.merge import read_text
 from pgregent.hosts.services import CA, HOST_PEM, MEMBERS, SERVICES, Manifest
+from pgregent.utilities.attempts import attempts
 
 AGENT, ETCD, ZOOKEEPER = "agent", "etcd", "zookeeper"
 TIMEOUT_S, _START_S = 3.0, 60.0

@@ -7,12 +7,12 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, file_errors, write_file
-from pgregent.adapters.postgres.root_safety import changeable_part
 from pgregent.core.errors import Refused
 from pgregent.hosts.merge import Update, read_text
 from pgregent.hosts.services import PGBACKREST, SHELL
 from pgregent.hosts.step import Step
+from pgregent.utilities.atomic_files import Owner, file_errors, write_file
+from pgregent.utilities.root_safety import changeable_part
 
 _OF_ROOT = (SHELL, "agent.yml", PGBACKREST)
 """Root's shell or commands use these, so their service may only read them."""

@@ -9,7 +9,6 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.config.load import load_config
@@ -43,6 +42,7 @@ from pgregent.hosts.services import (
     Service,
 )
 from pgregent.hosts.step import Step
+from pgregent.utilities.atomic_files import file_errors
 
 _BASES = Path("/var/lib/pgregent/installed")
 

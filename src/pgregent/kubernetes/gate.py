@@ -23,7 +23,7 @@ from pgregent.adapters.peers.auth import derive_key
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.api.query_peers import TIMEOUT_S, get_json
 from pgregent.core.codec import api_address
-from pgregent.core.routes import Address
+from pgregent.core.routing.routes import Address
 from pgregent.kubernetes.credentials import AGENT_PORT, Credentials
 from pgregent.ports.keyring import Keyring
 from pgregent.watchers.subscriber import Subscriber, UnreachableAgents, configure_log

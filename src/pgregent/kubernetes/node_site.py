@@ -3,9 +3,9 @@
 import json
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.core.errors import Refused
 from pgregent.kubernetes.api_server import ApiServer
+from pgregent.utilities.atomic_files import write_file
 
 
 def save_site(file: Path, node: str, label: str, value: str) -> str:

@@ -21,7 +21,7 @@ from pgregent.config.timers import member_timing
 from pgregent.core.errors import Refused
 from pgregent.core.migration.adoption import Join, NothingToDo, TakeOver, adopt
 from pgregent.core.migration.standby_adoption import adopt_standby
-from pgregent.core.tolerance import describe_tolerance
+from pgregent.core.reports.tolerance import describe_tolerance
 from pgregent.migration.scope import Scope
 from pgregent.ports.time_limits import time_limit
 

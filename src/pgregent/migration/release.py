@@ -5,7 +5,6 @@ import time
 from pathlib import Path
 
 from pgregent.adapters.postgres.adoption import patroni_files
-from pgregent.adapters.postgres.atomic_files import exists, fsync_dir
 from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.postgres.process.guard_client import is_guard_running
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -17,6 +16,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.migration.release import Release, Stopped, release
 from pgregent.core.types.durable import Stage
 from pgregent.migration.scope import Scope, open_scope
+from pgregent.utilities.atomic_files import exists, fsync_dir
 
 
 async def release_host(config: AgentConfig) -> None:

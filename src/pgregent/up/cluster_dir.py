@@ -16,10 +16,10 @@ from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 from typing import Any
 
-from pgregent.adapters.postgres.atomic_files import fsync_dir
 from pgregent.config.closest_name import did_you_mean
 from pgregent.config.connection_strings import Destination, connection_string
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import fsync_dir
 
 FORMAT = 1
 DEFAULT_DIR = "pgregent-data"

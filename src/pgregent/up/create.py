@@ -7,7 +7,6 @@ import subprocess
 from dataclasses import replace
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, exists
 from pgregent.adapters.postgres.process.installation import reachable_bin_dir, service_owner
 from pgregent.config.downtime import common_hold_timeout
 from pgregent.config.load import load_config
@@ -17,6 +16,7 @@ from pgregent.ports.time_limits import time_limit
 from pgregent.up.agent_file import agent_yaml, set_bin_dir
 from pgregent.up.cluster_dir import APP, HOST, ClusterDir, save_cluster, write_file
 from pgregent.up.pooler import write_pooler_files
+from pgregent.utilities.atomic_files import Owner, exists
 
 FALLBACK_DIR = Path("/var/lib/pgregent")
 _PASSWORD_BYTES = 24

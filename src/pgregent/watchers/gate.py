@@ -12,12 +12,12 @@ import uvloop
 
 from pgregent.adapters.entry.gate import Gate
 from pgregent.adapters.entry.route_feed import RouteFeed, stop_signal
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.tls_reload import RenewingContext, new_context
 from pgregent.core.codec import decode, encode
 from pgregent.core.errors import Refused
-from pgregent.core.route_reports import RouteReport
-from pgregent.core.routes import Address
+from pgregent.core.routing.route_reports import RouteReport
+from pgregent.core.routing.routes import Address
+from pgregent.utilities.atomic_files import write_file
 from pgregent.watchers.route_streams import RouteStreams
 from pgregent.watchers.subscriber import configure_log
 

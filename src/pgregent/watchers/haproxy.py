@@ -13,7 +13,7 @@ from pgregent.adapters.entry.haproxy import Node
 from pgregent.adapters.entry.haproxy_old_workers import OldWorkers
 from pgregent.adapters.entry.haproxy_runtime import HaproxyEntry
 from pgregent.adapters.entry.route_feed import STALE_AFTER
-from pgregent.core.routes import Routes
+from pgregent.core.routing.routes import Routes
 from pgregent.ports.keyring import Key
 from pgregent.watchers.subscriber import Subscriber, UnreachableAgents, configure_log
 

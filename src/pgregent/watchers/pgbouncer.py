@@ -18,8 +18,8 @@ from pgregent.adapters.entry.pgbouncer_state import why_blocked
 from pgregent.adapters.entry.route_feed import RouteFeed, stop_signal
 from pgregent.adapters.peers.channel import PeerChannel
 from pgregent.core.codec import encode
-from pgregent.core.pause_timer import PauseTimer
-from pgregent.core.routes import Address, Routes
+from pgregent.core.routing.pause_timer import PauseTimer
+from pgregent.core.routing.routes import Address, Routes
 from pgregent.core.timing import READ_EVERY
 from pgregent.core.types.record import PoolerReport
 from pgregent.ports.keyring import Key

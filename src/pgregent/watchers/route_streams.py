@@ -15,7 +15,7 @@ from pgregent.adapters import http
 from pgregent.adapters.entry.route_feed import REFRESH_S, STALE_AFTER, RouteFeed
 from pgregent.core.codec import api_address, decode
 from pgregent.core.errors import Refused
-from pgregent.core.route_reports import (
+from pgregent.core.routing.route_reports import (
     PATH,
     RouteReport,
     choose_cluster,

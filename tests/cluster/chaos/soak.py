@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from pgregent.adapters.faults import kill_at_once
-from pgregent.core.timelines import MAX_TERMS
+from pgregent.core.wal.timelines import MAX_TERMS
 from tests.cluster.chaos import resources
 from tests.cluster.chaos.cluster import ChaosCluster
 from tests.cluster.chaos.rounds import REDUNDANT_WITHIN_S, Player

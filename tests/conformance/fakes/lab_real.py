@@ -12,7 +12,6 @@ from typing import TypeVar
 import psycopg
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.datadir.rewind import run_pg_rewind
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
@@ -26,6 +25,7 @@ from pgregent.adapters.postgres.wal.timelines import (
     wal_timeline_at,
 )
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.atomic_files import write_file
 from tests.conformance import pg
 from tests.conformance.fakes.lab import Commit, Lab, Part, Rewind, Session, Stop
 from tests.conformance.pg import Pg, Servers

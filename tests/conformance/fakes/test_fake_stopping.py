@@ -3,7 +3,7 @@
 import pytest
 
 from pgregent.core.errors import Unavailable
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from tests.conformance.fakes.lab import Lab, Stop
 
 NOBODY = placeholder_names()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from tests.conformance.fakes.lab import Lab, LabMaker, Part, Stop, any_of, can_happen
 
 NOBODY = placeholder_names()

@@ -23,7 +23,7 @@ from pgregent.adapters.entry.sockets import (
     wait_for_response,
 )
 from pgregent.adapters.entry.splice import Splice
-from pgregent.core.routes import Address, Routes
+from pgregent.core.routing.routes import Address, Routes
 from pgregent.ports.time_limits import time_limit
 
 log = logging.getLogger("pgregent")

@@ -10,7 +10,7 @@ from pgregent.adapters import dns
 from pgregent.adapters.entry.haproxy import PRIMARY, REPLICA, WATCH_TABLE, Node, socket_address
 from pgregent.adapters.entry.route_table import Port, RouteTable
 from pgregent.core.errors import Unavailable
-from pgregent.core.routes import Address, Routes
+from pgregent.core.routing.routes import Address, Routes
 from pgregent.ports.time_limits import time_limit
 
 log = logging.getLogger("pgregent")

@@ -10,7 +10,7 @@ from pgregent.adapters.entry.protocol import Kind, Packet
 from pgregent.adapters.entry.route_table import Port, RouteTable
 from pgregent.adapters.entry.sockets import dial
 from pgregent.adapters.entry.splice import Splice
-from pgregent.core.routes import Address
+from pgregent.core.routing.routes import Address
 from pgregent.ports.time_limits import time_limit
 
 _RETRY_SECONDS = 0.025

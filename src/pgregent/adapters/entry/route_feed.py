@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from pgregent.core.codec import HeartbeatDecoder
 from pgregent.core.errors import Refused
-from pgregent.core.routes import Routes, TimedRecord, replaces, route
+from pgregent.core.routing.routes import Routes, TimedRecord, replaces, route
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
 from pgregent.ports.peers import PeerEvent, PeerMessage

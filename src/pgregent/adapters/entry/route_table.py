@@ -3,7 +3,7 @@
 from collections import Counter
 from enum import Enum
 
-from pgregent.core.routes import Address, Routes
+from pgregent.core.routing.routes import Address, Routes
 
 
 class Port(Enum):

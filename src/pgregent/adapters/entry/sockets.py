@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from pgregent.adapters import dns
 from pgregent.core.errors import Refused
-from pgregent.core.routes import Address
+from pgregent.core.routing.routes import Address
 
 _KEEPALIVE_IDLE_SECONDS = 10
 _KEEPALIVE_INTERVAL_SECONDS = 5

@@ -5,8 +5,6 @@ import contextlib
 import logging
 import math
 
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Job, now
-from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.monitor import end_of_wal
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -17,6 +15,8 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import NEEDS_CLONE, Divergence, PgState, Postgres, Problem
 from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
+from pgregent.utilities.asyncio_tasks import FileRunner, Job, now
+from pgregent.utilities.repeated_work import Attempts
 
 COMPARE_AFTER = 1.0
 COMPARE_EVERY = 5.0

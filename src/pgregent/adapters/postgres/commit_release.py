@@ -26,7 +26,6 @@ from psycopg.pq import ExecStatus
 from psycopg.pq.abc import PGconn
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Job
 from pgregent.adapters.postgres.conf import conf_files
 from pgregent.adapters.postgres.conf.conf_files import RoleSettings
 from pgregent.adapters.postgres.monitor.observer import Observer
@@ -36,6 +35,7 @@ from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Postgres
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.asyncio_tasks import FileRunner, Job
 
 STAND_IN_NAMES = f'ANY 1 ("{STAND_IN}")'
 CHECK_EVERY = 0.25

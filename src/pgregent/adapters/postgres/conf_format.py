@@ -11,7 +11,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import (
+from pgregent.core.errors import Bug, Refused
+from pgregent.utilities.atomic_files import (
     Owner,
     file_errors,
     file_mode,
@@ -19,7 +20,6 @@ from pgregent.adapters.postgres.atomic_files import (
     remove_file,
     write_file,
 )
-from pgregent.core.errors import Bug, Refused
 
 POSTGRESQL_CONF = "postgresql.conf"
 BASE_CONF = "postgresql.base.conf"

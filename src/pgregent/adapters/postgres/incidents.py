@@ -7,9 +7,9 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres import state_files
 from pgregent.core.errors import Refused
 from pgregent.core.types.observation import Problem
+from pgregent.utilities import state_files
 
 FILE = "incidents.json"
 """In the state directory. Removing the file clears the reports."""

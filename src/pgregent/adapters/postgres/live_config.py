@@ -6,7 +6,6 @@ import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from pgregent.adapters.postgres.asyncio_tasks import POLL_INTERVAL, FileRunner, Poll
 from pgregent.adapters.postgres.commit_release import CommitRelease
 from pgregent.adapters.postgres.conf import access_files, conf_files
 from pgregent.adapters.postgres.conf.conf_files import RoleSettings
@@ -16,6 +15,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.supervisor import Supervisor
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import FOLLOWED, Upstream
+from pgregent.utilities.asyncio_tasks import POLL_INTERVAL, FileRunner, Poll
 
 LOGIN_RECOVERY_TIMEOUT = 1.0
 """Seconds to wait after a reload for a server that rejected the agent's login to accept it."""

@@ -11,7 +11,6 @@ import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Job, now
 from pgregent.adapters.postgres.conf import saved_passwords
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.queries import roles as role_queries
@@ -20,6 +19,7 @@ from pgregent.adapters.postgres.sql import Credentials
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import WORK_FAILING
+from pgregent.utilities.asyncio_tasks import FileRunner, Job, now
 
 log = logging.getLogger("pgregent")
 

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres.small_files import read_small_file
 from pgregent.core.errors import Unavailable
+from pgregent.utilities.small_files import read_small_file
 
 KILL_TIMEOUT_S = 10.0
 PID_FILE_COPY = "postmaster.pid"

@@ -12,14 +12,14 @@ from pathlib import Path
 
 from pgregent.adapters.dns import is_address
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.capture import capture
 from pgregent.adapters.postgres.conf import dry_run, hba
 from pgregent.adapters.postgres.conf.unreadable_values import unreadable_values
 from pgregent.adapters.postgres.process import installation
-from pgregent.adapters.postgres.root_safety import run_as
 from pgregent.adapters.postgres.server_config import CLUSTER_PARAMETERS, ServerConfig
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.capture import capture
+from pgregent.utilities.root_safety import run_as
 
 log = logging.getLogger("pgregent")
 

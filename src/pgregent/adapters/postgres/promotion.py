@@ -5,7 +5,6 @@ import contextlib
 from collections.abc import Awaitable, Sequence
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import POLL_INTERVAL, Poll
 from pgregent.adapters.postgres.monitor.catalog_locks import is_lock_timeout
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.stalled_replay import ReplayMonitor
@@ -23,6 +22,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import timelines
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Unavailable
+from pgregent.utilities.asyncio_tasks import POLL_INTERVAL, Poll
 
 CHECKPOINT_IDLE_TIMEOUT = 300.0
 PROMOTE_TIMEOUT = 15.0

@@ -1,7 +1,6 @@
 """Finds the final end of a sealed standby's WAL, and whether a torn record follows it."""
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Poll
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -12,6 +11,7 @@ from pgregent.adapters.postgres.wal.timelines import forks
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
+from pgregent.utilities.asyncio_tasks import FileRunner, Poll
 
 SEAL_TIMEOUT = 10.0
 CATCH_UP_TIMEOUT = 10.0

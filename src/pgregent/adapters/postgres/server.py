@@ -13,8 +13,6 @@ from types import MappingProxyType
 from pgregent.adapters.postgres import failback_losses, incidents, promotion, slot_files, sql
 from pgregent.adapters.postgres.adoption import unmanaged
 from pgregent.adapters.postgres.archive.completeness import Archiving
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Poll
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.background import BackgroundTasks
 from pgregent.adapters.postgres.conf import conf_files, post_bootstrap
 from pgregent.adapters.postgres.conf.conf_files import RoleSettings
@@ -41,7 +39,7 @@ from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.restore import cut_over
 from pgregent.adapters.postgres.sealed_wal import SealedWal
-from pgregent.adapters.postgres.segment_switch import SegmentFiller
+from pgregent.adapters.postgres.segment_filling import SegmentFiller
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.slots import logical, physical
 from pgregent.adapters.postgres.slots.manager import MemberSlots
@@ -53,15 +51,17 @@ from pgregent.adapters.postgres.upgrade.upgrader import Upgrader
 from pgregent.adapters.postgres.wal.records import is_record_end
 from pgregent.adapters.postgres.wal.timelines import correct_fork, newest_history
 from pgregent.adapters.postgres.walreceiver_tuning import WalreceiverTuning
-from pgregent.core.divergence import diverged_at
 from pgregent.core.effects import FindLosses
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import LossesFound, Promoted, Sealed, SuspensionChanged
-from pgregent.core.synchronous_standbys import placeholder_names
+from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.large_value import updated
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import Position, Restore
+from pgregent.core.wal.divergence import diverged_at
 from pgregent.ports.postgres import FOLLOWED, Answer, Donor, OnExit, Upstream
+from pgregent.utilities.asyncio_tasks import FileRunner, Poll
+from pgregent.utilities.atomic_files import write_file
 
 BARRIER_TIMEOUT = 10.0
 CATCH_UP_NAME = "pgregent_catch_up"

@@ -8,12 +8,12 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner
 from pgregent.adapters.postgres.conf_format import HBA_CONF, IDENT_CONF, POSTGRESQL_CONF, Value
 from pgregent.adapters.postgres.postmaster import listen_address
 from pgregent.adapters.postgres.sql import Connection, Credentials, Server, session
 from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod, Upstream
+from pgregent.utilities.atomic_files import Owner
 
 FIXED_PARAMETERS: Mapping[str, Value] = {
     "hot_standby": "on",

@@ -8,11 +8,11 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from pgregent.adapters.postgres import state_files
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.small_files import read_small_file
 from pgregent.adapters.postgres.wal.intact_records import crc32c
+from pgregent.utilities import state_files
+from pgregent.utilities.atomic_files import write_file
+from pgregent.utilities.small_files import read_small_file
 
 CREATED_FILE = "slots"
 """The file in the state directory that lists the configured slots which agents created."""

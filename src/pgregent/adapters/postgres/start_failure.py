@@ -13,12 +13,12 @@ import socket
 import time
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import make_dir
 from pgregent.adapters.postgres.conf import dry_run
 from pgregent.adapters.postgres.monitor import disks
 from pgregent.adapters.postgres.monitor.server_log import LogTail
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.atomic_files import make_dir
 
 _REQUIRED_ENTRIES = re.compile(r"PG_VERSION|postgresql\.auto\.conf|base|global|pg_[a-z_]+")
 """The entries of the data directory that PostgreSQL reads regardless of its settings."""

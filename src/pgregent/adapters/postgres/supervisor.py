@@ -8,7 +8,6 @@ from typing import Any
 from pgregent.adapters.postgres import slot_files, start_failure
 from pgregent.adapters.postgres.adoption import unmanaged
 from pgregent.adapters.postgres.archive.exit_wait import ExitWait
-from pgregent.adapters.postgres.asyncio_tasks import POLL_INTERVAL, now
 from pgregent.adapters.postgres.monitor import server_log
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.postmaster import save_pid_file
@@ -37,6 +36,7 @@ from pgregent.adapters.postgres.wal.control_file import is_shut_down
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import OnExit
 from pgregent.ports.time_limits import timeout_factor
+from pgregent.utilities.asyncio_tasks import POLL_INTERVAL, now
 
 EXIT_STARTUP_FAILED = 1
 """The postmaster's exit code if it, or the startup process, aborted the start."""

@@ -17,7 +17,11 @@ from datetime import datetime
 from pathlib import Path
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.atomic_files import (
+from pgregent.adapters.postgres.queries import status as status_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.errors import Refused
+from pgregent.ports.postgres import Upstream
+from pgregent.utilities.atomic_files import (
     file_errors,
     list_dir,
     make_dir,
@@ -25,10 +29,6 @@ from pgregent.adapters.postgres.atomic_files import (
     set_owner,
     write_file,
 )
-from pgregent.adapters.postgres.queries import status as status_queries
-from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.core.errors import Refused
-from pgregent.ports.postgres import Upstream
 
 CLONE_MARKER = "pgregent-copy-"
 """Part of the name of each directory that this module creates."""

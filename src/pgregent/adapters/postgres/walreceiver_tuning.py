@@ -12,13 +12,13 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import Job, now
 from pgregent.adapters.postgres.conf.conf_files import RoleSettings
 from pgregent.adapters.postgres.live_config import LiveConfig
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.monitor.probe import probe
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.ports.postgres import FOLLOWED, Answer, Upstream
+from pgregent.utilities.asyncio_tasks import Job, now
 
 FAILOVER_S = 5.0
 """Seconds for which segments are sparse after a change of upstream, and for which a standby retries

@@ -19,7 +19,6 @@ from aiohttp import web
 from pydantic import TypeAdapter, ValidationError
 
 from pgregent.adapters.postgres.archive.flush import archive_all
-from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.backup.mounts import add_directories, seen_directories
 from pgregent.adapters.postgres.backup.results import BackupTest, BackupTests, add_tests, load_tests
 from pgregent.adapters.postgres.backup.spans import restorable_spans
@@ -37,6 +36,7 @@ from pgregent.api.signed.route import signed_route
 from pgregent.api.signing import BACKUP
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.atomic_files import file_errors
 
 log = logging.getLogger("pgregent")
 

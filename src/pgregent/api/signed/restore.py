@@ -15,7 +15,6 @@ from typing import Any
 from aiohttp import web
 
 from pgregent.adapters.postgres.archive.flush import archive_all
-from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.conf import own_archive
 from pgregent.adapters.postgres.datadir.recovery import set_passwords
 from pgregent.adapters.postgres.datadir.swap import check_replaceable
@@ -40,6 +39,7 @@ from pgregent.core.operations.restore import cut_over_refusal, is_cut_over_due, 
 from pgregent.core.reasons import code_of
 from pgregent.core.types.register import Restore
 from pgregent.ports.keyring import Key
+from pgregent.utilities.atomic_files import file_errors
 
 _POLL_S = 0.5
 """Seconds for which a request waits for the end of the work."""

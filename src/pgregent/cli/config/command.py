@@ -119,7 +119,7 @@ def _describe_dcs(config: "AgentConfig") -> str:
 
 def _describe_tolerance(config: "AgentConfig") -> str:
     from pgregent.config.timers import member_timing
-    from pgregent.core.tolerance import describe_tolerance
+    from pgregent.core.reports.tolerance import describe_tolerance
 
     return describe_tolerance(member_timing(config, config.bootstrap.dcs))
 

@@ -1,6 +1,6 @@
 """`patronictl remove CLUSTER`: delete a cluster's keys in the DCS, and nothing else.
 
-To the agents, this is a DCS that has lost its data (core/dcs_restore.py). They restore the register
+To the agents, this is a DCS that has lost its data (core/cluster/lost_register.py). They restore the register
 from their copies, now or at their next start, and no member with a copy creates a new cluster.
 """
 

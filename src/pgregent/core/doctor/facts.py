@@ -9,10 +9,10 @@ from typing import Any
 
 from pgregent.core.doctor.probes import Probes
 from pgregent.core.doctor.unchecked import Unchecked
+from pgregent.core.fitness.wraparound import OldestId
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.register import Register
 from pgregent.core.types.status import MemberStatus, Status
-from pgregent.core.wraparound import OldestId
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,9 +12,9 @@ from pgregent.core.doctor.findings import (
     finding,
     format_expiry,
 )
+from pgregent.core.fitness.wraparound import CRITICAL_ID, OLD_ID, describe_age
 from pgregent.core.types.problem_kinds import WRAPAROUND
 from pgregent.core.types.register import FINISHED
-from pgregent.core.wraparound import CRITICAL_ID, OLD_ID, describe_age
 
 RENEW_WITHIN = 30 * DAY
 

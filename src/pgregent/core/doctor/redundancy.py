@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from pgregent.core.doctor.facts import Cluster
 from pgregent.core.doctor.findings import NOTE, Finding, finding, format_size
 from pgregent.core.older_agents import has_candidate
+from pgregent.core.reports.verdict import Condition
 from pgregent.core.types.status import MemberStatus, Status
-from pgregent.core.verdict import Condition
 
 MAX_LAG = 100_000_000
 """Bytes of WAL by which a standby or an inactive slot may lag before `pgregent doctor` reports it.

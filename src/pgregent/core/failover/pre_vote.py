@@ -1,11 +1,11 @@
 """Whether enough members agree that the primary has failed, so that an election may begin."""
 
 from pgregent.core.failover.suspicion import asks_for_failover
-from pgregent.core.isolation import may_be_own_isolation
+from pgregent.core.fitness.isolation import may_be_own_isolation
 from pgregent.core.quorum import missing_voters
 from pgregent.core.reasons import Reason
-from pgregent.core.sites import is_local, is_remote
 from pgregent.core.state import State
+from pgregent.core.synchronous.sites import is_local, is_remote
 from pgregent.core.timing import DCS_RECONNECT
 from pgregent.core.types.record import Suspicion
 from pgregent.core.types.register import Incarnation, Register

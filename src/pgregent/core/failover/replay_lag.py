@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from pgregent.core.preference import awaited_voters, can_wait_for_better, passed_over
+from pgregent.core.fitness.preference import awaited_voters, can_wait_for_better, passed_over
 from pgregent.core.state import State
 from pgregent.core.types.record import Record, Vote
 from pgregent.core.types.register import Incarnation, Register

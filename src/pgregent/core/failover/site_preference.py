@@ -3,15 +3,21 @@ another site that can be the winner's synchronous standby."""
 
 from collections.abc import Mapping
 
-from pgregent.core.preference import awaited_voters, passed_over
-from pgregent.core.sites import cross_site_mode, is_local, is_remote, site_of, spans_two_sites
+from pgregent.core.fitness.preference import awaited_voters, passed_over
 from pgregent.core.state import State
-from pgregent.core.synchronous_standbys import may_count
-from pgregent.core.timelines import extends
+from pgregent.core.synchronous.sites import (
+    cross_site_mode,
+    is_local,
+    is_remote,
+    site_of,
+    spans_two_sites,
+)
+from pgregent.core.synchronous.sync_sets import may_count
 from pgregent.core.timing import FAILOVER_TIME
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Vote
 from pgregent.core.types.register import Incarnation, Register, SyncSet
+from pgregent.core.wal.timelines import extends
 
 
 def prefer_site(

@@ -3,7 +3,7 @@ changes."""
 
 from collections.abc import Mapping
 
-from pgregent.core.preference import awaited_voters, can_wait_for_better, passed_over
+from pgregent.core.fitness.preference import awaited_voters, can_wait_for_better, passed_over
 from pgregent.core.reasons import Reason
 from pgregent.core.state import State
 from pgregent.core.types.record import Record, Vote

@@ -5,14 +5,14 @@ Changes: role.
 
 from dataclasses import replace
 
-from pgregent.core.divergence import diverged_at
-from pgregent.core.health import is_eligible
+from pgregent.core.fitness.health import is_eligible
 from pgregent.core.requests import write_register
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
 from pgregent.core.timing import GONE_AFTER, RESTART_TIME
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register
+from pgregent.core.wal.divergence import diverged_at
 
 
 def as_standby_cluster(state: State, register: Register | None, why: str) -> Register:

@@ -1,8 +1,8 @@
 """One member's evidence that the primary has failed."""
 
-from pgregent.core.agent_restart import suspicion_timeouts
 from pgregent.core.failover.damping import is_damped
-from pgregent.core.health import last_wal_from_primary, slow_limit
+from pgregent.core.fencing.agent_restart import suspicion_timeouts
+from pgregent.core.fitness.health import last_wal_from_primary, slow_limit
 from pgregent.core.state import State
 from pgregent.core.timing import (
     HEARD_WITHIN,

@@ -7,8 +7,6 @@ Changes: process, rejoining, server.
 from collections.abc import Mapping
 from dataclasses import replace
 
-from pgregent.core.cascading import verify_timeline
-from pgregent.core.damaged_wal import repair_wal
 from pgregent.core.effects import CatchUp, CompleteWal, ReadWalEnd, Seal, Start, Stop
 from pgregent.core.failover.asynchronous import (
     can_fetch_from,
@@ -30,10 +28,11 @@ from pgregent.core.failover.site_preference import lacks_remote_vote, prefer_sit
 from pgregent.core.failover.slot_preference import prefer_slots
 from pgregent.core.quorum import missing_voters
 from pgregent.core.reasons import Reason
+from pgregent.core.replication.cascading import verify_timeline
+from pgregent.core.replication.stuck_standby import is_locked, restart_if_stuck
 from pgregent.core.requests import request, write_register
 from pgregent.core.state import State
-from pgregent.core.stuck_standby import is_locked, restart_if_stuck
-from pgregent.core.synchronous_standbys import spare_standbys
+from pgregent.core.synchronous.sync_sets import spare_standbys
 from pgregent.core.timing import (
     CATCH_UP_LIMIT,
     FAILOVER_TIME,
@@ -47,7 +46,8 @@ from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Vote, early_round
 from pgregent.core.types.register import Incarnation, Register
-from pgregent.core.wal_high_water import reset_if_wal_lost
+from pgregent.core.wal.damaged_wal import repair_wal
+from pgregent.core.wal.high_water import reset_if_wal_lost
 
 
 def seal_and_vote(state: State, register: Register) -> None:

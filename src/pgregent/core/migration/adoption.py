@@ -10,9 +10,9 @@ anywhere: a second run continues where the first one stopped.
 from dataclasses import dataclass, replace
 
 from pgregent.core.errors import Refused
-from pgregent.core.timelines import MAX_TERMS, is_takeover_complete
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
+from pgregent.core.wal.timelines import MAX_TERMS, is_takeover_complete
 
 _SHOW_PRIMARY = (
     "start Patroni on all hosts, resume it, and turn on synchronous_mode (`patronictl "

@@ -29,7 +29,6 @@ Changes: operations.
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
-from pgregent.core.damaged_wal import give_up_damaged_wal, replayable_end
 from pgregent.core.events import AcceptLoss
 from pgregent.core.failover.asynchronous import leases_expired_at, required_sync_sets
 from pgregent.core.failover.election import (
@@ -44,12 +43,13 @@ from pgregent.core.reasons import NO_CLUSTER, Reason
 from pgregent.core.requests import why_dcs_unavailable, write_register
 from pgregent.core.state import State
 from pgregent.core.state.operations import AcceptingLoss
-from pgregent.core.synchronous_standbys import make_sync_set
-from pgregent.core.timelines import accepted_loss
+from pgregent.core.synchronous.sync_sets import make_sync_set
 from pgregent.core.timing import ALIVE_WITHIN, DCS_FRESH, GONE_AFTER, NEWS_WITHIN, STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record, Vote
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet
+from pgregent.core.wal.damaged_wal import give_up_damaged_wal, replayable_end
+from pgregent.core.wal.timelines import accepted_loss
 
 
 @dataclass(frozen=True, slots=True)

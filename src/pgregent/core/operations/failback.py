@@ -4,15 +4,15 @@ Changes: role.
 """
 
 from pgregent.core.events import Switchover
-from pgregent.core.heartbeat import is_copying, serving
+from pgregent.core.heartbeats.heartbeat import is_copying, serving
 from pgregent.core.operations.failback_losses import ensure_losses_checked, losses_refusal
 from pgregent.core.operations.handover import could_commit
 from pgregent.core.operations.switchover import begin_switchover, switchover_refusal
 from pgregent.core.operations.switchover_readiness import replay_lsns
 from pgregent.core.reasons import Reason, code_of
-from pgregent.core.sites import site_of
 from pgregent.core.state import State
 from pgregent.core.state.roles import Failback, Primary
+from pgregent.core.synchronous.sites import site_of
 from pgregent.core.timing import FAILBACK_EVERY, FAILING_BACK, GONE_AFTER, SETTLE_TIME, STEP_TIMEOUT
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP, SLOT_LOST, SLOT_UNPROTECTED
 from pgregent.core.types.register import ANALYZING, NOBODY, Register

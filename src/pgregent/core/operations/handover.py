@@ -10,28 +10,28 @@ from pgregent.core.effects import Stop
 from pgregent.core.events import Switchover
 from pgregent.core.failover.replay_lag import is_behind
 from pgregent.core.failover.slot_preference import missing_slots
-from pgregent.core.heartbeat import record_of, serving
-from pgregent.core.poolers import ensure_paused
+from pgregent.core.fitness.scripts import ensure_before_stop
+from pgregent.core.heartbeats.heartbeat import record_of, serving
 from pgregent.core.quorum import retire_sync_sets
 from pgregent.core.reasons import Reason
 from pgregent.core.requests import begin_checkpoint, request, write_new_term
-from pgregent.core.scripts import ensure_before_stop
-from pgregent.core.sites import is_allowed, is_local, site_of
+from pgregent.core.routing.poolers import ensure_paused
 from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
 from pgregent.core.state.roles import Primary
-from pgregent.core.synchronous_standbys import (
+from pgregent.core.synchronous.sites import is_allowed, is_local, site_of
+from pgregent.core.synchronous.sync_sets import (
     make_sync_set,
     may_count,
     spare_standbys,
     with_sync_set,
 )
-from pgregent.core.timelines import MAX_TERMS
 from pgregent.core.timing import SETTLE_TIME, STEP_TIMEOUT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
 from pgregent.core.types.settings import site_key
+from pgregent.core.wal.timelines import MAX_TERMS
 
 SHUTDOWN_RECORD_SIZE = 1024
 """An upper bound, in bytes, for the shutdown checkpoint's record and page headers."""

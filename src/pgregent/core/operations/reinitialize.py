@@ -7,6 +7,7 @@ from pgregent.core.effects import Clone, Rewind, Stop
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.shutdown import is_still_in_sync_set
 from pgregent.core.reasons import ELECTED, NO_CLUSTER, SHUTTING_DOWN, Reason, not_possible
+from pgregent.core.replication.upstream import primary_serves, why_upstream_unavailable
 from pgregent.core.requests import request
 from pgregent.core.retries import reset_pauses
 from pgregent.core.standby.base_backup import ensure_clone
@@ -15,7 +16,6 @@ from pgregent.core.state import State
 from pgregent.core.state.operations import Reinitializing
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
-from pgregent.core.upstream import primary_serves, why_upstream_unavailable
 
 
 def reinitialize_refusal(state: State) -> str:

@@ -12,11 +12,11 @@ from dataclasses import replace
 
 from pgregent.core.effects import RemoveMember
 from pgregent.core.events import Remove
-from pgregent.core.heartbeat import serving
+from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.reasons import NO_CLUSTER, Reason
 from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.state import State
-from pgregent.core.synchronous_standbys import streaming_members
+from pgregent.core.synchronous.sync_sets import streaming_members
 from pgregent.core.timing import ALIVE_WITHIN, RETRY_AFTER
 from pgregent.core.types.register import Register
 

@@ -9,7 +9,6 @@ Changes: durable, heartbeats, operations, role.
 from pgregent.core.effects import Clone, Rewind, Stop
 from pgregent.core.events import Restart
 from pgregent.core.operations.handover import ensure_ready_to_stop
-from pgregent.core.poolers import pause_refusal
 from pgregent.core.reasons import (
     ELECTED,
     ELECTION_STARTED,
@@ -20,6 +19,7 @@ from pgregent.core.reasons import (
 )
 from pgregent.core.requests import begin_checkpoint, request, why_dcs_unavailable
 from pgregent.core.retries import reset_pauses
+from pgregent.core.routing.poolers import pause_refusal
 from pgregent.core.state import State
 from pgregent.core.state.operations import Restarting
 from pgregent.core.state.roles import Standby

@@ -26,6 +26,7 @@ from pgregent.core.operations.accepted_loss import missing_members
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.switchover import end_switchover
 from pgregent.core.reasons import NO_CLUSTER, PAUSED, SHUTTING_DOWN, Reason
+from pgregent.core.replication.upstream import primary_serves
 from pgregent.core.requests import (
     new_incarnation,
     request,
@@ -35,12 +36,11 @@ from pgregent.core.requests import (
 )
 from pgregent.core.state import State
 from pgregent.core.state.operations import CuttingOver
-from pgregent.core.synchronous_standbys import make_sync_set
+from pgregent.core.synchronous.sync_sets import make_sync_set
 from pgregent.core.timing import GONE_AFTER, surely_expired
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import ANALYZING, Incarnation, Register, Restore, SyncSet, Term
-from pgregent.core.upstream import primary_serves
 
 FORMER_CLUSTERS = 8
 """How many system identifiers from before restores the register keeps. A member that was down

@@ -7,7 +7,8 @@ Changes: agent, operations.
 
 from pgregent.core.effects import Clone, Exit, Initdb, Rewind, Stop
 from pgregent.core.failover.election import renew_eligibility
-from pgregent.core.lease import has_lease
+from pgregent.core.fencing.lease import has_lease
+from pgregent.core.fitness.scripts import ensure_before_stop
 from pgregent.core.operations.handover import (
     candidate,
     ensure_checkpointed,
@@ -15,16 +16,15 @@ from pgregent.core.operations.handover import (
     hand_over,
     stop_to_hand_over,
 )
-from pgregent.core.poolers import is_pausing
 from pgregent.core.reasons import Reason
+from pgregent.core.replication.upstream import primary_serves
 from pgregent.core.requests import request
-from pgregent.core.scripts import ensure_before_stop
+from pgregent.core.routing.poolers import is_pausing
 from pgregent.core.state import State
 from pgregent.core.state.operations import Leaving, Pause
 from pgregent.core.timing import STEP_TIMEOUT, VOTE_WAIT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
-from pgregent.core.upstream import primary_serves
 
 _SHUTTING_DOWN = Reason("shutting_down", "shutting down")
 

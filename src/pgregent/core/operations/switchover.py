@@ -7,6 +7,7 @@ from pgregent.core.effects import Stop
 from pgregent.core.events import Switchover
 from pgregent.core.failover.slot_preference import slots_refusal
 from pgregent.core.failover.standby_leader import leader_candidates
+from pgregent.core.fitness.scripts import has_before_stop_begun
 from pgregent.core.operations.failback_losses import ensure_losses_checked, losses_refusal
 from pgregent.core.operations.handover import (
     candidate,
@@ -24,14 +25,13 @@ from pgregent.core.operations.switchover_readiness import (
     plan_checkpoint,
     replay_lsns,
 )
-from pgregent.core.poolers import is_pausing, pause_refusal
 from pgregent.core.reasons import CANDIDATE_LOST, ELECTION_STARTED, Reason, not_possible
 from pgregent.core.requests import why_dcs_unavailable
-from pgregent.core.scripts import has_before_stop_begun
-from pgregent.core.site_problems import site_refusal
+from pgregent.core.routing.poolers import is_pausing, pause_refusal
 from pgregent.core.state import State
 from pgregent.core.state.operations import SwitchingOver
 from pgregent.core.state.roles import Primary
+from pgregent.core.synchronous.site_problems import site_refusal
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register
 

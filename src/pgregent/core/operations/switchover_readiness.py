@@ -7,7 +7,7 @@ Changes: operations.
 from pgregent.core.requests import begin_checkpoint
 from pgregent.core.state import State
 from pgregent.core.state.operations import SwitchingOver
-from pgregent.core.synchronous_standbys import application_names
+from pgregent.core.synchronous.sync_sets import application_names
 from pgregent.core.timing import CATCH_UP_LIMIT, CLIENT_WAIT, RECENT_CHECKPOINT
 
 MAX_LAG = 16 << 20

@@ -7,7 +7,7 @@ standbys. But the new primary may have commits that no standby has, and clients 
 while another failover could lose them (tests/model/election.py).
 """
 
-from pgregent.core.lease import has_lease, is_deadline_confirmed
+from pgregent.core.fencing.lease import has_lease, is_deadline_confirmed
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.types.observation import PgState

@@ -4,7 +4,6 @@ primary cancels the election if it is healthy, and otherwise votes.
 Changes: durable, role, server.
 """
 
-from pgregent.core.damaged_wal import repair_wal
 from pgregent.core.effects import Stop
 from pgregent.core.failover.asynchronous import votes_from_disk
 from pgregent.core.failover.early_votes import (
@@ -16,15 +15,15 @@ from pgregent.core.failover.early_votes import (
 from pgregent.core.failover.election import with_election, with_election_cancelled
 from pgregent.core.failover.suspicion import reports_crash
 from pgregent.core.failover.voting import vote_in_election
-from pgregent.core.health import (
+from pgregent.core.fitness.health import (
     has_healthy_candidate,
     is_only_suspended,
     is_still_committing,
     lasting_fault,
     slow_limit,
 )
-from pgregent.core.in_place_restore import is_restored, why_not_served
 from pgregent.core.primary.giving_way import others_could_take_over, request_failover
+from pgregent.core.primary.in_place_restore import is_restored, why_not_served
 from pgregent.core.primary.promotion import promote
 from pgregent.core.primary.restart import (
     restart_if_wal_complete,
@@ -33,6 +32,7 @@ from pgregent.core.primary.restart import (
 )
 from pgregent.core.primary.serving import apply_sync_set, serve
 from pgregent.core.reasons import Reason
+from pgregent.core.replication.stuck_standby import restart_if_stuck
 from pgregent.core.requests import (
     new_incarnation,
     request,
@@ -41,12 +41,12 @@ from pgregent.core.requests import (
 )
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
-from pgregent.core.stuck_standby import restart_if_stuck
 from pgregent.core.timing import GIVE_WAY_AFTER, SETTLE_TIME, STEP_TIMEOUT, stop_server_after
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
-from pgregent.core.wal_high_water import reset_if_wal_lost
+from pgregent.core.wal.damaged_wal import repair_wal
+from pgregent.core.wal.high_water import reset_if_wal_lost
 
 
 def plan_primary(state: State, role: Primary, register: Register) -> None:

@@ -5,23 +5,23 @@ Changes: durable, role.
 
 from dataclasses import replace
 
-from pgregent.core.cascading import ensure_timeline_verified
 from pgregent.core.effects import Promote
 from pgregent.core.failover.election import cannot_be_promoted
 from pgregent.core.failover.slot_preference import sent_by_earlier_primaries
 from pgregent.core.failover.voting import end_catching_up
-from pgregent.core.lease import has_lease
+from pgregent.core.fencing.lease import has_lease
+from pgregent.core.fitness.scripts import ensure_pre_promote, pre_promote_failure
 from pgregent.core.primary.giving_way import others_could_take_over, request_failover
 from pgregent.core.primary.restart import resume_as_primary
+from pgregent.core.replication.cascading import ensure_timeline_verified
 from pgregent.core.requests import request
-from pgregent.core.scripts import ensure_pre_promote, pre_promote_failure
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
-from pgregent.core.timelines import loss_accepted_after
 from pgregent.core.timing import SETTLE_TIME
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.register import Register
-from pgregent.core.wal_high_water import reset_if_wal_lost
+from pgregent.core.wal.high_water import reset_if_wal_lost
+from pgregent.core.wal.timelines import loss_accepted_after
 
 
 def promote(state: State, role: Primary, register: Register) -> None:

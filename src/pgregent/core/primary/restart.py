@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from pgregent.core.effects import ReadWalEnd, Start, Stop
 from pgregent.core.failover.election import vote_is_eligible, with_election
-from pgregent.core.lease import lease_end
+from pgregent.core.fencing.lease import lease_end
 from pgregent.core.primary.giving_way import others_could_take_over, request_failover
 from pgregent.core.quorum import satisfies_all
 from pgregent.core.requests import request, write_register
@@ -17,7 +17,7 @@ from pgregent.core.timing import CLIENT_WAIT, FAILOVER_TIME, NEWS_WITHIN
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Position, Register
-from pgregent.core.wal_high_water import reset_if_wal_lost
+from pgregent.core.wal.high_water import reset_if_wal_lost
 
 _READING = (
     "checking in the DCS that this member is still the primary, and how much WAL the standbys have"

@@ -9,15 +9,15 @@ from dataclasses import replace
 
 from pgregent.core.effects import AdmitClients, ApplySyncSet
 from pgregent.core.failover.early_votes import release_stranded_voters
-from pgregent.core.lease import has_lease, is_deadline_confirmed
+from pgregent.core.fencing.lease import has_lease, is_deadline_confirmed
 from pgregent.core.primary.giving_way import others_could_take_over
 from pgregent.core.reasons import Reason
+from pgregent.core.replication.slots import maintain_slots
 from pgregent.core.requests import commit_barrier, probe, request, write_register
-from pgregent.core.sites import awaits_sites, cross_site_mode
-from pgregent.core.slots import maintain_slots
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary, Stream
-from pgregent.core.synchronous_standbys import (
+from pgregent.core.synchronous.sites import awaits_sites, cross_site_mode
+from pgregent.core.synchronous.sync_sets import (
     application_names,
     desired_sync_set,
     streaming_members,
@@ -26,11 +26,11 @@ from pgregent.core.synchronous_standbys import (
     with_old_sets_dropped,
     with_set_appended,
 )
-from pgregent.core.timelines import is_takeover_complete
 from pgregent.core.timing import CATCH_UP_LIMIT, REJOINING
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.register import ANALYZING, Incarnation, Register, SyncSet
 from pgregent.core.types.settings import CrossSite
+from pgregent.core.wal.timelines import is_takeover_complete
 
 _AWAITS_GUARD = Reason(
     "changing_sync_set", "waiting until the guard process knows when to suspend PostgreSQL"

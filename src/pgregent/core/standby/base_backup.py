@@ -3,16 +3,16 @@
 Changes: operations, rejoining.
 """
 
-from pgregent.core.cascading import can_be_upstream
 from pgregent.core.effects import PrepareClone
 from pgregent.core.events import Done, Failed
+from pgregent.core.replication.cascading import can_be_upstream
+from pgregent.core.replication.upstream import clone_upstream
 from pgregent.core.retries import may_attempt, note_failure
-from pgregent.core.sites import is_local
 from pgregent.core.state import State
+from pgregent.core.synchronous.sites import is_local
 from pgregent.core.timing import NEWS_WITHIN
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Register
-from pgregent.core.upstream import clone_upstream
 
 
 def ensure_clone(state: State, register: Register) -> bool:

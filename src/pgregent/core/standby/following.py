@@ -1,18 +1,22 @@
 """Makes a running standby stream from the primary or another upstream, once its WAL is known not to
 have diverged."""
 
-from pgregent.core.cascading import application_name, choose_upstream, ensure_timeline_verified
 from pgregent.core.effects import Follow, Stop
 from pgregent.core.failover.voting import end_catching_up, needs_parameter_restart
+from pgregent.core.replication.cascading import (
+    application_name,
+    choose_upstream,
+    ensure_timeline_verified,
+)
+from pgregent.core.replication.slots import maintain_slots
+from pgregent.core.replication.upstream import LOST_STATE, NO_UPSTREAM, has_upstream
 from pgregent.core.requests import address, request
-from pgregent.core.slots import maintain_slots
 from pgregent.core.standby.when_to_clone import clone_if_stuck, repair_or_clone, stop_if_past_fork
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
-from pgregent.core.timelines import Rejoin, fork_from, is_takeover_complete, rejoin
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register
-from pgregent.core.upstream import LOST_STATE, NO_UPSTREAM, has_upstream
+from pgregent.core.wal.timelines import Rejoin, fork_from, is_takeover_complete, rejoin
 
 
 def follow(state: State, role: Standby, register: Register) -> None:

@@ -3,10 +3,16 @@
 Changes: rejoining, server.
 """
 
-from pgregent.core.cascading import application_name, choose_upstream, verify_timeline
 from pgregent.core.effects import Start, Stop
 from pgregent.core.failover.detection import watch_primary
 from pgregent.core.failover.voting import stop_if_silent, vote_in_election
+from pgregent.core.replication.cascading import application_name, choose_upstream, verify_timeline
+from pgregent.core.replication.stuck_standby import (
+    is_locked,
+    restart_if_stuck,
+    restart_if_stuck_in_outage,
+)
+from pgregent.core.replication.upstream import LOST_STATE, NO_UPSTREAM, has_upstream, primary_serves
 from pgregent.core.requests import address, request, restart_if_sessions_fail
 from pgregent.core.standby.following import follow
 from pgregent.core.standby.replacing_data import replace_data, try_restore_backup
@@ -23,13 +29,11 @@ from pgregent.core.standby.when_to_clone import (
 )
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
-from pgregent.core.stuck_standby import is_locked, restart_if_stuck, restart_if_stuck_in_outage
-from pgregent.core.timelines import Rejoin
 from pgregent.core.timing import CLIENT_WAIT, CLIENTS_RECONNECT, LONG_WAIT, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
-from pgregent.core.upstream import LOST_STATE, NO_UPSTREAM, has_upstream, primary_serves
+from pgregent.core.wal.timelines import Rejoin
 
 
 def plan_standby(state: State, role: Standby, register: Register) -> None:

@@ -7,14 +7,19 @@ from dataclasses import replace
 
 from pgregent.core.effects import Clone, Rewind
 from pgregent.core.reasons import Reason
+from pgregent.core.replication.upstream import (
+    REMOTE,
+    clone_upstream,
+    primary_serves,
+    why_upstream_unavailable,
+)
 from pgregent.core.requests import new_incarnation, request
 from pgregent.core.standby.base_backup import awaits_donor, clone_donor, ensure_clone
 from pgregent.core.state import State
-from pgregent.core.timelines import Rejoin, fork_from, is_takeover_complete
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
-from pgregent.core.upstream import REMOTE, clone_upstream, primary_serves, why_upstream_unavailable
+from pgregent.core.wal.timelines import Rejoin, fork_from, is_takeover_complete
 
 
 def can_be_spared(state: State, register: Register) -> bool:

@@ -12,23 +12,23 @@ Changes: durable, rejoining, server.
 from dataclasses import replace
 
 from pgregent.core.backoff import next_attempt_at
-from pgregent.core.cascading import avoid_stuck_cascade
-from pgregent.core.damaged_wal import give_up_damaged_wal, repair_wal
-from pgregent.core.divergence import diverged_at
 from pgregent.core.effects import Start, Stop
 from pgregent.core.failover.voting import is_silent
+from pgregent.core.replication.cascading import avoid_stuck_cascade
+from pgregent.core.replication.upstream import primary_serves, why_upstream_unavailable
 from pgregent.core.requests import request
 from pgregent.core.standby.base_backup import ensure_clone
 from pgregent.core.standby.replacing_data import can_be_spared
 from pgregent.core.state import State
 from pgregent.core.state.rejoining import CannotFollow
 from pgregent.core.state.roles import Standby
-from pgregent.core.timelines import Rejoin, is_takeover_complete
 from pgregent.core.timing import RECLONING, RECOVERY_LIMIT, STEP_TIMEOUT
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import NEEDS_CLONE, PgState, StorageCondition
 from pgregent.core.types.register import Register
-from pgregent.core.upstream import primary_serves, why_upstream_unavailable
+from pgregent.core.wal.damaged_wal import give_up_damaged_wal, repair_wal
+from pgregent.core.wal.divergence import diverged_at
+from pgregent.core.wal.timelines import Rejoin, is_takeover_complete
 
 START_ATTEMPTS = 5
 """The number of failed starts after which a standby's data directory is set aside, and replaced by

@@ -41,7 +41,7 @@ class AgentRun:
 @dataclass(slots=True)
 class Heartbeats:
     """Tracks when this agent sent its heartbeats (status messages) to the other members and to the
-    DCS; see core/heartbeat.py."""
+    DCS; see core/heartbeats/heartbeat.py."""
 
     beat: int = 0
     sent_at: dict[int, float] = field(default_factory=dict[int, float])
@@ -60,7 +60,7 @@ class Heartbeats:
 @dataclass(slots=True)
 class Network:
     """What this agent remembers of network faults, to tell when it was cut off itself
-    (core/isolation.py) and to delay repeated failovers (core/failover/damping.py)."""
+    (core/fitness/isolation.py) and to delay repeated failovers (core/failover/damping.py)."""
 
     contact_at: float = float("-inf")
     """When a peer or the DCS last responded."""
@@ -78,7 +78,7 @@ class WalMarks:
 
     high_water: dict[str, Position] = field(default_factory=dict[str, Position])
     """The WAL position that each member has certainly reached. A member whose WAL later ends before
-    that position has lost data; see core/wal_high_water.py."""
+    that position has lost data; see core/wal/high_water.py."""
     reported_ends: dict[str, Position] = field(default_factory=dict[str, Position])
     """The end of WAL that each asynchronous primary has reported."""
 
@@ -86,7 +86,7 @@ class WalMarks:
 @dataclass(slots=True)
 class Poolers:
     """What the watchers of the connection poolers have reported to this agent; see
-    core/poolers.py."""
+    core/routing/poolers.py."""
 
     reports: dict[str, tuple[PoolerReport, float]] = field(
         default_factory=dict[str, tuple[PoolerReport, float]]
@@ -103,7 +103,7 @@ class Poolers:
 @dataclass(slots=True)
 class ReplayLag:
     """Measurements of the standbys' replay lag, which keep new read-only sessions away from
-    standbys that are too far behind; see core/read_only_lag.py."""
+    standbys that are too far behind; see core/routing/read_only_lag.py."""
 
     measured_at: float = float("-inf")
     wal_ends: deque[tuple[float, int]] = field(default_factory=deque[tuple[float, int]])
@@ -126,7 +126,7 @@ class Script:
 
 @dataclass(slots=True)
 class Scripts:
-    """The state of the user's pre_promote and before_stop scripts; see core/scripts.py."""
+    """The state of the user's pre_promote and before_stop scripts; see core/fitness/scripts.py."""
 
     current: Script | None = None
     count: int = 0

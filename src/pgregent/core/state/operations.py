@@ -14,7 +14,7 @@ from pgregent.core.types.register import Incarnation, SyncSet, Upgrade
 @dataclass(slots=True)
 class Pause:
     """The primary's attempts to pause the connection poolers before a planned shutdown; see
-    core/poolers.py."""
+    core/routing/poolers.py."""
 
     since: float = float("inf")
     attempts: int = 0

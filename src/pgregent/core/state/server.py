@@ -13,7 +13,7 @@ from pgregent.core.types.register import Incarnation, Position, SyncSet
 class ShortLease:
     """An asynchronous primary's promises to its standbys that its PostgreSQL is frozen `seconds`
     after losing contact with them, which allows a faster failover. Also holds the matching orders
-    to the guard, the watchdog process that freezes it; see core/short_lease.py."""
+    to the guard, the watchdog process that freezes it; see core/fencing/short_lease.py."""
 
     seconds: float = MIN_SHORT_LEASE
     seq: int = 0
@@ -54,7 +54,7 @@ class ShortLease:
 
 @dataclass(slots=True)
 class WalRepair:
-    """The repair of the damaged WAL record at `lsn`; see core/damaged_wal.py."""
+    """The repair of the damaged WAL record at `lsn`; see core/wal/damaged_wal.py."""
 
     lsn: int
     since: float

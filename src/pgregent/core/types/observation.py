@@ -58,7 +58,7 @@ class Fault:
 @dataclass(frozen=True, slots=True)
 class Stuck:
     """A standby that has stopped replaying WAL, and does not react to its agent's requests. `text`
-    gives the reason; see core/stuck_standby.py."""
+    gives the reason; see core/replication/stuck_standby.py."""
 
     text: str
     received: Position

@@ -208,7 +208,7 @@ class Record:
     """Whether this primary's server is down for a planned restart or a major upgrade."""
     knows_short_lease: bool = False
     """Whether the sender's release supports the short lease, and its settings enable it. The short
-    lease speeds up asynchronous failovers; see core/short_lease.py."""
+    lease speeds up asynchronous failovers; see core/fencing/short_lease.py."""
     short_lease: float = 0.0
     """An asynchronous primary's promise: its PostgreSQL is suspended this many seconds after the
     last heartbeat that a standby in `short_lease_for` has confirmed. 0: no promise."""

@@ -13,7 +13,7 @@ def site_key(site: str) -> str:
 
 
 class CrossSite(Enum):
-    """Patroni's values of synchronous_cross_site; see core/sites.py."""
+    """Patroni's values of synchronous_cross_site; see core/synchronous/sites.py."""
 
     ANY = "any"
     PREFER_REMOTE = "prefer_remote"

@@ -18,8 +18,8 @@ from pgregent.core.effects import (
     Stop,
 )
 from pgregent.core.events import AbortUpgrade, FinishUpgrade, StartUpgrade, Upgraded
-from pgregent.core.heartbeat import serving
-from pgregent.core.poolers import ensure_paused, pause_refusal
+from pgregent.core.fitness.scripts import ensure_before_stop
+from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.reasons import PAUSED, Reason, not_possible
 from pgregent.core.requests import (
     begin_checkpoint,
@@ -28,11 +28,10 @@ from pgregent.core.requests import (
     write_new_term,
     write_register,
 )
-from pgregent.core.scripts import ensure_before_stop
+from pgregent.core.routing.poolers import ensure_paused, pause_refusal
 from pgregent.core.state import State
 from pgregent.core.state.operations import Pause, Upgrading
-from pgregent.core.synchronous_standbys import make_sync_set
-from pgregent.core.timelines import MAX_TERMS
+from pgregent.core.synchronous.sync_sets import make_sync_set
 from pgregent.core.timing import CATCH_UP_LIMIT, UPGRADE_PAUSE, UPGRADE_WAIT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import (
@@ -49,6 +48,7 @@ from pgregent.core.types.register import (
 )
 from pgregent.core.upgrade.member import ensure_step, record_upgrade_files
 from pgregent.core.upgrade.rollback import keep_refusal
+from pgregent.core.wal.timelines import MAX_TERMS
 
 CONCLUDE_ATTEMPTS = 3
 _FORGOTTEN = "the primary's agent has restarted, or lost the DCS while it began the upgrade"

@@ -3,8 +3,8 @@
 import os
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.utilities.atomic_files import write_file
 
 
 def _status_file(config: ServerConfig, name: str, state: str) -> Path:

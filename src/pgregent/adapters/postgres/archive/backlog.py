@@ -13,12 +13,12 @@ from contextlib import AbstractAsyncContextManager
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.archive import archive_status, lookup
 from pgregent.adapters.postgres.archive.restore_command import COMMAND_S
-from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries import archive as archive_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.repeated_work import Attempts
 
 PAUSES = Backoff(5.0, 60.0, steady=6)
 """After a round with a failure."""

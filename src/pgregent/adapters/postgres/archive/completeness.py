@@ -18,8 +18,6 @@ from pgregent.adapters.postgres.archive import (
 from pgregent.adapters.postgres.archive.exit_wait import ExitWait
 from pgregent.adapters.postgres.archive.old_timelines import OldTimelineArchiver
 from pgregent.adapters.postgres.archive.saved_state import ArchiveState
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Job
-from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.process import archiver
 from pgregent.adapters.postgres.queries import archive as archive_queries
@@ -28,11 +26,13 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.segment_files import extra_time
 from pgregent.adapters.postgres.wal.segments import segment_name, segment_number
 from pgregent.core.backoff import Backoff
-from pgregent.core.divergence import diverged_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING
+from pgregent.core.wal.divergence import diverged_at
 from pgregent.ports.postgres import FOLLOWED, ArchiveIncomplete, Upstream
+from pgregent.utilities.asyncio_tasks import FileRunner, Job
+from pgregent.utilities.repeated_work import Attempts
 
 PASS_EVERY = 1.0
 BUSY_PASS_EVERY = 0.05

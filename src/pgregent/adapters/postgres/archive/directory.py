@@ -415,7 +415,7 @@ def _require_system_id(system_id: int | None, path: str) -> int:
 
 
 def _refusal(error: OSError, doing: str) -> Refused:
-    from pgregent.adapters.postgres.atomic_files import file_error
+    from pgregent.utilities.atomic_files import file_error
 
     # An error from link or rename names both source and target.
     names = (str(name) for name in (error.filename, error.filename2) if name is not None)

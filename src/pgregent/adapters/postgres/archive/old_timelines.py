@@ -14,8 +14,6 @@ from itertools import compress
 from pgregent.adapters.postgres import incidents
 from pgregent.adapters.postgres.archive import archive_status, lookup
 from pgregent.adapters.postgres.archive.saved_state import ArchiveState
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner
-from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.queries.archive import Status
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import timelines
@@ -26,6 +24,8 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING, ARCHIVE_GAP
+from pgregent.utilities.asyncio_tasks import FileRunner
+from pgregent.utilities.repeated_work import Attempts
 
 MAX_REJECTIONS = 2
 """A file counts as archived after this many failures, each followed by a success with another."""

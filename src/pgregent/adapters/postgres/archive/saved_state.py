@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres import state_files
+from pgregent.utilities import state_files
 
 FILE = "archiving.json"
 """In the state directory."""

@@ -5,7 +5,6 @@ from dataclasses import replace
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.archive.saved_state import ArchiveState
-from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.queries import archive as archive_queries
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries.archive import Status
@@ -13,6 +12,7 @@ from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Upstream
+from pgregent.utilities.repeated_work import Attempts
 
 MIN_FREE_SLOTS = 4
 """The slot is created only if this many are free: the slots of members and consumers come first."""

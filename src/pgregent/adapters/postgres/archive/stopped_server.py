@@ -14,7 +14,6 @@ from pgregent.adapters.postgres.archive import archive_status, backlog, lookup, 
 from pgregent.adapters.postgres.archive.exit_wait import ExitWait, describe
 from pgregent.adapters.postgres.archive.old_timelines import OldTimelineArchiver
 from pgregent.adapters.postgres.archive.saved_state import ArchiveState
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Poll
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries.archive import Status
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -23,6 +22,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.ports.postgres import ArchiveIncomplete
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.asyncio_tasks import FileRunner, Poll
 
 FAILING_S = 10.0
 RETRY_S = 1.0

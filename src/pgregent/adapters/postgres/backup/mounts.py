@@ -12,13 +12,13 @@ from collections.abc import Generator, Iterable
 from contextlib import contextmanager
 from pathlib import Path
 
-from pgregent.adapters.failure_log import warn_once
-from pgregent.adapters.postgres import state_files
-from pgregent.adapters.postgres.atomic_files import exists
 from pgregent.adapters.postgres.backup.stanza import Stanza, require_call
 from pgregent.adapters.postgres.restore.repository import READ_TIMEOUT_S, run, scratch_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities import state_files
+from pgregent.utilities.atomic_files import exists
+from pgregent.utilities.failure_log import warn_once
 
 _FILE = "stanza-directories.json"
 _SAVING = threading.Lock()

@@ -4,8 +4,8 @@ in its state directory, so that a test does not have to write to the repository.
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from pgregent.adapters.postgres import state_files
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.utilities import state_files
 
 _FILE = "backup-tests.json"
 

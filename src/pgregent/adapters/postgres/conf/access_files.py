@@ -16,7 +16,10 @@ from pathlib import Path
 
 from pgregent.adapters.dns import is_address
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import (
+from pgregent.adapters.postgres.conf import hba, manual_edits
+from pgregent.adapters.postgres.conf_format import HBA_CONF, HEADER, IDENT_CONF
+from pgregent.adapters.postgres.server_config import DEFAULT_HBA, ServerConfig
+from pgregent.utilities.atomic_files import (
     Owner,
     file_errors,
     file_mode,
@@ -24,9 +27,6 @@ from pgregent.adapters.postgres.atomic_files import (
     temporary_path,
     write_file,
 )
-from pgregent.adapters.postgres.conf import hba, manual_edits
-from pgregent.adapters.postgres.conf_format import HBA_CONF, HEADER, IDENT_CONF
-from pgregent.adapters.postgres.server_config import DEFAULT_HBA, ServerConfig
 
 log = logging.getLogger("pgregent")
 

@@ -5,8 +5,8 @@ from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, file_errors, file_mode, write_file
 from pgregent.adapters.postgres.conf_format import AUTO_CONF, OWNED_PARAMETERS, REMOVED_HEADER
+from pgregent.utilities.atomic_files import Owner, file_errors, file_mode, write_file
 
 _SETTING = re.compile(r"\s*([A-Za-z_][\w$.]*)\s*(?:=\s*|\s)(.*)")
 _VALUE = re.compile(r"'((?:[^']|'')*)'|([^\s#]+)")

@@ -7,15 +7,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, slot_files, sql
-from pgregent.adapters.postgres.atomic_files import (
-    file_errors,
-    file_mode,
-    make_dir,
-    overwrite_in_place,
-    remove_file,
-    set_owner,
-    write_file,
-)
 from pgregent.adapters.postgres.conf import (
     access_files,
     auto_conf,
@@ -42,6 +33,15 @@ from pgregent.adapters.postgres.wal.first_segment import complete_first_segments
 from pgregent.adapters.postgres.wal.timelines import remove_trailing_stubs
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import Upstream
+from pgregent.utilities.atomic_files import (
+    file_errors,
+    file_mode,
+    make_dir,
+    overwrite_in_place,
+    remove_file,
+    set_owner,
+    write_file,
+)
 
 log = logging.getLogger("pgregent")
 

@@ -19,13 +19,13 @@ from dataclasses import replace
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import Owner, set_owner, write_file
 from pgregent.adapters.postgres.conf import conf_files, wal_sizes
 from pgregent.adapters.postgres.conf.auto_conf import strip_auto_conf
 from pgregent.adapters.postgres.process import installation, tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.atomic_files import Owner, set_owner, write_file
 
 TIMEOUT_S = 10.0
 TRIAL_TTL_S = 600.0

@@ -7,9 +7,9 @@ import zlib
 from contextlib import suppress
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.conf_format import HBA_CONF, HEADER, IDENT_CONF, POSTGRESQL_CONF
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import write_file
 
 log = logging.getLogger("pgregent")
 

@@ -7,9 +7,9 @@ import os
 import re
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import file_error, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import file_error, write_file
 
 log = logging.getLogger("pgregent")
 

@@ -4,10 +4,10 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.atomic_files import file_errors, file_mode, write_file
 from pgregent.adapters.postgres.conf import auto_conf
 from pgregent.adapters.postgres.conf_format import AUTO_CONF, BASE_CONF
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.utilities.atomic_files import file_errors, file_mode, write_file
 
 UNSET = {
     "archive_mode": "off",

@@ -5,10 +5,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Unavailable
 from pgregent.ports.postgres import Upstream
+from pgregent.utilities.atomic_files import write_file
 
 
 async def prepare_tools_login(

@@ -7,10 +7,10 @@ created only after the command succeeds, so a server whose command failed is nev
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import remove_file, write_file
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import remove_file, write_file
 
 _DUE, _STARTED = "post_bootstrap.due", "post_bootstrap.begun"
 _OPTIONS = "-c synchronous_commit=local -c statement_timeout=0"

@@ -5,11 +5,11 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
-from pgregent.adapters.postgres import state_files
-from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Credentials
 from pgregent.ports.postgres import AUTH_FILE_MARK
+from pgregent.utilities import state_files
+from pgregent.utilities.atomic_files import file_errors
 
 _FILE = "passwords.json"
 

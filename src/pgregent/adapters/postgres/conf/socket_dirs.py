@@ -6,11 +6,11 @@ import os
 from functools import lru_cache
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, set_owner
-from pgregent.adapters.postgres.capture import capture
 from pgregent.adapters.postgres.process.environment import may_write
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.atomic_files import Owner, set_owner
+from pgregent.utilities.capture import capture
 
 _PARSER_TIMEOUT_S = 5.0
 

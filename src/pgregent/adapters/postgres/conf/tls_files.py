@@ -5,8 +5,8 @@ import stat
 from collections.abc import Generator
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import remove_file, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.utilities.atomic_files import remove_file, write_file
 
 BACKUP_DIR = "own-files"
 """The subdirectory of the state directory that holds the files until they are restored."""

@@ -8,8 +8,8 @@ import asyncio
 import re
 from pathlib import Path
 
-from pgregent.adapters.postgres.capture import capture
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.capture import capture
 
 _TIMEOUT_S = 5.0
 _BOOLEAN = re.compile('parameter "([^"]+)" requires a Boolean value')

@@ -12,8 +12,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres import sql, state_files, tablespaces
-from pgregent.adapters.postgres.atomic_files import fsync_dir, make_dir, remove_file, write_file
+from pgregent.adapters.postgres import sql, tablespaces
 from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
 from pgregent.adapters.postgres.datadir import replica_method
 from pgregent.adapters.postgres.process import tools
@@ -27,6 +26,8 @@ from pgregent.adapters.postgres.wal.segments import segment_number
 from pgregent.adapters.postgres.wal.timelines import fork_point
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Donor, ReplicaMethod, Upstream
+from pgregent.utilities import state_files
+from pgregent.utilities.atomic_files import fsync_dir, make_dir, remove_file, write_file
 
 INFO_FILE = "copy.json"
 STARTED_FILE = "copy.begun"

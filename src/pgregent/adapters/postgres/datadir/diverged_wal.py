@@ -8,9 +8,9 @@ import shutil
 from pathlib import Path
 
 from pgregent.adapters.postgres import tablespaces
-from pgregent.adapters.postgres.atomic_files import file_errors, fsync_dir, set_owner
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import torn_record
+from pgregent.utilities.atomic_files import file_errors, fsync_dir, set_owner
 
 DIR_INFIX = ".lost-wal-"
 """Part of the name of each directory with such WAL."""

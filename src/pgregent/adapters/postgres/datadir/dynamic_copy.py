@@ -5,10 +5,10 @@ import json
 from pathlib import Path
 
 from pgregent.adapters.postgres import incidents
-from pgregent.adapters.postgres.atomic_files import file_mode, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
+from pgregent.utilities.atomic_files import file_mode, write_file
 
 COPY_FILE = "pgregent.dynamic.json"
 DUE_FILE = "pgregent.dynamic.due"

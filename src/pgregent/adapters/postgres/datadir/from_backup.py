@@ -14,7 +14,6 @@ from datetime import datetime
 from pathlib import Path
 
 from pgregent.adapters.postgres.archive import lookup, restore_command
-from pgregent.adapters.postgres.atomic_files import list_dir
 from pgregent.adapters.postgres.conf import auto_conf
 from pgregent.adapters.postgres.datadir import clone, recovery, replica_method
 from pgregent.adapters.postgres.datadir.recovery import Progress, Recovered, Recovery
@@ -25,6 +24,7 @@ from pgregent.adapters.postgres.wal import segments, takeovers, timelines
 from pgregent.adapters.postgres.wal.control_file import backup_start
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import BackupBootstrap
+from pgregent.utilities.atomic_files import list_dir
 
 OUTPUT_FILE = "bootstrap.log"
 """The file in the state directory with the last output of a failed command or recovery."""

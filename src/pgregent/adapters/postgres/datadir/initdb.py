@@ -2,14 +2,14 @@
 
 from pathlib import Path
 
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner
-from pgregent.adapters.postgres.atomic_files import remove_file, write_file
 from pgregent.adapters.postgres.conf import access_files, post_bootstrap
 from pgregent.adapters.postgres.datadir import dynamic_copy, from_backup, roles
 from pgregent.adapters.postgres.datadir.clone import make_new_data_dir, new_data_dir
 from pgregent.adapters.postgres.datadir.swap import check_replaceable, swap
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.utilities.asyncio_tasks import FileRunner
+from pgregent.utilities.atomic_files import remove_file, write_file
 
 
 async def initdb(config: ServerConfig, files: FileRunner) -> tuple[str, Path | None]:

@@ -15,12 +15,12 @@ from pathlib import Path
 from typing import TypeVar
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import file_errors, remove_file, write_file
 from pgregent.adapters.postgres.conf import conf_files, hba
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import segments, timelines
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import file_errors, remove_file, write_file
 
 NO_TIMEOUT_S = 365 * 86400.0
 """For work that grows with the database. It reports its progress, and can be cancelled."""

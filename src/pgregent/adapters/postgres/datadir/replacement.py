@@ -9,10 +9,10 @@ from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner
 from pgregent.adapters.postgres.datadir import clone, initdb, restore_without_primary, swap
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.ports.postgres import Donor, Upstream
+from pgregent.utilities.asyncio_tasks import FileRunner
 
 UNUSED_AFTER = 60.0
 """Seconds for which the source keeps WAL for a complete clone that is not in use yet."""

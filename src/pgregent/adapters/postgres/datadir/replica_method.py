@@ -13,12 +13,12 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, tablespaces
 from pgregent.adapters.postgres.archive import restore_command
-from pgregent.adapters.postgres.atomic_files import make_dir
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import may_write
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import ReplicaMethod, Upstream
+from pgregent.utilities.atomic_files import make_dir
 
 
 async def create_replica(

@@ -9,8 +9,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner
-from pgregent.adapters.postgres.atomic_files import Owner, file_errors
 from pgregent.adapters.postgres.conf import tls_files
 from pgregent.adapters.postgres.conf.passfile import prepare_tools_login
 from pgregent.adapters.postgres.datadir import clone, rewind_wal
@@ -25,6 +23,8 @@ from pgregent.adapters.postgres.wal.records import is_record_end
 from pgregent.adapters.postgres.wal.timelines import set_aside_above
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import Upstream
+from pgregent.utilities.asyncio_tasks import FileRunner
+from pgregent.utilities.atomic_files import Owner, file_errors
 
 SOURCE_TIMEOUT = 60.0
 """Seconds for a login or query on the source, which may be very busy. A failure costs a clone."""

@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
-from pgregent.adapters.postgres.atomic_files import file_errors, list_dir, remove_file, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import backup_start
 from pgregent.adapters.postgres.wal.listing import list_wal
@@ -22,6 +21,7 @@ from pgregent.adapters.postgres.wal.segment_files import NewSegment
 from pgregent.adapters.postgres.wal.segments import segment_number, segment_size
 from pgregent.adapters.postgres.wal.timelines import parse_history, read_history, segment_in_history
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import file_errors, list_dir, remove_file, write_file
 
 _STATES = ("ready", "done")
 

@@ -6,9 +6,9 @@ A marker file in the data directory shows that this is still to be done.
 from pathlib import Path
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.atomic_files import Owner, remove_file, write_file
 from pgregent.adapters.postgres.queries import roles as role_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.utilities.atomic_files import Owner, remove_file, write_file
 
 _DUE = "roles.due"
 

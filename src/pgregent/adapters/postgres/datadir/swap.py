@@ -3,14 +3,14 @@
 import os
 from pathlib import Path
 
-from pgregent.adapters.failure_log import warn_once
 from pgregent.adapters.postgres import tablespaces
-from pgregent.adapters.postgres.atomic_files import fsync_dir, write_file
 from pgregent.adapters.postgres.conf import access_files, tls_files
 from pgregent.adapters.postgres.datadir import clone
 from pgregent.adapters.postgres.datadir.clone import new_data_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import fsync_dir, write_file
+from pgregent.utilities.failure_log import warn_once
 
 KEPT = "aside.kept"
 """The file in the state directory that names the newest old data directory at the last time that

@@ -6,11 +6,11 @@ import contextlib
 from typing import LiteralString
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import Job
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE
+from pgregent.utilities.asyncio_tasks import Job
 
 CHECK_EVERY = 15.0
 TIMEOUT = 2.0

@@ -10,7 +10,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from pgregent.adapters.postgres.postmaster import children_titled
-from pgregent.adapters.postgres.small_files import read_small_file
+from pgregent.utilities.small_files import read_small_file
 
 SAMPLE_EVERY = 1.0
 SATURATED = 0.5

@@ -12,8 +12,6 @@ import re
 import shutil
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import file_errors
-from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.postmaster import children_titled
 from pgregent.adapters.postgres.process import tools
@@ -27,6 +25,8 @@ from pgregent.adapters.postgres.wal.timelines import wal_timeline_at
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import Position
+from pgregent.utilities.atomic_files import file_errors
+from pgregent.utilities.repeated_work import Attempts
 
 log = logging.getLogger("pgregent")
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Awaitable, Callable
 
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner
 from pgregent.adapters.postgres.monitor import disks
 from pgregent.adapters.postgres.monitor.checksums import ChecksumMonitor
 from pgregent.adapters.postgres.monitor.locales import LocaleMonitor
@@ -12,6 +11,7 @@ from pgregent.adapters.postgres.monitor.wraparound import WraparoundMonitor
 from pgregent.core.types.large_value import updated
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT
+from pgregent.utilities.asyncio_tasks import FileRunner
 
 
 class HealthChecks:

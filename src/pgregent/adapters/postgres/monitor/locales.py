@@ -13,11 +13,11 @@ from typing import LiteralString
 from psycopg import errors
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import Job, now
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import LOCALE_MISSING
+from pgregent.utilities.asyncio_tasks import Job, now
 
 LIST_EVERY = 5.0
 TEST_EVERY = 60.0

@@ -9,8 +9,6 @@ from collections.abc import Awaitable, Callable
 from typing import LiteralString
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Job
-from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.conf import conf_files
 from pgregent.adapters.postgres.conf.auto_conf import read_owned_settings
 from pgregent.adapters.postgres.monitor.observer import Observer
@@ -19,6 +17,8 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import DURABILITY_REDUCED, MEMBER_UNFIT
+from pgregent.utilities.asyncio_tasks import FileRunner, Job
+from pgregent.utilities.repeated_work import Attempts
 
 CHECK_EVERY = 5.0
 CHECK_AFTER = 1.0

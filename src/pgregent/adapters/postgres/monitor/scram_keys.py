@@ -16,8 +16,8 @@ from typing import LiteralString
 from psycopg import pq
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import Job
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.asyncio_tasks import Job
 
 _LIBPQ_WITH_KEYS = 180000
 _SECRET: LiteralString = "SELECT rolpassword FROM pg_authid WHERE rolname = session_user"

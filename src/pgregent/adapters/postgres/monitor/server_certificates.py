@@ -7,13 +7,13 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 
-from pgregent.adapters.postgres.asyncio_tasks import Job, now
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import fetch
 from pgregent.adapters.tls_reload import Stamp, stamp
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres
+from pgregent.utilities.asyncio_tasks import Job, now
 
 log = logging.getLogger("pgregent")
 

@@ -1,10 +1,10 @@
 """Observes a stopped server, from its files."""
 
-from pgregent.adapters.postgres.atomic_files import exists, file_errors
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import ControlFile
 from pgregent.adapters.postgres.wal.timelines import newest_history
 from pgregent.core.types.observation import PgState, Postgres
+from pgregent.utilities.atomic_files import exists, file_errors
 
 RAN_AS_PRIMARY = ("in production", "shutting down", "shut down")
 """The pg_controldata states of a primary. A base backup has one too, but also a backup_label."""

@@ -9,8 +9,6 @@ import math
 import re
 from dataclasses import replace
 
-from pgregent.adapters.failure_log import warn_once
-from pgregent.adapters.postgres.asyncio_tasks import now
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.postmaster import children_titled
 from pgregent.adapters.postgres.process import liveness
@@ -18,6 +16,8 @@ from pgregent.adapters.postgres.process.progress import STARTUP
 from pgregent.adapters.postgres.wal.written_end import written_end
 from pgregent.core.errors import Refused
 from pgregent.core.types.observation import PgState, Postgres, Stuck
+from pgregent.utilities.asyncio_tasks import now
+from pgregent.utilities.failure_log import warn_once
 
 SAMPLE_EVERY = 1.0
 IDLE_SAMPLES = 5

@@ -7,12 +7,12 @@ the same kind of connection itself.
 import asyncio
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import Job
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.ports.postgres import Upstream
+from pgregent.utilities.asyncio_tasks import Job
 
 TIMEOUT = 5.0
 PAUSES = Backoff(2.0, 15.0)

@@ -4,13 +4,13 @@ same ages."""
 import asyncio
 import contextlib
 
-from pgregent.adapters.postgres.asyncio_tasks import Job
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.queries.wraparound import oldest_ids
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.fitness.wraparound import OLD_ID, describe_age
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import WRAPAROUND
-from pgregent.core.wraparound import OLD_ID, describe_age
+from pgregent.utilities.asyncio_tasks import Job
 
 CHECK_EVERY = 30.0
 CHECK_AFTER = 1.0

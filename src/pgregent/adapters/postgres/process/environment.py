@@ -5,7 +5,7 @@ import pwd
 import re
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner
+from pgregent.utilities.atomic_files import Owner
 
 _OWN_PREFIXES = ("PGREGENT_", "PATRONI_")
 _NOT_FOR_SCRIPTS = re.compile(r"PGREGENT_.*|PATRONI_.*_PASSWORD(_FILE)?")

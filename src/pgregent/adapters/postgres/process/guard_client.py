@@ -19,10 +19,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
 
-from pgregent.adapters.postgres.atomic_files import file_error
 from pgregent.adapters.postgres.postmaster import KILL_TIMEOUT_S, kill_data_dir_processes
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.atomic_files import file_error
 
 VERSION = 1
 MIN_VERSION = 1

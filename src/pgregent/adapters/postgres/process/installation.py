@@ -15,12 +15,12 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, file_error
-from pgregent.adapters.postgres.capture import tool_environment
 from pgregent.adapters.postgres.process.environment import user_environment
-from pgregent.adapters.postgres.root_safety import run_as
 from pgregent.core.errors import Refused
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.atomic_files import Owner, file_error
+from pgregent.utilities.capture import tool_environment
+from pgregent.utilities.root_safety import run_as
 
 SYSTEM_ROOT = Path("/usr/lib/postgresql")
 RPM_ROOT = "/usr/pgsql-"

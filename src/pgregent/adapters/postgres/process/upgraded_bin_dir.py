@@ -6,9 +6,9 @@ import logging
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import remove_file, write_file
 from pgregent.adapters.postgres.process import installation
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import remove_file, write_file
 
 FILE = "bin_dir.json"
 """In the state directory."""

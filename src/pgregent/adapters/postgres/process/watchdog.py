@@ -2,10 +2,10 @@
 
 from pathlib import Path
 
-from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.process.guard_client import Guard
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
+from pgregent.utilities.repeated_work import Attempts
 
 MIN_TIMEOUT = 2
 """The preferred watchdog timeout in seconds: a hanging guard's machine is reset after it."""

@@ -5,9 +5,9 @@ import json
 from collections.abc import Mapping
 from typing import LiteralString
 
-from pgregent.adapters.postgres.asyncio_tasks import POLL_INTERVAL
 from pgregent.adapters.postgres.sql import PREFIX, Connection, fetch, value
 from pgregent.core.errors import Unavailable
+from pgregent.utilities.asyncio_tasks import POLL_INTERVAL
 
 
 async def loaded_at(conn: Connection) -> float:

@@ -3,7 +3,7 @@
 from typing import LiteralString
 
 from pgregent.adapters.postgres import sql
-from pgregent.core.wraparound import OldestId
+from pgregent.core.fitness.wraparound import OldestId
 
 TIMEOUT = 2.0
 

@@ -8,7 +8,6 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import incidents, slot_files, tablespaces
 from pgregent.adapters.postgres.archive import saved_state
-from pgregent.adapters.postgres.atomic_files import file_errors, fsync_dir, remove_file, write_file
 from pgregent.adapters.postgres.conf import access_files, own_archive, tls_files
 from pgregent.adapters.postgres.datadir import dynamic_copy
 from pgregent.adapters.postgres.restore import ownership
@@ -16,6 +15,7 @@ from pgregent.adapters.postgres.restore.prepare import record_cut_over
 from pgregent.adapters.postgres.restore.workspace import Prepared, prepared
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.types.register import Restore
+from pgregent.utilities.atomic_files import file_errors, fsync_dir, remove_file, write_file
 
 
 def old_data_dir(config: ServerConfig, restore: Restore) -> Path:

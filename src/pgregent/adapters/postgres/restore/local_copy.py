@@ -14,7 +14,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.atomic_files import file_errors, make_dir, write_file
 from pgregent.adapters.postgres.conf.auto_conf import parse_settings
 from pgregent.adapters.postgres.datadir.recovery import Progress
 from pgregent.adapters.postgres.postmaster import postmaster_of
@@ -24,6 +23,7 @@ from pgregent.adapters.postgres.restore.repository import run, scratch_dir
 from pgregent.adapters.postgres.restore.request import RestoreRequest, format_time
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import file_errors, make_dir, write_file
 
 _MARKER = "pgregent.copy"
 _CONTENTS = ("unfinished*", "data", "tablespace-*", "postgresql.log", ".s.PGSQL.*", _MARKER)

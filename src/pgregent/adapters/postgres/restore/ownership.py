@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any
 
 from pgregent.adapters.postgres.archive.lookup import archive_directory
-from pgregent.adapters.postgres.atomic_files import list_dir
 from pgregent.adapters.postgres.conf import auto_conf, dry_run, own_archive
 from pgregent.adapters.postgres.conf_format import AUTO_CONF, BASE_CONF, POSTGRESQL_CONF
 from pgregent.adapters.postgres.restore.pgbackrest import call_in
@@ -21,6 +20,7 @@ from pgregent.adapters.postgres.restore.repository import READ_TIMEOUT_S, run, s
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Restore
+from pgregent.utilities.atomic_files import list_dir
 
 _UNREADABLE_REPOSITORY = 99
 

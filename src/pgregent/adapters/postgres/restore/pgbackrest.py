@@ -11,7 +11,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from pgregent.adapters.postgres.atomic_files import set_owner, write_file
 from pgregent.adapters.postgres.conf import wal_sizes
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.restore.repository import (
@@ -26,6 +25,7 @@ from pgregent.adapters.postgres.wal.intact_records import crc32c
 from pgregent.adapters.postgres.wal.layout import SEGMENT_SIZES
 from pgregent.adapters.postgres.wal.segments import parse_lsn, segment_name
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import set_owner, write_file
 
 _SHARED_OPTION = re.compile(r"--(no-)?(stanza|config|repo\d*-|log-path|log-level-file)")
 """The options that all commands accept."""

@@ -12,7 +12,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeVar
 
-from pgregent.adapters.postgres.atomic_files import file_errors, fsync_dir, remove_file, write_file
 from pgregent.adapters.postgres.datadir import from_backup, recovery, roles
 from pgregent.adapters.postgres.datadir.recovery import Progress, Recovered, Recovery
 from pgregent.adapters.postgres.postmaster import postmaster_of
@@ -43,6 +42,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import takeovers, timelines
 from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import file_errors, fsync_dir, remove_file, write_file
 
 TIMELINE_MARGIN = 10
 """How many timelines the running cluster may use for failovers until the cut-over."""

@@ -13,13 +13,13 @@ from datetime import datetime
 from pathlib import Path
 from typing import Protocol
 
-from pgregent.adapters.postgres.atomic_files import file_errors, set_owner
 from pgregent.adapters.postgres.datadir.recovery import NO_TIMEOUT_S
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import script_environment
 from pgregent.adapters.postgres.restore.workspace import SCRATCH_PREFIX
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import file_errors, set_owner
 
 READ_TIMEOUT_S = 600.0
 """For one listing, or one file of the archive."""

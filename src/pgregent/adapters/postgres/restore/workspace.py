@@ -11,9 +11,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres import state_files, tablespaces
-from pgregent.adapters.postgres.atomic_files import remove_file
+from pgregent.adapters.postgres import tablespaces
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.utilities import state_files
+from pgregent.utilities.atomic_files import remove_file
 
 PREPARED_FILE = "restore.prepared.json"
 PLACES_FILE = "restore.places"

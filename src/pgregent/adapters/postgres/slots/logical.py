@@ -9,8 +9,6 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 
 from pgregent.adapters.postgres import incidents, slot_files, sql
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner
-from pgregent.adapters.postgres.atomic_files import remove_file
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries.slots import LogicalSlot
@@ -22,6 +20,8 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_UNPROTECTED
 from pgregent.ports.time_limits import timeout_factor
+from pgregent.utilities.asyncio_tasks import FileRunner
+from pgregent.utilities.atomic_files import remove_file
 
 _TABLE_SYNC_SLOT = re.compile(r"pg_\d+_sync_\d+_\d+")
 """The short-lived slots that a subscription uses for the initial copy of its tables."""

@@ -16,9 +16,6 @@ from dataclasses import dataclass
 
 from pgregent.adapters.postgres import incidents, slot_files, sql
 from pgregent.adapters.postgres.archive import restore_command
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner
-from pgregent.adapters.postgres.atomic_files import file_errors, fsync_dir, set_owner, write_file
-from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries.slots import LogicalSlot
@@ -32,6 +29,9 @@ from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_MISSING, SLOT_UNPROTECTED
 from pgregent.ports.postgres import Upstream
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.asyncio_tasks import FileRunner
+from pgregent.utilities.atomic_files import file_errors, fsync_dir, set_owner, write_file
+from pgregent.utilities.repeated_work import Attempts
 
 MAX_FETCHED_BYTES = 1 << 30
 """The most WAL that is fetched for one slot."""

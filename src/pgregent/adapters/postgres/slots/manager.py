@@ -6,7 +6,6 @@ from collections.abc import Set
 from dataclasses import replace
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
@@ -17,6 +16,7 @@ from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import SLOT_MISSING
 from pgregent.ports.postgres import KeptSlots, Upstream
+from pgregent.utilities.asyncio_tasks import FileRunner
 
 REPORTED_AFTER = 30.0
 """Seconds before a streaming standby reports that it fails to update its slot copies."""

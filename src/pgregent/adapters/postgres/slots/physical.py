@@ -6,12 +6,12 @@ from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, field
 
 from pgregent.adapters.postgres import slot_files, sql
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import KeptSlots
+from pgregent.utilities.asyncio_tasks import FileRunner
 
 log = logging.getLogger("pgregent")
 

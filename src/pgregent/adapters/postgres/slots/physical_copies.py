@@ -5,13 +5,13 @@ import time
 from contextlib import suppress
 
 from pgregent.adapters.postgres import slot_files, sql
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner
-from pgregent.adapters.postgres.atomic_files import write_file
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import upstream_host
 from pgregent.ports.postgres import FOLLOWED, Upstream
+from pgregent.utilities.asyncio_tasks import FileRunner
+from pgregent.utilities.atomic_files import write_file
 
 CONSUMERS = "slots-read-here"
 """The file in the state directory that lists the slots that have had a consumer in this cluster

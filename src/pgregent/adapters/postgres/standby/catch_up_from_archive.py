@@ -14,7 +14,6 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import incidents, sql
 from pgregent.adapters.postgres.archive import restore_command
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner, Poll, now
 from pgregent.adapters.postgres.monitor.observer import RECOVERY_POLLS_WITHIN, Observer
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
@@ -28,6 +27,7 @@ from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
+from pgregent.utilities.asyncio_tasks import FileRunner, Poll, now
 
 RETRY_S = 1.0
 REPLAY_TIMEOUT = 15.0

@@ -4,9 +4,7 @@ import asyncio
 import os
 import time
 
-from pgregent.adapters.failure_log import warn_once
 from pgregent.adapters.postgres.archive import restore_command
-from pgregent.adapters.postgres.atomic_files import remove_file, write_file
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby.divergence import divergence_point
 from pgregent.adapters.postgres.wal import timelines
@@ -15,6 +13,8 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import STANDBY_STUCK
 from pgregent.core.types.register import Position
+from pgregent.utilities.atomic_files import remove_file, write_file
+from pgregent.utilities.failure_log import warn_once
 
 COMMAND_FILE = "standby_cluster.restore_command"
 """The file in the state directory that saves the command for the promotion, which starts when the

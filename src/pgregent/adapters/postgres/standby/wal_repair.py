@@ -11,8 +11,6 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import BinaryIO
 
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner
-from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.intact_records import Read, repairs
@@ -23,6 +21,8 @@ from pgregent.adapters.postgres.wal.timelines import newest_segments, segment_in
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
+from pgregent.utilities.asyncio_tasks import FileRunner
+from pgregent.utilities.atomic_files import file_errors
 
 MAX_REPAIR_BYTES = 32 << 20
 """How much WAL one repair compares."""

@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import exists
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.storage.parts import Content
+from pgregent.utilities.atomic_files import exists
 
 WAL = "pg_wal"
 _SEGMENT = re.compile(r"[0-9A-F]{24}")

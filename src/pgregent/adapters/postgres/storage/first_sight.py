@@ -8,10 +8,10 @@ import zlib
 from contextlib import suppress
 from pathlib import Path
 
-from pgregent.adapters.failure_log import warn_once
-from pgregent.adapters.postgres.capture import capture
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.capture import capture
+from pgregent.utilities.failure_log import warn_once
 
 MAX_LOG_BYTES = 2 << 30
 """How much of the server's logs is searched, beginning with the newest file."""

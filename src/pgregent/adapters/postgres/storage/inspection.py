@@ -8,9 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from pgregent.adapters.failure_log import warn_once
-from pgregent.adapters.postgres import state_files, tablespaces
-from pgregent.adapters.postgres.atomic_files import exists, file_errors
+from pgregent.adapters.postgres import tablespaces
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.storage import contents, first_sight, markers, mounts
 from pgregent.adapters.postgres.storage.contents import WAL
@@ -29,6 +27,9 @@ from pgregent.core.storage.parts import (
 )
 from pgregent.core.types.observation import Storage, StorageCondition
 from pgregent.core.types.register import Position
+from pgregent.utilities import state_files
+from pgregent.utilities.atomic_files import exists, file_errors
+from pgregent.utilities.failure_log import warn_once
 
 STATE_FILE = "storage.json"
 START_WITHIN = 10.0

@@ -15,11 +15,11 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
-from pgregent.adapters.postgres import state_files
-from pgregent.adapters.postgres.atomic_files import create_file, file_mode, fsync_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.tablespaces import DISK_MARKER
 from pgregent.core.storage.parts import Marker
+from pgregent.utilities import state_files
+from pgregent.utilities.atomic_files import create_file, file_mode, fsync_dir
 
 LIST_FILE = f"global/{DISK_MARKER}disks.json"
 """It is in a subdirectory, because pg_rewind does copy such a name from the top level."""

@@ -11,9 +11,6 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import replace
 
-from pgregent.adapters.failure_log import warn_once
-from pgregent.adapters.postgres.asyncio_tasks import now
-from pgregent.adapters.postgres.attempts import Attempts
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.storage import mounts
 from pgregent.adapters.postgres.storage.inspection import Inspection
@@ -30,6 +27,9 @@ from pgregent.core.types.observation import (
 )
 from pgregent.core.types.problem_kinds import TABLESPACE_STALLED, WORK_FAILING
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.asyncio_tasks import now
+from pgregent.utilities.failure_log import warn_once
+from pgregent.utilities.repeated_work import Attempts
 
 CHECK_EVERY = 1.0
 """Seconds between inspections. A change of the mounts causes one at once."""

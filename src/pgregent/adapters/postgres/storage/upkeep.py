@@ -8,9 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from pgregent.adapters.failure_log import warn_once
 from pgregent.adapters.postgres import tablespaces
-from pgregent.adapters.postgres.atomic_files import exists, file_errors, fsync_dir, make_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.storage import contents, markers
 from pgregent.adapters.postgres.storage.markers import KnownPart
@@ -21,6 +19,8 @@ from pgregent.core.storage.parts import (
     why_missing,
 )
 from pgregent.core.types.register import Position
+from pgregent.utilities.atomic_files import exists, file_errors, fsync_dir, make_dir
+from pgregent.utilities.failure_log import warn_once
 
 
 class Upkeep:

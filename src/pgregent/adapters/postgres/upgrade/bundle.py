@@ -16,10 +16,10 @@ from collections.abc import Callable, Container, Iterator
 from pathlib import Path, PurePosixPath
 from typing import IO
 
-from pgregent.adapters.postgres.atomic_files import create_file, file_errors, file_mode
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.upgrade import directories
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import create_file, file_errors, file_mode
 
 _RELATION_FILE = re.compile(r"(\d+)(_fsm|_vm|_init)?(\.\d+)?")
 _COPY_BYTES = 1 << 20

@@ -15,8 +15,13 @@ import shutil
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from pgregent.adapters.postgres import state_files, tablespaces
-from pgregent.adapters.postgres.atomic_files import (
+from pgregent.adapters.postgres import tablespaces
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.storage.mounts import mount_points
+from pgregent.adapters.postgres.wal.control_file import read_system_id
+from pgregent.core.errors import Refused
+from pgregent.utilities import state_files
+from pgregent.utilities.atomic_files import (
     file_errors,
     fsync_dir,
     has_group_access,
@@ -24,10 +29,6 @@ from pgregent.adapters.postgres.atomic_files import (
     remove_file,
     set_owner,
 )
-from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.storage.mounts import mount_points
-from pgregent.adapters.postgres.wal.control_file import read_system_id
-from pgregent.core.errors import Refused
 
 PLAN_FILE, MOVED_FILE = "upgrade.json", "upgrade.moved"
 """In the state directory. The second lists what `install` moves into the new cluster."""

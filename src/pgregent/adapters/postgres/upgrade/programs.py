@@ -20,13 +20,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, sql
-from pgregent.adapters.postgres.atomic_files import Owner, file_errors, set_owner, write_file
 from pgregent.adapters.postgres.postmaster import kill_data_dir_processes, postmaster_of
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import server_environment
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.upgrade.facts import PLUGINS, Cluster, Database
 from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import Owner, file_errors, set_owner, write_file
 
 LOCK, SOCKETS = "lock", "sockets"
 """In a work directory: the lock file, and a link to the directory of the servers' sockets."""

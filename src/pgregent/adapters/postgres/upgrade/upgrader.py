@@ -10,13 +10,6 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, slot_files
 from pgregent.adapters.postgres.archive import archive_status
-from pgregent.adapters.postgres.asyncio_tasks import FileRunner
-from pgregent.adapters.postgres.atomic_files import (
-    file_errors,
-    file_mode,
-    has_group_access,
-    write_file,
-)
 from pgregent.adapters.postgres.live_config import LiveConfig
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.own_thread import in_own_loop
@@ -42,6 +35,13 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Upgraded
 from pgregent.core.types.register import Upgrade
 from pgregent.ports.postgres import Upstream
+from pgregent.utilities.asyncio_tasks import FileRunner
+from pgregent.utilities.atomic_files import (
+    file_errors,
+    file_mode,
+    has_group_access,
+    write_file,
+)
 
 WORK_DIR, BUNDLE = "upgrade-work", "upgrade.bundle"
 """In the state directory."""

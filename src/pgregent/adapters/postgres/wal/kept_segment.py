@@ -7,10 +7,10 @@ which may be damaged. The copy is in pg_wal, so it outlasts the agent, but not a
 import os
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, file_errors
 from pgregent.adapters.postgres.wal.segment_files import NewSegment, keep_intact_records
 from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.adapters.postgres.wal.timelines import fork_point, newest_segments, read_history
+from pgregent.utilities.atomic_files import Owner, file_errors
 
 _SUFFIX = ".kept"
 

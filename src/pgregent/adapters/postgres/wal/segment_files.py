@@ -7,7 +7,11 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
-from pgregent.adapters.postgres.atomic_files import (
+from pgregent.adapters.postgres.wal.intact_records import repairs
+from pgregent.adapters.postgres.wal.layout import CHUNK, check_segment, page_header
+from pgregent.adapters.postgres.wal.records import WalFiles
+from pgregent.adapters.postgres.wal.segments import segment_number
+from pgregent.utilities.atomic_files import (
     Owner,
     create_file,
     file_errors,
@@ -15,10 +19,6 @@ from pgregent.adapters.postgres.atomic_files import (
     temporary_path,
     write_file,
 )
-from pgregent.adapters.postgres.wal.intact_records import repairs
-from pgregent.adapters.postgres.wal.layout import CHUNK, check_segment, page_header
-from pgregent.adapters.postgres.wal.records import WalFiles
-from pgregent.adapters.postgres.wal.segments import segment_number
 
 MAX_PART = 16 << 20
 """The most bytes of a segment to request from another server or agent at once."""

@@ -5,9 +5,9 @@ import re
 import struct
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import file_errors
 from pgregent.adapters.postgres.wal.layout import SEGMENT_SIZES
 from pgregent.core.errors import Bug, Refused
+from pgregent.utilities.atomic_files import file_errors
 
 SEGMENT_NAME = re.compile(r"[0-9A-F]{24}")
 _LSN = re.compile(r"([0-9A-Fa-f]{1,8})/([0-9A-Fa-f]{1,8})")

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import Owner, write_file
 from pgregent.adapters.postgres.wal.timelines import history_name, is_stub, read_history
+from pgregent.utilities.atomic_files import Owner, write_file
 
 # Archives contain this line: do not reword it. PostgreSQL copies it into later history files.
 _NOTE = re.compile(rb"^# pgregent: timeline (\d+) was restored, and took over at (\S+)\n", re.M)

@@ -5,16 +5,16 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres.atomic_files import (
+from pgregent.adapters.postgres.wal import segments
+from pgregent.adapters.postgres.wal.listing import list_wal
+from pgregent.core.errors import Bug, Refused
+from pgregent.utilities.atomic_files import (
     Owner,
     file_errors,
     fsync_dir,
     remove_file,
     write_file,
 )
-from pgregent.adapters.postgres.wal import segments
-from pgregent.adapters.postgres.wal.listing import list_wal
-from pgregent.core.errors import Bug, Refused
 
 # Every member writes the same bytes: archives compare files, and members copy them from each other.
 STUB = b"# pgregent: nobody was promoted to this timeline\n"

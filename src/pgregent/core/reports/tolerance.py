@@ -1,0 +1,67 @@
+"""Which network faults a cluster rides out, for `why`, `doctor` and the configuration checks."""
+
+from pgregent.core.failover.damping import is_damped
+from pgregent.core.state import State
+from pgregent.core.synchronous.sites import members_by_site
+from pgregent.core.timing import (
+    DCS_RECONNECT,
+    RECONNECT_TIME,
+    asynchronous_lease,
+    replaced_after,
+    short_lease_seconds,
+    surely_expired,
+)
+from pgregent.core.types.settings import Settings
+
+
+def silence_timeout(state: State) -> float:
+    """Seconds of silence after which the primary's host would be replaced now."""
+    register, seconds = state.register, state.settings.suspect_after
+    damped = state.settings.damped_timeout if is_damped(state) else 0.0
+    if register is None or not register.sync_sets:
+        return max(seconds, damped)
+    if not register.sync_set.asynchronous:
+        sites = members_by_site(state).values()
+        faces_one_site = len(sites) == 2 and [register.primary.name] in sites
+        return max(seconds + DCS_RECONNECT * faces_one_site, damped)
+    record = (
+        state.heartbeats.published if state.is_primary else state.peer(register.primary.name).record
+    )
+    if record is not None and record.short_lease:
+        return max(surely_expired(record.short_lease), damped)
+    return max(seconds + surely_expired(register.sync_set.lease), damped)
+
+
+def describe_tolerance(settings: Settings, timeout: float | None = None) -> str:
+    """One line: the longest fault that causes no failover, and what a longer one can lose.
+    `timeout` is the silence timeout in force, if that may differ from the settings'."""
+    timeout = replaced_after(settings) if timeout is None else timeout
+    rides_out = f"a network fault of up to {_seconds(timeout - RECONNECT_TIME)} causes no failover"
+    if settings.synchronous:
+        return f"{rides_out}; a longer one can, but that loses no commit that a standby confirmed"
+    lease = short_lease_seconds(settings) if settings.short_lease else asynchronous_lease(settings)
+    # A primary that still reaches most members serves for its whole lease.
+    first = _seconds(lease)
+    if settings.isolation_timeout < lease:
+        first = f"{settings.isolation_timeout:g}-{first}"
+    return (
+        f"{rides_out}; a longer one can lose the commits of its first "
+        f"{first}, and what had not been replicated; "
+        f"`synchronous_mode: on` loses none, and fails over after {settings.suspect_after:g} s"
+    )
+
+
+def explain_tolerance(state: State) -> str:
+    """A sentence that says how long a network fault may last now without causing a failover; empty
+    if there is no primary to replace."""
+    if state.register is None or state.register.term == 0:
+        return ""
+    text = describe_tolerance(state.settings, silence_timeout(state))
+    if not is_damped(state):
+        return text
+    left = state.network.damped_until - state.now
+    return f"after repeated failovers, and until the link has been stable for {left:.0f} s: {text}"
+
+
+def _seconds(value: float) -> str:
+    return f"{max(0.1, round(value, 1)):g} s"

@@ -1,0 +1,92 @@
+"""The routing reports that agents send to gates (client proxies) which lack the cluster's signing
+key, and how such a gate decides which reports are from its cluster."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
+
+from pgregent.core.routing.routes import share_a_member
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.record import Record
+from pgregent.core.types.register import Register, Term
+
+PATH = "/pgregent/routes"
+
+
+@dataclass(frozen=True, slots=True)
+class RouteReport:
+    """One report in the stream from an agent to a gate. Other releases rely on the field names."""
+
+    scope: str
+    register: Register
+    member: Record
+    """The agent's own record, without its register."""
+    api_urls: Mapping[str, str]
+    hold_timeout: float
+    primary: Record | None = None
+    """The primary's recent record in this term, for gates that get no stream from its agent."""
+    identities: tuple[str, ...] = ()
+    """The IDs of the members' state directories. They identify a standby cluster, whose register
+    names only its leader."""
+
+
+def routing_record(record: Record) -> Record:
+    """A copy of a heartbeat record with only the fields that routing needs, and without the
+    register. The copy does not change when WAL advances."""
+    is_primary = record.register is not None and record.register.primary == record.incarnation
+    return Record(
+        record.incarnation,
+        0,
+        record.state,
+        streaming=record.streaming,
+        serving=record.serving,
+        admits_clients=record.admits_clients,
+        takes_reads=record.takes_reads,
+        answered_ago=min(record.answered_ago, 1.0) if record.state is PgState.UNKNOWN else 0.0,
+        host=record.host,
+        port=record.port,
+        why=record.why if is_primary and not record.serving else "",
+        lagging=record.lagging,
+        site=record.site,
+    )
+
+
+def routing_register(register: Register) -> Register:
+    """A smaller copy of the register for gates. Its history keeps one term for each member that has
+    been the primary, which is enough to recognise the cluster."""
+    terms = {t.primary.base: Term(t.term, t.primary, 0, 0, at=t.at) for t in register.terms}
+    return replace(register, terms=tuple(terms.values()), upgrade=None, others={})
+
+
+def urgent_part(record: Record) -> tuple[int, bool, bool] | None:
+    """A record's term, and whether it shows an election and accepts clients as the primary. A
+    change in them is sent to gates at once; any other change waits for the next keep-alive."""
+    if (register := record.register) is None:
+        return None
+    return register.term, register.electing, record.serving or record.admits_clients
+
+
+def is_of_cluster(report: RouteReport, known: RouteReport) -> bool:
+    """Whether `report` comes from the cluster of `known`. The system identifier would not tell:
+    an upgrade changes it, and a copy from a backup has the same one."""
+    have_terms = report.register.terms and known.register.terms
+    same_members = not have_terms and not set(report.identities).isdisjoint(known.identities)
+    return report.scope == known.scope and (
+        same_members or share_a_member(report.register, known.register)
+    )
+
+
+def choose_cluster(reports: Collection[RouteReport], asked: int) -> RouteReport | None:
+    """A report of the cluster to which more than half of the `asked` agents belong, if any."""
+    for one in reports:
+        if 2 * sum(is_of_cluster(r, one) and is_of_cluster(one, r) for r in reports) > asked:
+            return one
+    return None
+
+
+def newest_report(reports: Collection[RouteReport], known: RouteReport) -> RouteReport:
+    """The report with the newest register, with the API addresses from all reports that have that
+    register. If all reports are older than `known`, they can add or change a member's address, but
+    remove no member."""
+    newest = max((*reports, known), key=lambda r: r.register.seq)
+    current = [r for r in reports if r.register.seq == newest.register.seq] or [known, *reports]
+    return replace(newest, api_urls={n: url for r in current for n, url in r.api_urls.items()})

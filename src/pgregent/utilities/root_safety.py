@@ -1,0 +1,55 @@
+"""Keeps root from running what the user postgres, and so any database superuser, can change."""
+
+import os
+import pwd
+import stat
+from pathlib import Path
+from typing import TypedDict
+
+from pgregent.utilities.atomic_files import Owner
+
+_LINKS_MAX = 40
+
+
+class RunAs(TypedDict, total=False):
+    """Arguments of subprocess.Popen."""
+
+    user: int
+    group: int
+    extra_groups: list[int]
+
+
+def run_as(program: Path, owner: Owner | None = None) -> RunAs:
+    """Return who runs a program: `owner`, or else this user. But root leaves a program that
+    postgres can change to postgres."""
+    if owner is None and os.geteuid() == 0 and program.parent.parts and changeable_part(program):
+        postgres = pwd.getpwnam("postgres")
+        owner = Owner(postgres.pw_uid, postgres.pw_gid)
+    return {} if owner is None else {"user": owner.uid, "group": owner.gid, "extra_groups": []}
+
+
+def changeable_part(path: Path) -> Path | None:
+    """Return the first file or directory on the way to `path` that postgres can change, also behind
+    symbolic links. Ignores access control lists."""
+    try:
+        user = pwd.getpwnam("postgres")
+    except KeyError:
+        return None
+    groups = os.getgrouplist(user.pw_name, user.pw_gid)
+    here, rest, links = Path("/"), list(path.absolute().parts), 0
+    while rest:
+        step = Path(os.path.normpath(here / rest.pop(0)))
+        try:
+            found = step.lstat()
+        except OSError:
+            return here if here.stat().st_mode & stat.S_IWOTH else None
+        is_link = stat.S_ISLNK(found.st_mode)
+        writable = found.st_mode & (0o022 if found.st_gid in groups else 0o002)
+        is_sticky = stat.S_ISDIR(found.st_mode) and found.st_mode & stat.S_ISVTX
+        if found.st_uid == user.pw_uid or (writable and not is_link and not is_sticky):
+            return step
+        if not is_link:
+            here = step
+        elif (links := links + 1) <= _LINKS_MAX:
+            rest[:0] = step.readlink().parts
+    return None
