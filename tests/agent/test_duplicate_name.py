@@ -6,16 +6,16 @@ from dataclasses import replace
 import pytest
 from aiohttp import web
 
-from pgregent.agent.identity_checks import (
-    check_name_unused,
-    check_slot_name_unused,
-    check_system_id,
-)
 from pgregent.core.codec import Keys, encode
 from pgregent.core.errors import Refused
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Register
+from pgregent.daemon.identity_checks import (
+    check_name_unused,
+    check_slot_name_unused,
+    check_system_id,
+)
 from pgregent.ports.dcs import Versioned
 
 KEYS = Keys("/service/demo/pgregent")

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from pgregent.agent.patroni_keys.reader import read_patroni_state, running_agents, running_patronis
-from pgregent.core.migration.adoption import EndedTimeline, PatroniState
+from pgregent.migration.decisions.adoption import EndedTimeline, PatroniState
 from pgregent.ports.dcs import Versioned
 
 BASE = "/service/demo"

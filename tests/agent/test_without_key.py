@@ -4,8 +4,8 @@ from typing import Any, cast
 
 from pgregent.adapters.peers.channel import PATH
 from pgregent.agent import authentication
-from pgregent.api.signing import SIGNED
 from pgregent.config.load import check_config
+from pgregent.messages.signing import SIGNED
 from pgregent.ports.keyring import Keyring
 from tests.config.test_load import MINIMAL
 

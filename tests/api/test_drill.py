@@ -13,8 +13,8 @@ import pytest
 from pgregent.adapters import faults
 from pgregent.adapters.processes import descendants, is_alive
 from pgregent.api.signed import drill
-from pgregent.api.signing import DRILL, HEADER, sign
 from pgregent.api.status import run_id
+from pgregent.messages.signing import DRILL, HEADER, sign
 from tests.api.members import LOOPBACK, node, primary, served
 from tests.waiting import eventually, until
 

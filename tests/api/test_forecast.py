@@ -14,12 +14,12 @@ from pgregent.api.client import fetch_statuses, with_checked_dcs
 from pgregent.api.dcs_survey import DcsSurvey
 from pgregent.api.node import Node
 from pgregent.config.load import load
-from pgregent.core.doctor.facts import Cluster
-from pgregent.core.doctor.redundancy import check_hosts
 from pgregent.core.reports.dcs_majority import Ensemble, Server
 from pgregent.core.state import State
 from pgregent.core.types.register import SyncSet
-from pgregent.core.types.status import Status
+from pgregent.doctor.checks.redundancy import check_hosts
+from pgregent.doctor.facts import Cluster
+from pgregent.messages.status import Status
 from tests.api.members import LOOPBACK, N1, N2, N3, node, primary, served, with_register
 from tests.conformance import etcd_servers, zookeeper_servers
 from tests.ports import free_port

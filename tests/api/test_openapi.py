@@ -7,16 +7,16 @@ from typing import Any, cast
 import pytest
 import yaml
 
-from pgregent.api import app
 from pgregent.api.events import Events
 from pgregent.api.forward import SignedClient
 from pgregent.api.route_stream import RouteStream
-from pgregent.api.signed.backup import SignedBackup
 from pgregent.api.signed.config import SignedConfig
-from pgregent.api.signed.restore import SignedRestore
-from pgregent.api.signed.upgrade import SignedUpgrade
-from pgregent.api.ui.site import Site
+from pgregent.backups.restore.service import SignedRestore
+from pgregent.backups.service import SignedBackup
+from pgregent.daemon import routes as app
 from pgregent.ports.dcs import CasDone, CasResult
+from pgregent.upgrade.service import SignedUpgrade
+from pgregent.web_page.site import Site
 from tests.api.members import node, primary
 from tests.api.test_switchover import operations as signed_operations
 

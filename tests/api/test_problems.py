@@ -7,7 +7,6 @@ import pytest
 from pgregent.api import metrics
 from pgregent.api.client import Statuses
 from pgregent.api.status import status
-from pgregent.api.ui.view import view
 from pgregent.cli import list as list_command
 from pgregent.cli import why
 from pgregent.client.members import warnings
@@ -15,6 +14,7 @@ from pgregent.core.state import State
 from pgregent.core.state.peer import Peer
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP, SLOT_MISSING
+from pgregent.web_page.view import view
 from tests.api.members import N2, N3, NOW, PRIMARY, STANDBY, node, primary, record, standby
 from tests.cli.test_list import TARGET
 

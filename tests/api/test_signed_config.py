@@ -12,9 +12,9 @@ import pytest
 
 from pgregent.agent.dynamic_config import DynamicConfig
 from pgregent.api.signed.config import SignedConfig
-from pgregent.api.signing import EDIT_CONFIG, HEADER, RELOAD, SHOW_CONFIG, sign
 from pgregent.config.load import parse_dynamic
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.messages.signing import EDIT_CONFIG, HEADER, RELOAD, SHOW_CONFIG, sign
 from pgregent.ports.keyring import Keyring
 from tests.api.members import LOOPBACK, node, primary, served
 from tests.conformance.fakes.memory_dcs import MemoryDcs

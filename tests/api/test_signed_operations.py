@@ -10,16 +10,6 @@ import aiohttp
 import pytest
 
 from pgregent.api import body
-from pgregent.api.signing import (
-    ACCEPT_LOSS,
-    HEADER,
-    REINITIALIZE,
-    REMOVE,
-    RESTART,
-    RESTORE_DCS,
-    SWITCHOVER,
-    sign,
-)
 from pgregent.api.status import run_id
 from pgregent.core.events import (
     AcceptLoss,
@@ -32,6 +22,16 @@ from pgregent.core.events import (
 )
 from pgregent.core.state import State
 from pgregent.core.state.dcs import RegisterLoss
+from pgregent.messages.signing import (
+    ACCEPT_LOSS,
+    HEADER,
+    REINITIALIZE,
+    REMOVE,
+    RESTART,
+    RESTORE_DCS,
+    SWITCHOVER,
+    sign,
+)
 from tests.api.members import LOOPBACK, N2, node, primary, served, standby
 from tests.api.test_switchover import operations
 from tests.waiting import LIMIT_S

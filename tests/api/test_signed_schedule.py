@@ -6,8 +6,8 @@ from typing import Any
 import aiohttp
 
 from pgregent.api.schedule import ScheduledSwitchover, parse_time
-from pgregent.api.signing import HEADER, SCHEDULE, sign
 from pgregent.api.status import status
+from pgregent.messages.signing import HEADER, SCHEDULE, sign
 from tests.api.members import LOOPBACK, node, primary, served
 from tests.api.test_switchover import LATER, PAST, FakeSchedule, operations
 

@@ -18,7 +18,6 @@ from pgregent.api.node import Node
 from pgregent.api.restart import RestartService
 from pgregent.api.schedule import ScheduledSwitchover
 from pgregent.api.signed.operations import SignedOperations
-from pgregent.api.signing import RESET_DAMPING
 from pgregent.api.switchover import SwitchoverService
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
@@ -26,6 +25,7 @@ from pgregent.core.state import State
 from pgregent.core.state.operations import SwitchingOver
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import SyncSet
+from pgregent.messages.signing import RESET_DAMPING
 from tests.api.members import (
     LOOPBACK,
     N1,

@@ -5,13 +5,13 @@ import pytest
 from pgregent.api.client import Statuses
 from pgregent.api.metrics import render
 from pgregent.api.status import status
-from pgregent.api.ui.view import view
 from pgregent.cli.why import _lines
-from pgregent.core.doctor.facts import Cluster
-from pgregent.core.doctor.redundancy import check_leader
 from pgregent.core.state import State
 from pgregent.core.types.record import Suspicion
 from pgregent.core.types.register import SyncSet
+from pgregent.doctor.checks.redundancy import check_leader
+from pgregent.doctor.facts import Cluster
+from pgregent.web_page.view import view
 from tests.api.members import EPOCH, N1, N2, N3, NOW, node, primary, standby, with_register
 
 

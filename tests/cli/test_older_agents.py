@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pgregent.client.follow import leads_or_may_lead
-from pgregent.core.older_agents import is_loss_needed, loss_failure_code, loss_refusal_code
+from pgregent.messages.older_agents import is_loss_needed, loss_failure_code, loss_refusal_code
 from tests.releases import source_of
 
 pytestmark = pytest.mark.needs("git")

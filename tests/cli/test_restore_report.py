@@ -2,8 +2,8 @@
 
 import pytest
 
-from pgregent.adapters.postgres.restore.request import RestoreRequest
 from pgregent.api.client import Statuses
+from pgregent.backups.restore.request import RestoreRequest
 from pgregent.cli.restore_report import print_plan
 
 

@@ -5,7 +5,7 @@ import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 from pgregent.client.target import Target
-from pgregent.client.upgrade.checks import check_members
+from pgregent.upgrade.client.checks import check_members
 
 STATUS = {"name": "a", "upgrade": None, "state": "running", "started_at": "now"}
 REPORT = {

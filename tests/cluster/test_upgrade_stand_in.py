@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from pgregent.cli.main import main
 from pgregent.client.restart import restart_member
 from pgregent.client.target import Target
-from pgregent.client.upgrade import minor
+from pgregent.upgrade.client import minor
 from tests.cluster.configured import ConfiguredCluster
 from tests.cluster.servers import copy_programs
 from tests.cluster.test_sync_priority import CONFIRMS

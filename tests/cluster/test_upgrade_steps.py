@@ -11,11 +11,11 @@ import pytest
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.process.installation import service_owner
 from pgregent.adapters.postgres.server_config import DEFAULT_HBA, LogicalSlotConfig, ServerConfig
-from pgregent.adapters.postgres.upgrade import facts, last_checkpoint
-from pgregent.adapters.postgres.upgrade.check import check
-from pgregent.adapters.postgres.upgrade.conclusion import Conclusion
-from pgregent.adapters.postgres.upgrade.report import Report
 from pgregent.core.errors import Refused
+from pgregent.upgrade.check.member import check
+from pgregent.upgrade.check.report import Report
+from pgregent.upgrade.steps import facts, last_checkpoint
+from pgregent.upgrade.steps.conclusion import Conclusion
 from tests.cluster.plain import SUPERUSER, PlainCluster, PlainServer, own
 from tests.cluster.servers import copy_programs
 from tests.cluster.upgrades import THIRD_PARTY

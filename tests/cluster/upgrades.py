@@ -8,9 +8,9 @@ from typing import Any
 
 import psycopg
 
-from pgregent.api.signing import UPGRADE
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.target import find_target
+from pgregent.messages.signing import UPGRADE
 from tests.cluster.configured import ConfiguredCluster
 from tests.cluster.processes import belonging_to, command_line
 from tests.cluster.writers import CREATE, TABLE

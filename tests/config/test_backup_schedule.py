@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pgregent.adapters.postgres.backup.stanza import Stanza, StoredBackup
+from pgregent.backups.repositories.stanza import Stanza, StoredBackup
 from pgregent.config.cron import last_due
 from pgregent.config.sections.backup import BackupSchedule
 from tests.cluster.command import run_cli

@@ -12,11 +12,11 @@ import pytest
 
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.process import tools
-from pgregent.adapters.postgres.restore import prepare, workspace
-from pgregent.adapters.postgres.restore.plan import RestorePlan, plan
-from pgregent.adapters.postgres.restore.request import RestoreRequest
-from pgregent.adapters.postgres.restore.workspace import Prepared
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.restore import prepare, workspace
+from pgregent.backups.restore.plan import RestorePlan, plan
+from pgregent.backups.restore.request import RestoreRequest
+from pgregent.backups.restore.workspace import Prepared
 from pgregent.core.errors import Refused
 from tests.conformance import pg
 from tests.waiting import LIMIT_S

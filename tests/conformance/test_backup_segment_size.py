@@ -2,7 +2,7 @@
 
 import pytest
 
-from pgregent.adapters.postgres.restore.pgbackrest import infer_segment_size
+from pgregent.backups.repositories.pgbackrest import infer_segment_size
 
 
 @pytest.mark.parametrize(

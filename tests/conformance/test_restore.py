@@ -13,11 +13,11 @@ import pytest
 
 from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.datadir import recovery
-from pgregent.adapters.postgres.restore import plan, prepare, workspace
-from pgregent.adapters.postgres.restore.request import RestoreRequest, parse_time
-from pgregent.adapters.postgres.restore.workspace import Prepared
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.timelines import STUB
+from pgregent.backups.restore import plan, prepare, workspace
+from pgregent.backups.restore.request import RestoreRequest, parse_time
+from pgregent.backups.restore.workspace import Prepared
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from pgregent.utilities.atomic_files import write_file

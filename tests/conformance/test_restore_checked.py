@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from pgregent.adapters.postgres.restore import foreign_timelines, local_copy, workspace
-from pgregent.adapters.postgres.restore.request import RestoreRequest
 from pgregent.adapters.postgres.wal.segments import parse_lsn
+from pgregent.backups.restore import foreign_timelines, local_copy, workspace
+from pgregent.backups.restore.request import RestoreRequest
 from tests.conformance.refusals import refused
 from tests.conformance.restores import ROWS
 from tests.conformance.test_restore import Cluster, cluster

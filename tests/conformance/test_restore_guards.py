@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.backup.stanza import read_stanza
 from pgregent.adapters.postgres.conf import own_archive
 from pgregent.adapters.postgres.datadir import clone, swap
-from pgregent.adapters.postgres.restore import local_copy, ownership, placement
-from pgregent.adapters.postgres.restore.request import RestoreRequest
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.api.signed.restore import update_stanza
+from pgregent.backups.repositories.stanza import read_stanza
+from pgregent.backups.restore import local_copy, ownership, placement
+from pgregent.backups.restore.request import RestoreRequest
+from pgregent.backups.restore.service import update_stanza
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Incarnation, Restore
 from pgregent.ports.postgres import ReplicaMethod

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from pgregent.adapters.postgres.restore import workspace
+from pgregent.backups.restore import workspace
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from tests.conformance import pg
 from tests.conformance.members import SMALL, Members

@@ -19,13 +19,13 @@ from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.preflight import check_configuration, check_files
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.adapters.postgres.upgrade import directories
 from pgregent.agent.reload import Reload
 from pgregent.agent.settings import build_server_config, load_custom_conf
 from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded
 from pgregent.config.schema import AgentConfig, Credentials
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.upgrade.steps import directories
 from pgregent.utilities.atomic_files import Owner
 from tests.api.certificates import Authority
 from tests.conformance import pg

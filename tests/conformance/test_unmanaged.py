@@ -5,16 +5,16 @@ import shutil
 from dataclasses import replace
 from pathlib import Path
 
-from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.adoption import patroni_files, unmanaged
-from pgregent.adapters.postgres.adoption.unmanaged import foreign_postmaster
+from pgregent.adapters.postgres import conf_format, unmanaged
 from pgregent.adapters.postgres.conf import access_files
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.unmanaged import foreign_postmaster
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.timelines import STUB, history_name
-from pgregent.core.migration.adoption import DataDir, EndedTimeline
 from pgregent.core.types.observation import PgState
+from pgregent.migration import patroni_files
+from pgregent.migration.decisions.adoption import DataDir, EndedTimeline
 from pgregent.utilities.atomic_files import write_file
 from tests.conformance import pg
 from tests.conformance.members import NOBODY

@@ -6,10 +6,10 @@ import pytest
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor import catalog_locks, locales, safety_settings
-from pgregent.adapters.postgres.queries.doctor import server_facts
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.problem_kinds import DURABILITY_REDUCED, LOCALE_MISSING
+from pgregent.doctor.queries import server_facts
 from tests.conformance import pg
 from tests.conformance.members import NOBODY, SMALL, Members, shown, upstream
 from tests.conformance.trio import any_of

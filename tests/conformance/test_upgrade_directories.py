@@ -10,8 +10,8 @@ import pytest
 
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Credentials
-from pgregent.adapters.postgres.upgrade import bundle, directories
 from pgregent.core.errors import Refused
+from pgregent.upgrade.steps import bundle, directories
 from tests.conformance.refusals import refused
 
 

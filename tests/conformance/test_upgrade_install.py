@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from pgregent.adapters.postgres.upgrade import directories
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.register import ANALYZING, Upgrade
+from pgregent.upgrade.steps import directories
 from tests.conformance.trio import real_trio
 
 

@@ -9,10 +9,10 @@ import psycopg
 import yaml
 from psycopg import sql as compose
 
-from pgregent.api.examine import examine
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.target import Target, find_target
-from pgregent.core.doctor.findings import Finding
+from pgregent.doctor.examine import examine
+from pgregent.doctor.findings import Finding
 from tests.cluster.cluster import Cluster
 from tests.waiting import LIMIT_S, until
 

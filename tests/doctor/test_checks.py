@@ -13,21 +13,21 @@ import yaml
 from click.testing import CliRunner
 
 from pgregent.agent.authentication import build_access, cluster_key
-from pgregent.agent.facts import access_facts
 from pgregent.api.client import Statuses
 from pgregent.api.metrics import PROBLEMS
 from pgregent.api.shared import Shared
 from pgregent.api.status import status
 from pgregent.cli.main import main
 from pgregent.config.load import check_config
-from pgregent.core.doctor import backups, maintenance, redundancy, storage
-from pgregent.core.doctor.facts import Cluster, Facts, OldestId, ServerFacts
-from pgregent.core.doctor.findings import KINDS, finding
-from pgregent.core.doctor.report import report, run_checks
 from pgregent.core.state import State
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.observation import PgState, Problem
 from pgregent.core.types.register import FINISHED, UPGRADED, SyncSet, Upgrade
+from pgregent.doctor.checks import backups, maintenance, redundancy, storage
+from pgregent.doctor.facts import Cluster, Facts, OldestId, ServerFacts
+from pgregent.doctor.findings import KINDS, finding
+from pgregent.doctor.gather import access_facts
+from pgregent.doctor.report import report, run_checks
 from pgregent.ports.keyring import Keyring
 from tests.api.members import (
     N1,
@@ -198,7 +198,7 @@ def test_the_manual_has_every_kind_and_every_section_that_a_remedy_names() -> No
 
 
 def test_an_agent_starts_without_the_checks() -> None:
-    program = "import sys, pgregent.agent.main; assert 'pgregent.core.doctor' not in sys.modules"
+    program = "import sys, pgregent.daemon.main; assert 'pgregent.doctor.checks' not in sys.modules"
     subprocess.run([sys.executable, "-c", program], check=True)
 
 

@@ -9,15 +9,15 @@ from typing import Any
 import pytest
 import yaml
 
-from pgregent.agent.facts import gather_facts
 from pgregent.agent.settings import build_server_config
 from pgregent.api.access import Access
 from pgregent.api.status import status
 from pgregent.config.load import load
 from pgregent.core import codec
-from pgregent.core.doctor.facts import Cluster, Facts
-from pgregent.core.doctor.findings import Finding
-from pgregent.core.doctor.report import run_checks
+from pgregent.doctor.facts import Cluster, Facts
+from pgregent.doctor.findings import Finding
+from pgregent.doctor.gather import gather_facts
+from pgregent.doctor.report import run_checks
 from tests.api.certificates import Authority
 from tests.api.members import REGISTER, node, primary
 from tests.cluster.servers import bin_dir_of

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pgregent.adapters.postgres.probes.programs import programs_in
+from pgregent.doctor.probes.programs import programs_in
 
 
 @pytest.mark.parametrize(

@@ -18,9 +18,9 @@ import pytest
 import yaml
 
 from pgregent.adapters.entry.pgbouncer_console import Console
-from pgregent.api.examine import examine
 from pgregent.client.target import find_target
-from pgregent.core.doctor.findings import Finding
+from pgregent.doctor.examine import examine
+from pgregent.doctor.findings import Finding
 from pgregent.up.cluster_dir import REPLICATION_USER
 from tests import conda
 from tests.api.certificates import Authority

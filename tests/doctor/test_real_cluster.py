@@ -19,12 +19,12 @@ import psycopg
 import pytest
 
 from pgregent.adapters.faults import frozen
-from pgregent.agent.facts import gather_facts
 from pgregent.agent.settings import build_server_config
 from pgregent.api.access import Access
 from pgregent.config.load import load
-from pgregent.core.doctor.facts import Cluster as Examined
-from pgregent.core.doctor.maintenance import check_versions
+from pgregent.doctor.checks.maintenance import check_versions
+from pgregent.doctor.facts import Cluster as Examined
+from pgregent.doctor.gather import gather_facts
 from tests.api import members
 from tests.api.certificates import Authority
 from tests.cluster.cluster import Cluster

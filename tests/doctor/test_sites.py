@@ -4,9 +4,9 @@ import pytest
 
 from pgregent.api.dcs_survey import DcsSurvey
 from pgregent.api.status import status
-from pgregent.core.doctor.facts import Cluster, DcsFacts, DcsServer, Facts
-from pgregent.core.doctor.sites import check_sites
 from pgregent.core.types.register import SyncSet
+from pgregent.doctor.checks.sites import check_sites
+from pgregent.doctor.facts import Cluster, DcsFacts, DcsServer, Facts
 from tests.api.members import N1, N2, N3, node, with_register
 from tests.api.test_forecast import ensemble, on_hosts
 

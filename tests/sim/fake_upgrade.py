@@ -1,4 +1,4 @@
-"""The steps of a major upgrade: adapters/postgres/upgrade in virtual time.
+"""The steps of a major upgrade: upgrade/steps in virtual time.
 
 As in port.py, a step can be abandoned or fail at every `yield`. The new cluster's WAL is simulated
 as the old one's up to its last checkpoint, and one record of the new timeline: so the checker finds

@@ -9,7 +9,12 @@ from pgregent.core.cluster.lost_register import restore_by_operator
 from pgregent.core.effects import WriteRegister
 from pgregent.core.errors import Refused
 from pgregent.core.failover.election import choose_winner
-from pgregent.core.migration.adoption import (
+from pgregent.core.state.dcs import RegisterLoss
+from pgregent.core.types.durable import Durable
+from pgregent.core.types.record import Vote
+from pgregent.core.types.register import Incarnation, Position, Register, SyncSet
+from pgregent.core.wal.timelines import Rejoin, rejoin
+from pgregent.migration.decisions.adoption import (
     DataDir,
     EndedTimeline,
     Join,
@@ -20,13 +25,8 @@ from pgregent.core.migration.adoption import (
     first_member,
     why_superseded,
 )
-from pgregent.core.migration.release import Release, Stopped, release
-from pgregent.core.migration.standby_adoption import adopt_standby
-from pgregent.core.state.dcs import RegisterLoss
-from pgregent.core.types.durable import Durable
-from pgregent.core.types.record import Vote
-from pgregent.core.types.register import Incarnation, Position, Register, SyncSet
-from pgregent.core.wal.timelines import Rejoin, rejoin
+from pgregent.migration.decisions.release import Release, Stopped, release
+from pgregent.migration.decisions.standby_adoption import adopt_standby
 from tests.stories.story import Story
 
 NOW = 1_700_000_000.0

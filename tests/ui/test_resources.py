@@ -3,9 +3,9 @@
 from dataclasses import replace
 from typing import Any
 
-from pgregent.api.ui.resources import resources
-from pgregent.core.doctor.facts import Cluster, DcsFacts, DcsServer, Disk, Facts, ServerFacts, Slot
-from pgregent.core.doctor.unchecked import Unchecked
+from pgregent.doctor.facts import Cluster, DcsFacts, DcsServer, Disk, Facts, ServerFacts, Slot
+from pgregent.doctor.unchecked import Unchecked
+from pgregent.web_page.resources import resources
 
 GB = 1 << 30
 SERVER = ServerFacts(False, {}, {}, 2, (), (), 0, 0.0, False, 1.0)

@@ -15,10 +15,10 @@ from pgregent.api import server
 from pgregent.api.dcs_survey import DcsSurvey
 from pgregent.api.events import Events
 from pgregent.api.forward import SignedClient
-from pgregent.api.ui import streams
-from pgregent.api.ui.site import Site
 from pgregent.core.reports.dcs_majority import Ensemble
 from pgregent.core.state import State
+from pgregent.web_page import streams
+from pgregent.web_page.site import Site
 from tests.api import members
 from tests.api.members import LOOPBACK, node, primary
 from tests.api.test_cluster import reports, set_api_url

@@ -4,10 +4,10 @@ from dataclasses import replace
 from typing import Any
 
 from pgregent.api.node import Node
-from pgregent.api.ui.last_hour import INTERVAL_S, LastHour
-from pgregent.api.ui.view import view
 from pgregent.core.state import State
 from pgregent.core.types.register import Position, SyncSet, Term
+from pgregent.web_page.last_hour import INTERVAL_S, LastHour
+from pgregent.web_page.view import view
 from tests.api.members import END, EPOCH, N1, N2, N3, NOW, node, primary, standby, with_register
 
 PARTS = {"detected": 60, "agreed": 10, "promoted": 120, "opened": 10}

@@ -11,7 +11,6 @@ from pgregent.agent.callbacks import Callbacks
 from pgregent.agent.log import configure_log
 from pgregent.agent.reload import Pending, Reconfigure
 from pgregent.agent.settings import build_server_config, build_settings, load_custom_conf
-from pgregent.agent.start_checks import drop_unknown_parameters
 from pgregent.api.access import Access
 from pgregent.api.node import Node
 from pgregent.config.downtime import hold_seconds
@@ -19,6 +18,7 @@ from pgregent.config.dynamic import Dcs
 from pgregent.config.schema import AgentConfig, RestApi
 from pgregent.config.sections.base import needs_restart
 from pgregent.core.retries import reset_pauses
+from pgregent.daemon.start_checks import drop_unknown_parameters
 from pgregent.ports.keyring import Keyring
 
 _RELOADABLE_REST_KEYS = [

@@ -6,11 +6,11 @@ from pgregent.adapters.peers.auth import derive_key
 from pgregent.adapters.peers.channel import PATH as CHANNEL
 from pgregent.agent.loop import Agent
 from pgregent.api.access import Access
-from pgregent.api.signing import SIGNED
 from pgregent.config.load import Loaded
 from pgregent.config.schema import AgentConfig
 from pgregent.core.codec import api_address
 from pgregent.core.errors import Refused
+from pgregent.messages.signing import SIGNED
 from pgregent.ports.keyring import Keyring
 
 

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from typing import Any, cast
 
 from pgregent.adapters import dns
-from pgregent.core.older_agents import is_forecast
-from pgregent.core.types.status import MemberStatus, Status, VerdictStatus
+from pgregent.messages.older_agents import is_forecast
+from pgregent.messages.status import MemberStatus, Status, VerdictStatus
 from pgregent.ports.time_limits import time_limit
 
 TIMEOUT_S = 1.0

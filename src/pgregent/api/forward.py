@@ -11,9 +11,9 @@ import aiohttp
 from yarl import URL
 
 from pgregent.adapters import dns, http
-from pgregent.api.signing import HEADER, SWITCHOVER, is_signed, sign
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Switchover
+from pgregent.messages.signing import HEADER, SWITCHOVER, is_signed, sign
 from pgregent.ports.keyring import Key, accepted
 
 TIMEOUT_S = 5.0

@@ -41,7 +41,8 @@ from pgregent.core.state.roles import Primary
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import CANCELLED, Position, Register
-from pgregent.core.types.status import (
+from pgregent.core.wal.damaged_wal import is_beyond_repair, replayable_end
+from pgregent.messages.status import (
     LossStatus,
     MemberStatus,
     MissingMember,
@@ -51,7 +52,6 @@ from pgregent.core.types.status import (
     WalEnd,
     WorkStatus,
 )
-from pgregent.core.wal.damaged_wal import is_beyond_repair, replayable_end
 
 VERSION = 1
 

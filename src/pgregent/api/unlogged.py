@@ -6,7 +6,7 @@ from dataclasses import asdict
 from aiohttp import web
 
 from pgregent.api.signed.route import signed_route
-from pgregent.api.signing import UNLOGGED_TABLES
+from pgregent.messages.signing import UNLOGGED_TABLES
 from pgregent.ports.keyring import Key
 from pgregent.ports.postgres import UnloggedTables
 

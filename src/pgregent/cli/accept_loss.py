@@ -4,7 +4,6 @@ from datetime import UTC, datetime
 
 import click
 
-from pgregent.api.signing import ACCEPT_LOSS
 from pgregent.cli.options import confirm
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.follow import Operation, require_commits
@@ -12,7 +11,8 @@ from pgregent.client.members import require_member, state_message
 from pgregent.client.succession import longest_lease
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types.status import LossStatus, MissingMember, WalEnd
+from pgregent.messages.signing import ACCEPT_LOSS
+from pgregent.messages.status import LossStatus, MissingMember, WalEnd
 
 _TIMEOUT_S = 60.0
 """Seconds to wait for the promotion, in addition to the old primary's lease."""

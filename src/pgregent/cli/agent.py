@@ -30,7 +30,7 @@ def agent(config: str | None) -> None:
     process 1 of a container, the command starts that next agent itself.
     """
     if os.getpid() == 1:
-        from pgregent.agent.container_init import fork_agents
+        from pgregent.daemon.container_init import fork_agents
 
         fork_agents()
     gc.disable()
@@ -43,7 +43,7 @@ def agent(config: str | None) -> None:
     forget_secrets(os.environ)
     memory.share_one_heap()
     memory.import_aiohttp_without_certificates()
-    from pgregent.agent.main import run_agent
+    from pgregent.daemon.main import run_agent
 
     memory.collect_garbage_early()
     raise SystemExit(run_agent(loaded, lambda: load(path, environ)))

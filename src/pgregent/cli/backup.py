@@ -6,7 +6,6 @@ from typing import Any
 
 import click
 
-from pgregent.api.signing import BACKUP
 from pgregent.cli.options import format_option, print_json, print_table
 from pgregent.cli.target import target_options
 from pgregent.client.agent_requests import call_agent
@@ -14,6 +13,7 @@ from pgregent.client.members import require_member
 from pgregent.client.output import Steps, say, warn
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.messages.signing import BACKUP
 
 _ANSWER_S = 30.0
 _COLUMNS = ("Backup", "Type", "Finished", "TL", "Database size", "Note")

@@ -14,7 +14,7 @@ from pgregent.client.succession import Succession, longest_lease
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.quorum import satisfies_all
-from pgregent.core.types.status import Status
+from pgregent.messages.status import Status
 
 if TYPE_CHECKING:
     from pgregent.hosts.step import Step

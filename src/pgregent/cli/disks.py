@@ -3,7 +3,6 @@
 import click
 
 from pgregent.api.client import Statuses
-from pgregent.api.signing import ACCEPT_STORAGE, REINITIALIZE
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.agent_requests import call_agent
@@ -16,6 +15,7 @@ from pgregent.core.types.problem_kinds import (
     STORAGE_MISSING,
     TABLESPACE_STALLED,
 )
+from pgregent.messages.signing import ACCEPT_STORAGE, REINITIALIZE
 
 _ACCEPT_S = 60.0
 _PRIMARY_S = 90.0

@@ -7,15 +7,15 @@ from typing import Any
 
 import click
 
-from pgregent.api.examine import examine
 from pgregent.cli.options import format_option, print_json
 from pgregent.cli.target import target_options
 from pgregent.client.target import Target, poll_agents
 from pgregent.config.closest_name import did_you_mean
-from pgregent.core.doctor.backups import summarize
-from pgregent.core.doctor.findings import CRITICAL, KINDS, OK, UNKNOWN, WARNING
-from pgregent.core.doctor.report import report
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.doctor.checks.backups import summarize
+from pgregent.doctor.examine import examine
+from pgregent.doctor.findings import CRITICAL, KINDS, OK, UNKNOWN, WARNING
+from pgregent.doctor.report import report
 
 EXIT_CODES = {OK: 0, WARNING: 1, CRITICAL: 2, UNKNOWN: 3}
 

@@ -11,7 +11,7 @@ from pgregent.cli.options import FORMATS, format_option, print_rows, print_table
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.members import age_note, find_member, verdict_lines, warnings
 from pgregent.client.target import Target, check_dcs, poll_agents
-from pgregent.core.types.status import MemberStatus
+from pgregent.messages.status import MemberStatus
 from pgregent.up.cluster_dir import HOST
 
 Rows = Sequence[dict[str, Any]]

@@ -3,7 +3,6 @@
 import click
 
 from pgregent.api.client import Status
-from pgregent.api.signing import REINITIALIZE
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.agent_requests import call_agent
@@ -11,6 +10,7 @@ from pgregent.client.follow import Operation
 from pgregent.client.members import find_member, require_status, select_members, state_message
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.messages.signing import REINITIALIZE
 
 _TIMEOUT_S = 7 * 86400.0
 """Seconds to wait for a clone: a large database on a slow disk takes days."""

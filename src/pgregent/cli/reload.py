@@ -2,7 +2,6 @@
 
 import click
 
-from pgregent.api.signing import RELOAD
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import role_option, target_options
 from pgregent.client.agent_requests import call_agent
@@ -10,6 +9,7 @@ from pgregent.client.dynamic_config import find_unapplied, format_unapplied
 from pgregent.client.members import select_members
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.messages.signing import RELOAD
 
 _TIMEOUT_S = 30.0
 """Seconds to wait for the agent, which validates the parameters with PostgreSQL."""

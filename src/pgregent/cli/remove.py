@@ -4,7 +4,6 @@ import json
 
 import click
 
-from pgregent.api.signing import REMOVE
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.agent_requests import call_agent
@@ -14,6 +13,7 @@ from pgregent.client.members import find_member, state_message
 from pgregent.client.output import warn
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.messages.signing import REMOVE
 
 _TIMEOUT_S = 30.0
 

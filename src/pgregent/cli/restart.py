@@ -23,7 +23,7 @@ from pgregent.client.restart import (
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.config.types import duration, version_number
 from pgregent.core.errors import Refused
-from pgregent.core.types.status import Status
+from pgregent.messages.status import Status
 
 _TIMEOUT = "86400"
 

@@ -4,11 +4,11 @@ from typing import Any
 
 import click
 
-from pgregent.adapters.postgres.restore.request import RestoreRequest
+from pgregent.backups.restore.client import Restore, choose_member, standbys_to_prefer
+from pgregent.backups.restore.request import RestoreRequest
 from pgregent.cli import restore_report
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
-from pgregent.client.restore import Restore, choose_member, standbys_to_prefer
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import code_of

@@ -9,13 +9,13 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.datadir.dynamic_copy import COPY_FILE
 from pgregent.adapters.postgres.process import upgraded_bin_dir
-from pgregent.adapters.postgres.restore import local_copy
-from pgregent.adapters.postgres.restore.request import RestoreRequest
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.agent.settings import build_server_config
+from pgregent.backups.restore import local_copy
+from pgregent.backups.restore.client import Restore
+from pgregent.backups.restore.request import RestoreRequest
 from pgregent.client.output import Steps, say, warn
-from pgregent.client.restore import Restore
 from pgregent.client.target import Target, poll_agents
 from pgregent.config.load import load, parse_stored
 from pgregent.core.errors import Refused

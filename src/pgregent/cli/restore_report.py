@@ -5,8 +5,8 @@ from typing import Any
 
 import click
 
-from pgregent.adapters.postgres.restore.request import RestoreRequest
 from pgregent.api.client import Statuses
+from pgregent.backups.restore.request import RestoreRequest
 from pgregent.client.output import listed
 
 

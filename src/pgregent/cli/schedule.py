@@ -7,12 +7,12 @@ from typing import Any
 import click
 
 from pgregent.api.client import Status, Statuses
-from pgregent.api.signing import SCHEDULE
 from pgregent.cli.options import confirm
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.members import require_status
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused
+from pgregent.messages.signing import SCHEDULE
 
 
 def scheduled_option(action: str) -> Any:

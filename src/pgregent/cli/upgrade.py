@@ -9,9 +9,9 @@ import click
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.target import Target
-from pgregent.client.upgrade import major, minor, rollback
-from pgregent.client.upgrade.checks import check_members, print_notes
 from pgregent.core.errors import Refused
+from pgregent.upgrade.client import major, minor, rollback
+from pgregent.upgrade.client.checks import check_members, print_notes
 
 
 @click.command("upgrade")

@@ -4,11 +4,11 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from pgregent.api.signing import HEADER, sign
 from pgregent.client.patroni_routes import call_patroni_route
 from pgregent.client.rest import send
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused
+from pgregent.messages.signing import HEADER, sign
 
 TIMEOUT_S = 5.0
 """Seconds to wait for an agent to accept a request that only starts an operation."""

@@ -6,13 +6,13 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
-from pgregent.api.signing import EDIT_CONFIG, SHOW_CONFIG, UNAPPLIED
 from pgregent.client.agent_requests import TIMEOUT_S, call_agent
 from pgregent.client.output import as_yaml
 from pgregent.client.rest import call_rest
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.unapplied import Unapplied
+from pgregent.messages.signing import EDIT_CONFIG, SHOW_CONFIG, UNAPPLIED
 
 _CHECK_S = 40.0
 """Seconds to wait for an agent to apply a change, and to compare the result."""

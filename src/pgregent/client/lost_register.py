@@ -11,7 +11,6 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 
 from pgregent.api.client import Status, Statuses
-from pgregent.api.signing import ACCEPT_LOSS, RESTORE_DCS
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.follow import IdleClock, Operation, leads_or_may_lead
 from pgregent.client.members import state_message
@@ -20,7 +19,8 @@ from pgregent.client.rest import NoAnswer
 from pgregent.client.succession import Succession, longest_lease
 from pgregent.client.target import Target, known_agents, poll_agents
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.older_agents import loss_failure_code, loss_refusal_code
+from pgregent.messages.older_agents import loss_failure_code, loss_refusal_code
+from pgregent.messages.signing import ACCEPT_LOSS, RESTORE_DCS
 
 _RESTORE_S = 30.0
 _TIMEOUT_S = 60.0

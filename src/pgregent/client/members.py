@@ -6,7 +6,7 @@ from typing import cast
 from pgregent.api.client import Statuses
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types.status import MemberStatus, Status
+from pgregent.messages.status import MemberStatus, Status
 
 
 def select_members(

@@ -4,9 +4,9 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from pgregent.api import signing
 from pgregent.client.rest import call_rest, send
 from pgregent.client.target import Target
+from pgregent.messages import signing
 
 _RESTART_S = 86400.0
 """The agent answers when the restart has ended, or after primary_start_timeout."""

@@ -4,13 +4,13 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.api.client import Status, Statuses
-from pgregent.api.signing import RESTART, SHOW_CONFIG
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.follow import Operation, leads_or_may_lead, remaining_problem, require_commits
 from pgregent.client.members import find_member, require_status, state_message
 from pgregent.client.output import say, warn
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.messages.signing import RESTART, SHOW_CONFIG
 
 _APPLY_TIMEOUT_S = 30.0
 """Seconds to wait for an agent that is still applying a changed configuration."""

@@ -9,11 +9,11 @@ from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.api.client import Status, Statuses
 from pgregent.client.members import find_member, state_message
 from pgregent.core.codec import VERSION, decode
-from pgregent.core.older_agents import is_loss_needed, loss_refusal_code
 from pgregent.core.quorum import WalEnds, can_elect
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Position, Register
-from pgregent.core.types.status import LossStatus, MemberStatus
+from pgregent.messages.older_agents import is_loss_needed, loss_refusal_code
+from pgregent.messages.status import LossStatus, MemberStatus
 
 
 def longest_lease(status: Status) -> float:

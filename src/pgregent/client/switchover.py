@@ -1,7 +1,6 @@
 """Requests a switchover, and follows it or an election until there is a new primary."""
 
 from pgregent.api.client import Statuses
-from pgregent.api.signing import SWITCHOVER
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.follow import IdleClock, leads_or_may_lead, polls, require_commits
 from pgregent.client.members import find_member, state_message
@@ -10,7 +9,8 @@ from pgregent.client.succession import Succession, longest_lease
 from pgregent.client.target import Target
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.settings import site_key
-from pgregent.core.types.status import Status
+from pgregent.messages.signing import SWITCHOVER
+from pgregent.messages.status import Status
 
 _TIMEOUT_S = 60.0
 """Seconds to wait for a new primary, in addition to the old primary's lease."""

@@ -1,11 +1,11 @@
 """Warns before a switchover that it will empty unlogged tables."""
 
 from pgregent.api.client import Statuses
-from pgregent.api.signing import UNLOGGED_TABLES
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.output import listed, warn
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.messages.signing import UNLOGGED_TABLES
 from pgregent.ports.postgres import UnloggedTables
 
 LOOK_UP_S = 11.0

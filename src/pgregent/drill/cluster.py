@@ -5,10 +5,10 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict
 
 from pgregent.adapters.faults import frozen, kill_at_once, locked, victims
-from pgregent.api.signing import DRILL, RESET_DAMPING, SWITCHOVER
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.messages.signing import DRILL, RESET_DAMPING, SWITCHOVER
 from pgregent.up import processes
 
 

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
-from pgregent.api import ui
+from pgregent import web_page
 from pgregent.drill.faults import FAULTS
 from pgregent.drill.markup import Element, document, make
 from pgregent.drill.report import FaultSummary, Report
@@ -13,7 +13,7 @@ from pgregent.drill.run import CLIENTS, Drill
 from pgregent.drill.summary import NOT_SYNCHRONOUS, count, headline, row_summary
 
 _STYLES = (
-    Path(ui.__file__).with_name("static") / "style.css",
+    Path(web_page.__file__).with_name("static") / "style.css",
     Path(__file__).with_name("page.css"),
 )
 _BINS_MAX = 600

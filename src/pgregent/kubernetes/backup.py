@@ -4,7 +4,7 @@ import json
 import time
 from collections.abc import Mapping
 
-from pgregent.adapters.postgres.backup.stanza import Stanza, parse_stanza
+from pgregent.backups.repositories.stanza import Stanza, parse_stanza
 from pgregent.config.cron import last_due
 from pgregent.core.errors import Refused
 from pgregent.kubernetes.release import Members, Release

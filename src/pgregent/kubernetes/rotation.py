@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from functools import partial
 
 from pgregent.adapters.tls_reload import new_context
-from pgregent.api.signing import RELOAD
 from pgregent.client.agent_requests import call_agent
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.kubernetes import authority
@@ -16,6 +15,7 @@ from pgregent.kubernetes.authority import Files
 from pgregent.kubernetes.credentials import AGENT_PORT
 from pgregent.kubernetes.release import Members, Pod, Release
 from pgregent.kubernetes.secret_store import CA, PASSWORDS, UNFINISHED, SecretStore
+from pgregent.messages.signing import RELOAD
 from pgregent.ports.time_limits import time_limit
 
 _MOUNTED, _TLS = "/run/pgregent/passwords", "/run/pgregent/tls"

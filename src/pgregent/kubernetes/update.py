@@ -14,7 +14,6 @@ from functools import partial
 from typing import Any
 
 from pgregent.adapters.postgres.wal.segments import parse_lsn
-from pgregent.api.signing import REMOVE, SHOW_CONFIG
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.dynamic_config import difference, read_stored, store_config
 from pgregent.client.follow import require_commits
@@ -29,6 +28,7 @@ from pgregent.kubernetes.release import Members, NoRetry, Pod, Release
 from pgregent.kubernetes.rotation import change_ca, change_passwords
 from pgregent.kubernetes.secret_store import SecretStore
 from pgregent.kubernetes.volumes import parse_size, size_for_new_claims
+from pgregent.messages.signing import REMOVE, SHOW_CONFIG
 
 _SET_BY_COMMANDS = ("pause", "standby_cluster")
 _AGENT_S = 30.0

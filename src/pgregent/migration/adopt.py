@@ -6,7 +6,6 @@ from dataclasses import replace
 from typing import Any
 
 from pgregent.adapters.postgres import conf_format, tablespaces
-from pgregent.adapters.postgres.adoption import patroni_files
 from pgregent.adapters.postgres.conf.auto_conf import read_owned_settings
 from pgregent.adapters.postgres.datadir import roles
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -15,10 +14,11 @@ from pgregent.client.output import say
 from pgregent.config.schema import AgentConfig
 from pgregent.core.codec import encode
 from pgregent.core.errors import Refused
-from pgregent.core.migration.adoption import NothingToDo, TakeOver
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation
+from pgregent.migration import patroni_files
+from pgregent.migration.decisions.adoption import NothingToDo, TakeOver
 from pgregent.migration.plan import plan_adoption
 from pgregent.migration.scope import Scope, open_scope
 from pgregent.ports.patroni_keys import HasPatroniKeys

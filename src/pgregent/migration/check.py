@@ -5,10 +5,10 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format
-from pgregent.adapters.postgres.adoption import parameter_changes, patroni_files, standby_lag
 from pgregent.client.output import say
 from pgregent.config.load import read
-from pgregent.core.migration.adoption import NothingToDo
+from pgregent.migration import parameter_changes, patroni_files, standby_lag
+from pgregent.migration.decisions.adoption import NothingToDo
 from pgregent.migration.plan import AdoptionPlan, plan_adoption
 from pgregent.migration.scope import load_patroni_config, open_scope
 

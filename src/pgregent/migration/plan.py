@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Any, cast
 from urllib.parse import urlsplit
 
-from pgregent.adapters.postgres.adoption import unmanaged
+from pgregent.adapters.postgres import unmanaged
 from pgregent.adapters.postgres.preflight import check_data_dir, check_files, check_parameters
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.agent.patroni_keys.reader import Entries, read_patroni_state
@@ -19,9 +19,9 @@ from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.parameters import is_weak_commit
 from pgregent.config.timers import member_timing
 from pgregent.core.errors import Refused
-from pgregent.core.migration.adoption import Join, NothingToDo, TakeOver, adopt
-from pgregent.core.migration.standby_adoption import adopt_standby
 from pgregent.core.reports.tolerance import describe_tolerance
+from pgregent.migration.decisions.adoption import Join, NothingToDo, TakeOver, adopt
+from pgregent.migration.decisions.standby_adoption import adopt_standby
 from pgregent.migration.scope import Scope
 from pgregent.ports.time_limits import time_limit
 

@@ -4,7 +4,6 @@ import json
 import time
 from pathlib import Path
 
-from pgregent.adapters.postgres.adoption import patroni_files
 from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.postgres.process.guard_client import is_guard_running
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -13,8 +12,9 @@ from pgregent.agent.patroni_keys.reader import read_patroni_state, running_agent
 from pgregent.client.output import say
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused
-from pgregent.core.migration.release import Release, Stopped, release
 from pgregent.core.types.durable import Stage
+from pgregent.migration import patroni_files
+from pgregent.migration.decisions.release import Release, Stopped, release
 from pgregent.migration.scope import Scope, open_scope
 from pgregent.utilities.atomic_files import exists, fsync_dir
 

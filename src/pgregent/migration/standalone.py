@@ -3,7 +3,7 @@
 import time
 from dataclasses import replace
 
-from pgregent.adapters.postgres.adoption import unmanaged
+from pgregent.adapters.postgres import unmanaged
 from pgregent.adapters.postgres.conf_format import POSTGRESQL_CONF
 from pgregent.adapters.postgres.datadir import roles
 from pgregent.adapters.postgres.server_config import ServerConfig, cluster_wide_parameters
@@ -13,8 +13,8 @@ from pgregent.agent.patroni_keys.reader import read_patroni_state
 from pgregent.client.output import say
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.migration.adoption import DataDir, NothingToDo, first_member
 from pgregent.migration.adopt import back_up_files, create_member_keys
+from pgregent.migration.decisions.adoption import DataDir, NothingToDo, first_member
 from pgregent.migration.plan import check_server, dynamic_config_changes
 from pgregent.migration.scope import open_scope
 

@@ -111,7 +111,7 @@ def shift_clock() -> None:
 def wait_if_requested() -> None:
     with suppress(FileNotFoundError):
         (_folder / f"wait-{_node}").unlink()
-        importlib.import_module("pgregent.agent.main")
+        importlib.import_module("pgregent.daemon.main")
         os.kill(os.getpid(), signal.SIGSTOP)
 
 

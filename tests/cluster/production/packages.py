@@ -91,7 +91,7 @@ def release_is_changed_and_changed_back(demo: Demo, applications: Applications) 
     with HeldSession(applications.dsn_through(host)) as session:
         assert "is still running" in host.sh("apt-get install -y ./later/pgregent_*.deb")
         assert (agent(host), postmaster(host)) == processes
-        host.sh(f"{first}/bin/python -c 'import pgregent.agent.facts'")
+        host.sh(f"{first}/bin/python -c 'import pgregent.doctor.gather'")
         _restart_agent(demo, host)
         assert _release(host) == "/usr/lib/pgregent/99-later"
         host.sh(_SLOW_START)

@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from pgregent.adapters.dcs.http_link import HttpLink
-from pgregent.core.doctor.facts import DcsFacts, DcsServer
 from pgregent.core.errors import Unavailable
+from pgregent.doctor.facts import DcsFacts, DcsServer
 
 L = TypeVar("L", bound=HttpLink)
 

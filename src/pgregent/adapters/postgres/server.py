@@ -10,8 +10,14 @@ from functools import partial
 from pathlib import Path
 from types import MappingProxyType
 
-from pgregent.adapters.postgres import failback_losses, incidents, promotion, slot_files, sql
-from pgregent.adapters.postgres.adoption import unmanaged
+from pgregent.adapters.postgres import (
+    failback_losses,
+    incidents,
+    promotion,
+    slot_files,
+    sql,
+    unmanaged,
+)
 from pgregent.adapters.postgres.archive.completeness import Archiving
 from pgregent.adapters.postgres.background import BackgroundTasks
 from pgregent.adapters.postgres.conf import conf_files, post_bootstrap
@@ -37,7 +43,6 @@ from pgregent.adapters.postgres.process import scripts, upgraded_bin_dir
 from pgregent.adapters.postgres.queries import barrier as barrier_queries
 from pgregent.adapters.postgres.queries import config as config_queries
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
-from pgregent.adapters.postgres.restore import cut_over
 from pgregent.adapters.postgres.sealed_wal import SealedWal
 from pgregent.adapters.postgres.segment_filling import SegmentFiller
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -47,10 +52,10 @@ from pgregent.adapters.postgres.standby import catch_up_from_peer, wal_repair
 from pgregent.adapters.postgres.standby.seal import wait_until_sealed
 from pgregent.adapters.postgres.storage.monitor import StorageMonitor
 from pgregent.adapters.postgres.supervisor import Supervisor
-from pgregent.adapters.postgres.upgrade.upgrader import Upgrader
 from pgregent.adapters.postgres.wal.records import is_record_end
 from pgregent.adapters.postgres.wal.timelines import correct_fork, newest_history
 from pgregent.adapters.postgres.walreceiver_tuning import WalreceiverTuning
+from pgregent.backups.restore import cut_over
 from pgregent.core.effects import FindLosses
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import LossesFound, Promoted, Sealed, SuspensionChanged
@@ -60,6 +65,7 @@ from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import Position, Restore
 from pgregent.core.wal.divergence import diverged_at
 from pgregent.ports.postgres import FOLLOWED, Answer, Donor, OnExit, Upstream
+from pgregent.upgrade.steps.upgrader import Upgrader
 from pgregent.utilities.asyncio_tasks import FileRunner, Poll
 from pgregent.utilities.atomic_files import write_file
 

@@ -5,8 +5,7 @@ import contextlib
 from collections.abc import Callable
 from typing import Any
 
-from pgregent.adapters.postgres import slot_files, start_failure
-from pgregent.adapters.postgres.adoption import unmanaged
+from pgregent.adapters.postgres import slot_files, start_failure, unmanaged
 from pgregent.adapters.postgres.archive.exit_wait import ExitWait
 from pgregent.adapters.postgres.monitor import server_log
 from pgregent.adapters.postgres.monitor.observer import Observer

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any, cast
 
 from pgregent.agent.patroni_keys import documents
-from pgregent.core.migration.adoption import EndedTimeline, PatroniState
+from pgregent.migration.decisions.adoption import EndedTimeline, PatroniState
 from pgregent.ports.dcs import Versioned
 
 Entries = Mapping[str, Versioned]

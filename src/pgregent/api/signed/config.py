@@ -11,8 +11,8 @@ from pgregent.api.body import Body, read_object
 from pgregent.api.configuration import ConfigStore, write_error
 from pgregent.api.responses import json_errors
 from pgregent.api.signed.route import signed_route
-from pgregent.api.signing import EDIT_CONFIG, RELOAD, SHOW_CONFIG, UNAPPLIED
 from pgregent.core.types.unapplied import Unapplied
+from pgregent.messages.signing import EDIT_CONFIG, RELOAD, SHOW_CONFIG, UNAPPLIED
 from pgregent.ports.keyring import Key
 
 PendingRestart = Callable[[Mapping[str, Any]], Awaitable[Mapping[str, tuple[str, str]]]]

@@ -11,9 +11,9 @@ from pgregent.adapters.network_partition import addresses, cut_off
 from pgregent.api.body import Body, invalid_value
 from pgregent.api.node import Node
 from pgregent.api.signed.route import signed_route
-from pgregent.api.signing import DRILL
 from pgregent.api.status import Processes, require_same_run
 from pgregent.core.errors import Refused
+from pgregent.messages.signing import DRILL
 from pgregent.ports.keyring import Key
 
 FAULTS = ("agent", "postgres", "node", "freeze", "partition")

@@ -6,7 +6,6 @@ from functools import partial
 
 from aiohttp import web
 
-from pgregent.api import signing
 from pgregent.api.body import Body, invalid_value, is_set
 from pgregent.api.node import Node
 from pgregent.api.responses import started_response
@@ -18,6 +17,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.events import AcceptLoss, Event, Remove, ResetDamping, RestoreDcs, Switchover
 from pgregent.core.operations.accepted_loss import loss_refusal
 from pgregent.core.operations.removal import removal_refusal
+from pgregent.messages import signing
 from pgregent.ports.keyring import Key
 
 

@@ -12,8 +12,8 @@ from pgregent.api.body import Body
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
 from pgregent.api.signed.route import signed_route
-from pgregent.api.signing import HAS_PASSWORD
 from pgregent.core.errors import Unavailable
+from pgregent.messages.signing import HAS_PASSWORD
 from pgregent.ports.keyring import Key
 
 _ITERATIONS = 4096

@@ -7,7 +7,7 @@ from aiohttp import web
 
 from pgregent.api.body import Body, parse, read
 from pgregent.api.responses import json_errors, started_response
-from pgregent.api.signing import HEADER, is_signed
+from pgregent.messages.signing import HEADER, is_signed
 from pgregent.ports.keyring import Key, reload_key
 
 _KINDS = {int: "an integer", str: "a string", dict: "an object", list: "a list"}

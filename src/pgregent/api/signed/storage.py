@@ -7,11 +7,11 @@ from aiohttp import web
 from pgregent.api.body import Body
 from pgregent.api.node import Node
 from pgregent.api.signed.route import signed_route
-from pgregent.api.signing import ACCEPT_STORAGE
 from pgregent.api.status import require_same_run
 from pgregent.core.errors import Refused
 from pgregent.core.storage.plan import storage_loss_refusal
 from pgregent.core.types.observation import PgState
+from pgregent.messages.signing import ACCEPT_STORAGE
 from pgregent.ports.keyring import Key
 
 

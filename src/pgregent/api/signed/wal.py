@@ -8,8 +8,8 @@ from yarl import URL
 from pgregent.api.body import Body
 from pgregent.api.forward import SignedClient
 from pgregent.api.signed.route import signed_route
-from pgregent.api.signing import HEADER, WAL, sign
 from pgregent.core.errors import Unavailable
+from pgregent.messages.signing import HEADER, WAL, sign
 from pgregent.ports.keyring import Key
 
 TIMELINE = "Pgregent-Timeline"

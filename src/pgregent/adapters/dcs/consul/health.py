@@ -7,10 +7,10 @@ from pgregent.adapters.dcs.consul.connection import Link
 from pgregent.adapters.dcs.consul.options import ConsulOptions
 from pgregent.adapters.dcs.health import examine
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown, host_of
-from pgregent.core.doctor.facts import DcsFacts, DcsServer
-from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Unavailable
 from pgregent.core.reports.dcs_majority import Ensemble, Server
+from pgregent.doctor.facts import DcsFacts, DcsServer
+from pgregent.doctor.unchecked import Unchecked
 from pgregent.ports.time_limits import time_limit
 
 

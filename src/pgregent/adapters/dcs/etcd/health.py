@@ -12,10 +12,10 @@ from pgregent.adapters.dcs.etcd.connection import ALARMS, Link, SharedToken
 from pgregent.adapters.dcs.etcd.options import EtcdOptions
 from pgregent.adapters.dcs.health import examine
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
-from pgregent.core.doctor.facts import DcsFacts, DcsServer
-from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.errors import Unavailable
 from pgregent.core.reports.dcs_majority import Ensemble, Server
+from pgregent.doctor.facts import DcsFacts, DcsServer
+from pgregent.doctor.unchecked import Unchecked
 from pgregent.ports.time_limits import time_limit
 
 _SIZE = "etcd_mvcc_db_total_size_in_bytes"

@@ -8,9 +8,9 @@ import ssl
 from pgregent.adapters import dns
 from pgregent.adapters.dcs.network import connect_timeout, host_of
 from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
-from pgregent.core.doctor.facts import DcsFacts, DcsServer
-from pgregent.core.doctor.unchecked import Unchecked
 from pgregent.core.reports.dcs_majority import Ensemble, Server
+from pgregent.doctor.facts import DcsFacts, DcsServer
+from pgregent.doctor.unchecked import Unchecked
 
 _MODE = re.compile(r"^Mode: (\S+)", re.MULTILINE)
 _BYTES_MAX = 1 << 16

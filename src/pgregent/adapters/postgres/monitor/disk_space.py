@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from pgregent.core.doctor.facts import Disk
+from pgregent.doctor.facts import Disk
 
 
 def disk_space(data_dir: Path) -> tuple[Disk, ...]:

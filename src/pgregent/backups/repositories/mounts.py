@@ -1,0 +1,90 @@
+"""Tells a repository that is not mounted from a new one.
+
+To pgBackRest, both are an empty directory. A stanza in an empty mount point would put backups and
+WAL on the primary's own disk, and leave a gap in the real archive. So each member saves the
+directories in which any member has seen the stanza, and does not create the stanza there again.
+"""
+
+import os
+import re
+import threading
+from collections.abc import Generator, Iterable
+from contextlib import contextmanager
+from pathlib import Path
+
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.repositories.repository import READ_TIMEOUT_S, run, scratch_dir
+from pgregent.backups.repositories.stanza import Stanza, require_call
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities import state_files
+from pgregent.utilities.atomic_files import exists
+from pgregent.utilities.failure_log import warn_once
+
+_FILE = "stanza-directories.json"
+_SAVING = threading.Lock()
+_VALUE = re.compile(r"^(?:current|default):(?: |\n +repo1: )(.+)$", re.MULTILINE)
+"""With several repositories, pgBackRest 2.55 has a line for each that does not use the default."""
+
+
+def seen_directories(config: ServerConfig) -> list[str]:
+    """Return the directories in which this member knows that a stanza has been. Blocks."""
+    return state_files.load(config.state_dir / _FILE, list[str]) or []
+
+
+def add_directories(config: ServerConfig, directories: Iterable[str]) -> None:
+    """Save further such directories. Blocks."""
+    with _SAVING, _logging_failure():
+        seen = set(seen_directories(config))
+        if new := set(filter(None, directories)) - seen:
+            state_files.save(config.state_dir / _FILE, seen | new)
+
+
+async def remember_directory(config: ServerConfig, stanza: Stanza) -> None:
+    """Save where this existing stanza is, unless it is in an object store. Blocks."""
+    with _logging_failure():
+        add_directories(config, [await _directory(config, stanza)])
+
+
+async def require_new(config: ServerConfig, stanza: Stanza) -> None:
+    """Refuse a missing stanza that a member may have seen. Blocks. Raises Refused, Unavailable,
+    OSError."""
+    if not exists(path := config.state_dir / _FILE):
+        return
+    if not (seen := seen_directories(config)):
+        problem = f"finds no stanza, and cannot read in {path} whether there was one"
+    elif (directory := await _directory(config, stanza)) in seen:
+        problem = f"does not find the stanza that was in {directory}"
+    else:
+        return
+    raise Refused(
+        f"{config.name} {problem}: mount the backup repository again; if you have emptied or "
+        f"replaced it, run `pgbackrest stanza-create` on {config.name} as PostgreSQL's user, with "
+        "the options of archive_command"
+    )
+
+
+@contextmanager
+def _logging_failure() -> Generator[None]:
+    """A failure of this precaution must not prevent a backup into a stanza that exists."""
+    try:
+        yield
+    except (Refused, Unavailable) as error:
+        warn_once(f"could not save the directory of pgBackRest's stanza: {error}")
+
+
+async def _directory(config: ServerConfig, stanza: Stanza) -> str:
+    """Return the stanza's directory in the first repository; empty for an object store."""
+    if await _option(config, "repo-type") not in ("posix", "cifs"):
+        return ""
+    return str(Path(await _option(config, "repo-path"), "backup", stanza.name))
+
+
+async def _option(config: ServerConfig, name: str) -> str:
+    """pgBackRest's help shows the value that results from its files, variables and arguments."""
+    async with scratch_dir(config) as scratch:
+        argv, output = [*require_call(config), "help", "info", name], scratch / "help"
+        await run(config, argv, "`pgbackrest help` failed", output=output, timeout=READ_TIMEOUT_S)
+        found = _VALUE.search(os.fsdecode(output.read_bytes()))
+    if found is None:
+        raise Refused(f"`pgbackrest help info {name}` shows no value")
+    return found[1]

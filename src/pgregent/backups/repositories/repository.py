@@ -1,0 +1,140 @@
+"""What a restore needs from a place that has backups and their WAL archive."""
+
+import asyncio
+import os
+import re
+import shlex
+import shutil
+import tempfile
+from collections.abc import AsyncGenerator, Generator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+from typing import Protocol
+
+from pgregent.adapters.postgres.datadir.recovery import NO_TIMEOUT_S
+from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.process.environment import script_environment
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.restore.workspace import SCRATCH_PREFIX
+from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import file_errors, set_owner
+
+READ_TIMEOUT_S = 600.0
+"""For one listing, or one file of the archive."""
+
+
+@dataclass(frozen=True, slots=True)
+class Backup:
+    """A base backup, which ends on `timeline`."""
+
+    label: str
+    system_id: int
+    major: int
+    segment_size: int
+    timeline: int
+    start_lsn: int
+    end_lsn: int
+    time: datetime
+    """A moment while the backup was taken, near its end, rounded down to a second."""
+    size: int
+    has_wal: bool = False
+    """True if it contains the WAL from its start to its end."""
+
+
+@dataclass(frozen=True, slots=True)
+class Tablespace:
+    oid: str
+    location: str
+    """Where it was on the server; empty if the backup does not say."""
+    size: int
+
+
+class DamagedBackup(Refused):
+    """This backup cannot be restored, but another may be."""
+
+    def __init__(self, label: str, why: str) -> None:
+        super().__init__(f"THE BACKUP {label} IS DAMAGED OR UNREADABLE: {why}", "damaged_backup")
+        self.label = label
+
+
+@contextmanager
+def reading(backup: Backup) -> Generator[None]:
+    """Blame the backup for a program's error, but not for a crash, a full disk or denied access."""
+    try:
+        yield
+    except tools.CommandFailed as error:
+        if not 0 < error.exit_code < 126 or tools.hint(
+            tools.Result(error.exit_code, (str(error),))
+        ):
+            raise
+        raise DamagedBackup(backup.label, str(error)) from error
+
+
+class Repository(Protocol):
+    """All methods raise Refused, Unavailable. `backup` also selects the cluster's archive."""
+
+    description: str
+    warnings: list[str]
+    """What `backups` had to leave out, and what cannot be checked."""
+
+    async def backups(self) -> Sequence[Backup]: ...
+
+    async def tablespaces(self, backup: Backup) -> Sequence[Tablespace]: ...
+
+    async def archived(self, backup: Backup) -> frozenset[str]:
+        """Return the names of the files in the archive."""
+        ...
+
+    async def fetch(self, backup: Backup, name: str, path: Path) -> None:
+        """Copy an archived file to `path`."""
+        ...
+
+    def restore_command(self, backup: Backup) -> str: ...
+
+    async def copy(
+        self, backup: Backup, timeline: int, place: Path, spaces: Mapping[str, Path]
+    ) -> None:
+        """Restore the backup into the empty `place`, with pg_wal as a directory and the tablespaces
+        in `spaces`, by OID, and verify its checksums. It will be recovered along `timeline`."""
+        ...
+
+
+async def run(
+    config: ServerConfig,
+    argv: Sequence[str | Path],
+    failure: str,
+    *,
+    output: Path | None = None,
+    env: Mapping[str, str] | None = None,
+    timeout: float = NO_TIMEOUT_S,
+) -> None:
+    """Run a program as PostgreSQL's user. Its standard output goes to the file `output`: many lines
+    would hold up the agent's loop. Raises CommandFailed, Unavailable."""
+    words = [str(word) for word in argv]
+    if output is not None:
+        words = ["/bin/sh", "-c", f"exec {shlex.join(words)} > {shlex.quote(str(output))}"]
+    full_env = {**script_environment(config.owner), **(env or {})}
+    ended = await tools.run(words, owner=config.owner, timeout=timeout, env=full_env)
+    if ended.code:
+        # pgBackRest quotes a malformed line of its configuration, which may have a passphrase.
+        said = re.sub(r"(\[029\]: .*? at line \d+): .*", r"\1", ended.output_tail)
+        raise tools.CommandFailed(f"{failure}: {said}", ended.code)
+
+
+@asynccontextmanager
+async def scratch_dir(config: ServerConfig) -> AsyncGenerator[Path]:
+    """Yield a temporary directory of PostgreSQL's user. An OSError becomes Refused."""
+    parent = config.state_dir.absolute() if os.access(config.state_dir, os.W_OK) else None
+    with file_errors("could not access", name_file=True):
+        path = Path(tempfile.mkdtemp(prefix=SCRATCH_PREFIX, dir=parent))
+        try:
+            set_owner(path, config.owner)
+            yield path
+        finally:
+            await asyncio.to_thread(shutil.rmtree, path, ignore_errors=True)
+
+
+def unreadable(what: str, error: Exception) -> Refused:
+    return Refused(f"could not parse {what}: {error!r}; restore it with a bootstrap method")

@@ -1,0 +1,54 @@
+"""Chooses where the backups are: as the request says, or else as the member's commands do."""
+
+import shlex
+from pathlib import Path
+
+from pgregent.adapters.postgres import tablespaces
+from pgregent.adapters.postgres.archive.lookup import archive_directory
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.repositories import pgbackrest
+from pgregent.backups.repositories.base_backups import BaseBackups
+from pgregent.backups.repositories.repository import Repository
+from pgregent.backups.restore.request import RestoreRequest
+from pgregent.core.errors import Refused
+from pgregent.ports.postgres import BackupBootstrap
+
+
+def repository(config: ServerConfig, request: RestoreRequest, scratch: Path) -> Repository:
+    """Raises Refused if neither the request nor the configuration says enough."""
+    commands = (
+        config.parameters.get("archive_command", ""),
+        config.restore_command,
+        *(shlex.join(method.command) for method in config.replica_methods),
+    )
+    archive = request.archive or next((d for d in map(archive_directory, commands) if d), "")
+    call = next(filter(None, map(pgbackrest.call_in, commands)), None)
+    if request.stanza or (call and not request.backups and not request.archive):
+        return pgbackrest.PgBackRest(config, scratch, call or ["pgbackrest"], request.stanza)
+    if request.backups and archive:
+        return BaseBackups(config, scratch, request.backups, archive)
+    if archive:
+        raise Refused(f"the WAL is in {archive}: give the directory of the backups with --backup")
+    if request.backups:
+        raise Refused(f"{config.name} does not use `wal-archive`: give the archive with --archive")
+    raise Refused(
+        f"the archive_command, restore_command and create_replica_methods of {config.name} name no "
+        "backups: give --stanza for pgBackRest, --backup and --archive, or --method"
+    )
+
+
+def method(config: ServerConfig, request: RestoreRequest) -> BackupBootstrap:
+    """Return the bootstrap method that the request names. Raises Refused."""
+    found = config.restoration
+    if found is None or found.method.name != request.method:
+        raise Refused(
+            f"--method: bootstrap.method of {config.name} is "
+            f"{found.method.name if found else 'not set'}, not {request.method}: set it in the "
+            "agent's file, and restart the agent"
+        )
+    if user := tablespaces.user_of_tablespaces(config):
+        raise Refused(
+            f"the command of {request.method} could overwrite the tablespaces of {user}: "
+            "restore on a member without data, or use --stanza or --backup"
+        )
+    return found

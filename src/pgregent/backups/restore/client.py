@@ -1,0 +1,254 @@
+"""Has the agents replace the cluster by a backup, or undo that."""
+
+import secrets
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import asdict
+from typing import Any
+
+from pgregent.api.client import Status, Statuses
+from pgregent.backups.restore.request import RestoreRequest
+from pgregent.client.agent_requests import call_agent
+from pgregent.client.follow import Operation, leads_or_may_lead, polls
+from pgregent.client.members import find_member, require_member, require_status, state_message
+from pgregent.client.output import Steps, say, warn
+from pgregent.client.target import Target, poll_agents
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.reasons import code_of
+from pgregent.messages.older_agents import archive_failure
+from pgregent.messages.signing import RESTORE
+
+_ANSWER_S = 30.0
+"""Seconds to wait for an agent's answer. A restore takes hours, and no request is repeated."""
+_NO_ANSWER_S = 60.0
+"""Seconds for which the new primary's agent may be away, as in a restart."""
+_POLL_S = 0.2
+
+
+def _register(status: Status | None) -> Mapping[str, Any]:
+    return (status or {}).get("register") or {}
+
+
+def _last_restore(status: Status | None) -> Mapping[str, Any]:
+    return _register(status).get("restore") or {}
+
+
+def choose_member(
+    statuses: Statuses, member: str | None, stopped: tuple[str, ...], undo: bool
+) -> str:
+    """Return the member that restores. Raises Refused, Unavailable."""
+    last, known = _last_restore(statuses.best), statuses.by_node
+    if member is not None:
+        require_member("--member", member, statuses)
+    if older := sorted(name for name, s in known.items() if s and "restore" not in s):
+        raise Refused(f"first upgrade pgregent on {', '.join(older)}", "old_release")
+    if last.get("unfenced") and known.get(last["member"]["name"]) and not (undo or stopped):
+        raise Refused("another restore is in progress: see `pgregent why`", "restore_in_progress")
+    if undo and not last:
+        raise Refused("there is no restore to undo", "nothing_to_undo")
+    if undo and last.get("is_undo"):
+        raise Refused("the last restore has been undone already", "nothing_to_undo")
+    usual = last["old_primary"]["name"] if undo else statuses.primary
+    if undo and member is None and not known.get(usual or ""):
+        raise Refused(
+            f"the agent of {usual}, which was the primary, does not answer: start it, or use "
+            "--member with a standby, whose data may lack the last commits"
+        )
+    name = member or (usual if usual and known.get(usual) else statuses.best_name) or ""
+    require_status(name, known.get(name))
+    return name
+
+
+def standbys_to_prefer(statuses: Statuses) -> list[str]:
+    """Return the standbys in the primary's site that may take its place."""
+    site = find_member(statuses.best, statuses.primary or "").get("site")
+    own = (find_member(s, n) for n, s in statuses.by_node.items() if s and leads_or_may_lead(s))
+    return sorted(m["name"] for m in own if (m.get("state"), m.get("site")) == ("streaming", site))
+
+
+def _has_same_source(plan: Mapping[str, Any], earlier: Mapping[str, Any]) -> bool:
+    """A directory that the members do not share can have older backups or WAL on one of them."""
+    same = all(plan[key] == earlier[key] for key in ("system_id", "backup_time", "timeline"))
+    return same and plan["last_archived_commit"] >= earlier["last_archived_commit"]
+
+
+class Restore:
+    """The requests of one command. Its methods raise Refused and Unavailable."""
+
+    def __init__(
+        self,
+        target: Target,
+        statuses: Statuses,
+        request: RestoreRequest,
+        stopped: tuple[str, ...],
+        undo: bool,
+        *,
+        original_is_gone: bool = False,
+    ) -> None:
+        self._request, self._original_is_gone = request, original_is_gone
+        self._agents: dict[str, Mapping[str, Any]] = {}
+        self._target, self._steps = target, Steps()
+        self._members = sorted(name for name, status in statuses.by_node.items() if status)
+        self.old_system_id = _register(statuses.best).get("system_id")
+        self._has_target = undo or bool(request.time or request.lsn or request.name)
+        self._asked: dict[str, object] = {
+            "run": secrets.token_hex(8),
+            "after": _last_restore(statuses.best).get("id", 0),
+            "wanted": asdict(request),
+            "stopped": stopped,
+            "undo": undo,
+            "original_is_gone": original_is_gone,
+        }
+
+    def _call(self, name: str, action: str, **more: object) -> Mapping[str, Any]:
+        asked = {**self._asked, "action": action, **more}
+        return call_agent(self._target, name, RESTORE, asked, _ANSWER_S)
+
+    def run(self, name: str, action: str, **more: object) -> Mapping[str, Any]:
+        """Show the steps of an agent's long work, and return its result."""
+        while "result" not in (answer := self._call(name, action, **more)):
+            if answer["step"]:
+                self._steps.show(f"{name}: {answer['step']}")
+        return answer["result"]
+
+    def require_no_other(self) -> None:
+        for name in self._members:
+            self._agents[name] = self._call(name, "status")
+            if self._agents[name]["busy"]:
+                raise Refused(f"another restore is in progress on {name}", "restore_in_progress")
+
+    def plan(self, usual: str, standbys: list[str]) -> tuple[str, Mapping[str, Any]]:
+        """Return the member that restores, and its plan: the first of `standbys` that sees the
+        same backups as `usual`, or else that one. One with an earlier attempt comes first."""
+        planned = self._plan(usual)
+        order = [*(name for name in standbys if self._agents[name].get("checks")), usual]
+        for name in sorted(order, key=lambda name: not self._agents[name].get("has_leftovers")):
+            if name == usual:
+                break
+            try:
+                if _has_same_source(other := self._plan(name), planned):
+                    return name, other
+                self._steps.show(f"passing over {name}: it has other backups or WAL than {usual}")
+            except (Refused, Unavailable) as error:
+                self._steps.show(f"passing over {error}")
+        return usual, planned
+
+    def _plan(self, name: str) -> Mapping[str, Any]:
+        has_new_options = self._request.label or self._request.ignored_databases
+        if has_new_options and not self._agents[name].get("checks"):
+            raise Refused(
+                f"for --set and --ignore-database, first upgrade pgregent on {name}", "old_release"
+            )
+        return self.run(name, "plan")
+
+    def check_members(self, restoring: str, data: Mapping[str, Any]) -> None:
+        """Have each member check the planned or prepared data: all others will clone it, and any
+        of them may archive its WAL after a failover."""
+        system_id = data.get("system_id", "")
+        for name in self._members:
+            if self._agents[name].get("checks"):
+                size = 0 if name == restoring else data.get("size", 0)
+                self.run(
+                    name, "check", system_id=system_id, size=size, archiver=data.get("archiver")
+                )
+            elif system_id not in ("", self.old_system_id) and not self._original_is_gone:
+                # An older agent always acts as if the original were gone.
+                raise Refused(
+                    f"first upgrade pgregent on {name}, which could write to the archive of "
+                    "another cluster; if that cluster is permanently gone, add --original-is-gone",
+                    "old_release",
+                )
+
+    def archive(self, name: str, *, checkpoint: bool = False, before: bool = False) -> str:
+        """Have a primary archive its newest WAL. Return why it has not; empty if it has."""
+        try:
+            return archive_failure(self.run(name, "archive", checkpoint=checkpoint, before=before))
+        except (Refused, Unavailable) as error:
+            return str(error)
+
+    def archive_old_wal(self, *, checkpoint: bool = False) -> None:
+        statuses = poll_agents(self._target)
+        primary = statuses.by_node.get(statuses.primary or "")
+        if primary is not None and primary["serving"]:
+            why = self.archive(primary["name"], checkpoint=checkpoint, before=True)
+            if why and code_of(why) != "archiving_off":
+                self._steps.show(f"the archive lacks the newest WAL of {primary['name']}: {why}")
+
+    def prepare(self, name: str) -> Mapping[str, Any]:
+        for other in self._members:
+            if other != name:
+                self._call(other, "cancel")
+                if self._agents[other].get("has_leftovers"):
+                    self._steps.show(f"{other}: removing what an earlier attempt has left")
+                    self.run(other, "discard")
+        try:
+            if not self._has_target:
+                self.archive_old_wal()  # The operator may have taken long to confirm.
+            prepared = self.run(name, "prepare")
+            self.check_members(name, prepared)
+            return prepared
+        except Refused:
+            with suppress(Refused, Unavailable):
+                if self._call(name, "status").get("has_leftovers"):
+                    warn(f"{name} keeps the recovered data, *.restoring-*, until the next restore.")
+            raise
+        except KeyboardInterrupt:
+            with suppress(Refused, Unavailable):
+                self._call(name, "cancel")
+            warn("\nCancelled; the cluster is unchanged.")
+            raise SystemExit(1) from None
+
+    def cut_over(self, name: str, timeline: int) -> None:
+        """Replace the cluster, and wait until its new primary takes writes."""
+        self._call(name, "cut-over", timeline=timeline)
+        self._steps.show(
+            "replacing the cluster; from here on the agents finish without this command"
+        )
+        change = Operation(self._target, name)
+        for status in change.answers(_NO_ANSWER_S, _POLL_S):
+            if (last := _last_restore(status)).get("term") == timeline:
+                self._asked["after"] = last["id"]
+                if find_member(status, name)["serving"]:
+                    return
+                self._steps.show(f"{name}: {state_message(status)}")
+            elif change.has_ended(status["restore"]["under_way"]):
+                why = status["restore"]["failure"] or "its agent was restarted"
+                raise Unavailable(
+                    f"member {name}", f"no restore is known: {why}; see `pgregent why`"
+                )
+
+    def old_data(self) -> dict[str, str]:
+        """Return where each member that answers has its old data."""
+        found: dict[str, str] = {}
+        for name in self._members:
+            with suppress(Refused, Unavailable):
+                found[name] = self._call(name, "status")["old_data"]
+        return {name: path for name, path in found.items() if path}
+
+    def wait_for_standbys(self) -> None:
+        """Show the standbys' progress until all that answer replicate."""
+        with suppress(KeyboardInterrupt):
+            if self._unfinished(statuses := poll_agents(self._target)):
+                say("Waiting for the standbys; they go on after Ctrl-C.")
+            for statuses in polls(self._target, every=_POLL_S):
+                if not (waiting := self._unfinished(statuses)):
+                    break
+                for name, why in waiting.items():
+                    self._steps.show_of(name, why)
+            if away := ", ".join(sorted(statuses.unreachable)):
+                say(f"No answer from {away}: a member that returns is cloned by itself.")
+            elif len(statuses.by_node) > 1:
+                say("All standbys replicate.")
+
+    def _unfinished(self, statuses: Statuses) -> dict[str, str]:
+        def replicates(status: Status) -> bool:
+            own = find_member(status, status["name"])
+            is_new = (own["timeline"] or 0) >= _last_restore(statuses.best).get("term", 0)
+            return (
+                status["reads_archive"]
+                or (own["state"] == "streaming" and is_new)
+                or own["serving"]
+            )
+
+        answers = (status for status in statuses.by_node.values() if status is not None)
+        return {s["name"]: state_message(s) for s in answers if not replicates(s)}

@@ -1,0 +1,334 @@
+"""Prepares a restored data directory next to the member's own, whose server may keep running.
+
+Functions raise Refused or Unavailable, and the cluster is then unchanged. Cancelling one kills its
+programs. Run only one at a time.
+"""
+
+import asyncio
+import contextlib
+import shutil
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TypeVar
+
+from pgregent.adapters.postgres.datadir import from_backup, recovery, roles
+from pgregent.adapters.postgres.datadir.recovery import Progress, Recovered, Recovery
+from pgregent.adapters.postgres.postmaster import postmaster_of
+from pgregent.adapters.postgres.preflight import check_data_dir
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal import takeovers, timelines
+from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
+from pgregent.backups.repositories import sources
+from pgregent.backups.repositories.repository import (
+    Backup,
+    DamagedBackup,
+    Repository,
+    reading,
+    run,
+    scratch_dir,
+)
+from pgregent.backups.restore import (
+    foreign_timelines,
+    new_tablespaces,
+    own_files,
+    placement,
+    workspace,
+)
+from pgregent.backups.restore.plan import RestorePlan
+from pgregent.backups.restore.plan import plan as make_plan
+from pgregent.backups.restore.request import format_time
+from pgregent.backups.restore.route import Archive, Route
+from pgregent.backups.restore.wal_search import WalSearch
+from pgregent.backups.restore.workspace import Prepared, discard, prepared
+from pgregent.core.errors import Refused
+from pgregent.utilities.atomic_files import file_errors, fsync_dir, remove_file, write_file
+
+TIMELINE_MARGIN = 10
+"""How many timelines the running cluster may use for failovers until the cut-over."""
+OUTPUT_FILE = "restore.log"
+"""The file in the state directory with the last output of a failed recovery."""
+DYNAMIC_CONFIG_FILES = ("pgregent.dynamic.json", "patroni.dynamic.json")
+"""The copies of the dynamic configuration in a data directory, in order of preference."""
+_PLANNED = "pgregent.planned"
+"""The file in the data directory that lists the segments to fetch."""
+
+T = TypeVar("T")
+Warnings = tuple[str, ...]
+
+
+async def prepare(
+    config: ServerConfig, plan: RestorePlan, above_timeline: int, progress: Progress
+) -> Prepared:
+    """Restore, recover, and promote to an unused timeline above `above_timeline` and the margin.
+    This replaces an earlier prepared directory."""
+    above_timeline += TIMELINE_MARGIN
+
+    async def attempt(plan: RestorePlan) -> Prepared:
+        await asyncio.to_thread(discard, config)
+        try:
+            with file_errors("could not access", name_file=True):
+                restore = _with_method if plan.request.method else _from_repository
+                place, done, warnings = await restore(config, plan, above_timeline, progress)
+            warnings += tuple(
+                f"the subscription {name} was disabled: its publisher will not resend the changes "
+                "since the target; copy its tables again, or accept that, then run ALTER "
+                "SUBSCRIPTION ... ENABLE"
+                for name in done.subscriptions
+            )
+            return await asyncio.to_thread(_finish, config, place, done, warnings)
+        except BaseException:
+            with contextlib.suppress(Refused):
+                await asyncio.to_thread(discard, config)
+            raise
+
+    return await with_intact_backup(config, plan, attempt, progress)
+
+
+async def with_intact_backup(
+    config: ServerConfig,
+    plan: RestorePlan,
+    attempt: Callable[[RestorePlan], Awaitable[T]],
+    progress: Progress,
+    copy_dir: Path | None = None,
+) -> T:
+    """Return the result of `attempt`, which is repeated with an older backup if one is damaged."""
+    while True:
+        try:
+            return await attempt(plan)
+        except DamagedBackup as error:
+            progress(str(error))
+            damaged = {**plan.damaged, error.label: str(error)}
+        try:
+            plan = await make_plan(config, plan.request, copy_dir=copy_dir, damaged=damaged)
+        except Refused as error:
+            if error.code == "damaged_backup":
+                raise
+            text = "; ".join((*damaged.values(), f"with an older backup, {error}"))
+            raise Refused(text, "damaged_backup") from error
+
+
+async def prepare_undo(
+    config: ServerConfig, set_aside: Path, above_timeline: int, progress: Progress
+) -> Prepared:
+    """Promote a set-aside data directory, where it is, to an unused timeline above
+    `above_timeline`. It is never removed, and after a failure this can be repeated."""
+    set_aside, earlier = set_aside.absolute(), prepared(config)
+    if earlier is not None and earlier.path == set_aside and earlier.timeline > above_timeline:
+        return earlier
+    if not (set_aside / "PG_VERSION").exists():
+        raise Refused(f"{set_aside} is not a data directory, so the restore cannot be undone")
+    if (pid := postmaster_of(set_aside)) is not None:
+        raise Refused(f"a server with pid {pid} runs in {set_aside}: stop it, and try again")
+    check_data_dir(set_aside, config.bin_dir, "")
+    await asyncio.to_thread(discard, config)
+    control = await asyncio.to_thread(config.control_data, set_aside)
+    timeline = max(control.timeline, timelines.newest_timeline(set_aside)[0])
+    above = max(above_timeline + TIMELINE_MARGIN, timeline)
+    above = await from_backup.newest_written(config, set_aside, above)
+    wanted, output_file = Recovery(timeline, {}, above, {}), config.state_dir / OUTPUT_FILE
+    done = await recovery.recover(config, set_aside, wanted, progress, output_file)
+    return await asyncio.to_thread(_finish, config, set_aside, done, ())
+
+
+def record_cut_over(config: ServerConfig, epoch: float) -> None:
+    """Note in the prepared directory's history file when it replaces the cluster's data. Call this
+    before the directory is moved; a later call replaces the note."""
+    if (found := prepared(config)) is None:
+        raise Refused(f"{config.name} has no prepared data directory: repeat the restore")
+    takeovers.note_takeover(found.path, found.timeline, epoch, config.owner)
+
+
+async def _with_method(
+    config: ServerConfig, plan: RestorePlan, above: int, progress: Progress
+) -> tuple[Path, Recovered, Warnings]:
+    method, wal_dir = sources.method(config, plan.request), placement.new_wal_dir(config)
+    place = workspace.create(config, filter(None, [wal_dir]))
+    await _copy(from_backup.run_command(config, method, place), [place], plan, progress)
+    settings = from_backup.recovery_settings(method, place)
+    if plan.target:
+        settings |= {**dict.fromkeys(from_backup.TARGETS, ""), **plan.target}
+    if plan.request.timeline:
+        settings["recovery_target_timeline"] = str(plan.request.timeline)
+    await _arrange(config, place, wal_dir)
+    wanted = await from_backup.plan_recovery(config, place, settings)
+    above = await from_backup.newest_written(config, place, max(above, wanted.above))
+    wanted = replace(wanted, above=above, disable_subscriptions=True)
+    with placement.only_empty_new_tablespaces(place):
+        done = await from_backup.recover(config, place, wanted, progress)
+    output_file = config.state_dir / OUTPUT_FILE
+    errors = await recovery.unusable_databases(config, place, done, progress, output_file)
+    return place, done, _judge_databases(plan, errors)
+
+
+async def _from_repository(
+    config: ServerConfig, plan: RestorePlan, above: int, progress: Progress
+) -> tuple[Path, Recovered, Warnings]:
+    async with scratch_dir(config) as scratch:
+        source = await Source.open(config, plan, scratch, progress)
+        found = await source.repository.tablespaces(source.backup)
+        spaces = placement.new_tablespace_dirs(config, found)
+        wal_dir = placement.new_wal_dir(config)
+        place = workspace.create(config, filter(None, [*spaces.values(), wal_dir]))
+        await source.copy(place, spaces)
+        await _arrange(config, place, wal_dir)
+        with placement.only_empty_new_tablespaces(place):
+            return place, *await source.recover(
+                config, place, above, config.state_dir / OUTPUT_FILE
+            )
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """A plan's backup and archive, with the steps that a restore and a local copy share."""
+
+    member: ServerConfig
+    plan: RestorePlan
+    repository: Repository
+    backup: Backup
+    scratch: Path
+    progress: Progress
+
+    @staticmethod
+    async def open(
+        member: ServerConfig, plan: RestorePlan, scratch: Path, progress: Progress
+    ) -> "Source":
+        repository = sources.repository(member, plan.request, scratch)
+        backup = next((b for b in await repository.backups() if b.label == plan.backup), None)
+        if backup is None:
+            raise Refused(f"the backup {plan.backup} has been removed: repeat the restore")
+        return Source(member, plan, repository, backup, scratch, progress)
+
+    async def copy(self, place: Path, spaces: Mapping[str, Path]) -> None:
+        """Raises DamagedBackup."""
+        with reading(self.backup):
+            copy = self.repository.copy(self.backup, self.plan.timeline, place, spaces)
+            await _copy(copy, [place, *spaces.values()], self.plan, self.progress)
+
+    async def recover(
+        self, config: ServerConfig, place: Path, above: int, output: Path, *, is_copy: bool = False
+    ) -> tuple[Recovered, Warnings]:
+        """Recover `place` with the settings of `config`, and check the result."""
+        plan, backup, progress = self.plan, self.backup, self.progress
+        # Copying may have taken hours, and the cluster has archived more since.
+        archive = await Archive.read(self.repository, backup, self.scratch)
+        search = WalSearch(config, archive, self.scratch, progress)
+        timeline, route = await asyncio.to_thread(_route, archive, backup, plan)
+        if timeline != plan.timeline:
+            await foreign_timelines.check(self.member, archive, search, timeline)
+        await _fetch_partial(config, place, archive, route)
+        local: set[int] = set()
+        if is_copy:
+            stop = plan.target.get("recovery_target_lsn")
+            last = (parse_lsn(stop) if stop else route.end) // archive.segment_size + 1
+            replayed = [segment for segment in route.segments if segment.number <= last]
+            local = await new_tablespaces.redirect(place / "pg_wal", archive, replayed, search)
+        listed = (s.name for s in route.segments if s.is_whole and s.number not in local)
+        write_file(place / _PLANNED, "".join(f"{name}\n" for name in listed), config.owner)
+        fetch = self.repository.restore_command(backup)
+        wanted = Recovery(
+            timeline,
+            archive.histories,
+            await from_backup.newest_written(config, place, max(above, archive.newest_timeline)),
+            {**plan.target, **(new_tablespaces.SETTINGS if local else {})},
+            # PostgreSQL would also take a parent timeline's file, and replay it beyond the fork.
+            f"grep -qxF %f {_PLANNED} || exit $?; {fetch} || exit 2",
+            disable_subscriptions=True,
+        )
+        done = await recovery.recover(config, place, wanted, progress, output)
+        remove_file(place / _PLANNED)
+        to_the_end = not plan.target and route.segments
+        if to_the_end and await search.continues_after(route.segments[-1], done.end_lsn):
+            end = format_lsn(done.end_lsn)
+            raise Refused(
+                f"the archived WAL is damaged at {end}, before its end at {format_lsn(route.end)}: "
+                f"replace that segment, or restore up to the damage with an --lsn before {end}"
+            )
+        errors = await recovery.unusable_databases(config, place, done, progress, output)
+        passed_over = (f"{why}; {plan.backup} was used instead" for why in plan.damaged.values())
+        return done, (*passed_over, *self.repository.warnings, *_judge_databases(plan, errors))
+
+
+def _judge_databases(plan: RestorePlan, errors: Mapping[str, str]) -> Warnings:
+    """Raise Refused for a database that accepts no connection, unless the operator expects that,
+    or an unfinished DROP DATABASE has left it invalid at the end of the archive."""
+    texts = {db: f"the database {db!r} accepts no connection: {why}" for db, why in errors.items()}
+    for name, text in texts.items():
+        is_dropped = not plan.target and "invalid database" in text
+        if not is_dropped and name not in plan.request.ignored_databases:
+            raise Refused(
+                f"after the recovery, {text}; if it was being dropped, choose an earlier target; "
+                "to do without it, name it with --ignore-database",
+                "unusable_database",
+            )
+    return tuple(texts.values())
+
+
+def _route(archive: Archive, backup: Backup, plan: RestorePlan) -> tuple[int, Route]:
+    request, timeline = plan.request, plan.timeline
+    if not (request.time or request.lsn or request.name or request.timeline):
+        live = takeovers.live_timeline(archive.histories, None, timeline)
+        timeline = live if archive.leads_to(backup, live) else timeline
+    route = archive.route(backup, timeline)
+    if not plan.target and request.lsn:
+        # The target was the very end of the archive, which may have grown since.
+        end = parse_lsn(request.lsn)
+        segments = [s for s in route.segments if s.number * archive.segment_size < end]
+        return timeline, Route(segments, end, "")
+    if not plan.target:
+        route.refuse_gap()
+    return timeline, route
+
+
+async def _fetch_partial(config: ServerConfig, place: Path, archive: Archive, route: Route) -> None:
+    """Put a partial segment into pg_wal, since recovery cannot fetch it."""
+    for segment in (segment for segment in route.segments if not segment.is_whole):
+        path = place / "pg_wal" / segment.name[:24]
+        await archive.fetch(segment, path)
+        # Otherwise the promotion would archive this file, as another version of the original.
+        write_file(path.parent / "archive_status" / f"{path.name}.done", "", config.owner)
+
+
+async def _copy(
+    copy: Awaitable[None], places: Sequence[Path], plan: RestorePlan, progress: Progress
+) -> None:
+    total = f" of {placement.size_text(plan.size)}" if plan.size else ""
+
+    def measure() -> str:
+        return (
+            f"restoring and verifying: {placement.size_text(placement.size_on_disk(places))}{total}"
+        )
+
+    progress(f"restoring {plan.backup or 'a backup'} from {plan.source}")
+    await recovery.reporting(copy, measure, progress)
+
+
+async def _arrange(config: ServerConfig, place: Path, wal_dir: Path | None) -> None:
+    """Give the restored directory this member's link for pg_wal, and its own files."""
+    wal = place / "pg_wal"
+    if wal.is_symlink():
+        raise Refused(
+            f"the restored pg_wal is a link to {wal.resolve()}, which may be in use: change the "
+            "command so that it restores pg_wal as a directory"
+        )
+    failure = f"could not set up {wal}"
+    await run(config, ["mkdir", "-p", wal / "archive_status"], failure)
+    if wal_dir is not None:
+        await run(config, ["cp", "-Rp", f"{wal}/.", wal_dir], failure)
+        await asyncio.to_thread(shutil.rmtree, wal)
+        await run(config, ["ln", "-s", wal_dir, wal], failure)
+    control = await asyncio.to_thread(config.control_data, place)
+    await own_files.carry_over(config, place, control.system_identifier)
+
+
+def _finish(config: ServerConfig, place: Path, done: Recovered, notes: Sequence[str]) -> Prepared:
+    with file_errors("could not access", name_file=True):
+        roles.request_creation(place, config.owner)
+        copies = (place / name for name in DYNAMIC_CONFIG_FILES)
+        dynamic = next((path.read_text() for path in copies if path.exists()), None)
+        fsync_dir(place.parent)
+    last = format_time(done.last_commit) if done.last_commit else None
+    system_id, warnings = str(done.system_id), tuple(notes)
+    result = Prepared(place, system_id, done.timeline, done.end_lsn, last, dynamic, warnings)
+    workspace.save(config, result)
+    return result

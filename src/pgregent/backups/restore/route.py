@@ -1,0 +1,150 @@
+"""The archived WAL that leads from a backup along a timeline."""
+
+import asyncio
+import os
+from bisect import bisect_right
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from pgregent.adapters.postgres.wal import timelines
+from pgregent.adapters.postgres.wal.segments import (
+    SEGMENT_NAME,
+    format_lsn,
+    segment_name,
+    segment_number,
+)
+from pgregent.backups.repositories.repository import Backup, Repository
+from pgregent.core.errors import Refused
+
+_CONCURRENT_FETCHES = 4
+
+
+@dataclass(frozen=True, slots=True)
+class Segment:
+    """An archived file. If `fork` is set, its WAL from that LSN on belongs to another history."""
+
+    number: int
+    name: str
+    fork: int = 0
+
+    @property
+    def is_whole(self) -> bool:
+        return not self.fork and not self.name.endswith(".partial")
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """The archived segments from a backup's start, which end at `end`. Only the last may be
+    partial. `gap` is the missing segment after them, if the archive continues later."""
+
+    segments: Sequence[Segment]
+    end: int
+    gap: str
+
+    def refuse_gap(self) -> None:
+        if self.gap:
+            raise Refused(
+                f"the archive has a gap: it lacks {self.gap}, and no usable backup ends after it; "
+                f"put that file back, or restore up to the gap with --lsn {format_lsn(self.end)}"
+            )
+
+
+@dataclass(frozen=True, slots=True)
+class Archive:
+    """The archive of the cluster to which `sample` belongs, as it was when it was listed."""
+
+    repository: Repository
+    sample: Backup
+    names: frozenset[str]
+    histories: Mapping[int, bytes]
+
+    @staticmethod
+    async def read(repository: Repository, sample: Backup, scratch: Path) -> "Archive":
+        names = await repository.archived(sample)
+        # Not `filter`, which would hold the GIL until it has seen the whole archive.
+        wanted = sorted(name for name in names if timelines.HISTORY_NAME.fullmatch(name))
+        histories: dict[int, bytes] = {}
+        for at in range(0, len(wanted), _CONCURRENT_FETCHES):
+            batch = wanted[at : at + _CONCURRENT_FETCHES]
+            fetches = (repository.fetch(sample, name, scratch / name) for name in batch)
+            for error in filter(None, await asyncio.gather(*fetches, return_exceptions=True)):
+                raise error
+            histories |= {int(name[:8], 16): (scratch / name).read_bytes() for name in batch}
+        return Archive(repository, sample, names, histories)
+
+    @property
+    def segment_size(self) -> int:
+        return self.sample.segment_size
+
+    @property
+    def newest_timeline(self) -> int:
+        """The highest number in use, also by a placeholder."""
+        used = (int(name[:8], 16) for name in self.names if SEGMENT_NAME.match(name))
+        return max(self.sample.timeline, *self.histories, max(used, default=0))
+
+    def leads_to(self, backup: Backup, timeline: int) -> bool:
+        """True if the backup ended in the history of `timeline`."""
+        fork = timelines.fork_point(self.histories.get(timeline, b""), backup.timeline)
+        return backup.timeline == timeline or (fork is not None and backup.end_lsn <= fork)
+
+    def segments(self, timeline: int, first: int = 0) -> list[Segment]:
+        """Return the archived segments in the history of `timeline`, in order, from number `first`
+        on. Where a timeline's first segment is missing, its parent's file has the WAL up to the
+        fork."""
+        size, lineage = self.segment_size, self._lineage(timeline)
+        numbers = {segment_number(name, size) for name in self.names if SEGMENT_NAME.match(name)}
+        found: list[Segment] = []
+        for number in sorted(number for number in numbers if number >= first):
+            candidates = [(lineage.name(number), 0)] + [
+                (segment_name(entry.timeline, number, size), entry.switch_lsn)
+                for entry in reversed(lineage.forks_in(number))
+            ]
+            files = (Segment(number, n + end, f) for n, f in candidates for end in ("", ".partial"))
+            found += [file for file in files if file.name in self.names][:1]
+        return found
+
+    def route(self, backup: Backup, timeline: int) -> Route:
+        size, route = self.segment_size, list[Segment]()
+        number = backup.start_lsn // size
+        archived = {segment.number: segment for segment in self.segments(timeline, number)}
+        while True:
+            segment = archived.get(number)
+            if segment is not None and segment.is_whole:
+                route.append(segment)
+            elif not backup.has_wal or number >= backup.end_lsn // size:
+                break
+            number += 1
+        end = max(number * size, backup.end_lsn if backup.has_wal else 0)
+        if segment is not None and (until := segment.fork or (number + 1) * size) >= end:
+            route, end = [*route, segment], until
+        continues = max(archived, default=0) > number
+        return Route(route, end, self._lineage(timeline).name(number) if continues else "")
+
+    async def fetch(self, segment: Segment, path: Path) -> None:
+        """Copy a segment to `path`, with zeros from its fork on."""
+        await self.repository.fetch(self.sample, segment.name, path)
+        if segment.fork:
+            with open(os.open(path, os.O_WRONLY | os.O_NOFOLLOW), "wb") as file:  # noqa: ASYNC230
+                file.truncate(segment.fork % self.segment_size)
+                file.truncate(self.segment_size)
+
+    def _lineage(self, timeline: int) -> "_Lineage":
+        entries = timelines.parse_history(self.histories.get(timeline, b""))
+        return _Lineage(timeline, entries, self.segment_size)
+
+
+class _Lineage:
+    """`timelines.segment_in_history` for many segments."""
+
+    def __init__(self, timeline: int, entries: Sequence[timelines.HistoryEntry], size: int) -> None:
+        self._entries, self._size = entries, size
+        self._timelines = [*(entry.timeline for entry in entries), timeline]
+        self._forks = [entry.switch_lsn // size for entry in entries]
+
+    def name(self, number: int) -> str:
+        return segment_name(self._timelines[bisect_right(self._forks, number)], number, self._size)
+
+    def forks_in(self, number: int) -> list[timelines.HistoryEntry]:
+        first, last = bisect_right(self._forks, number - 1), bisect_right(self._forks, number)
+        return [entry for entry in self._entries[first:last] if entry.switch_lsn % self._size]

@@ -1,0 +1,209 @@
+"""Searches archived WAL with pg_waldump."""
+
+import asyncio
+import re
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+
+from pgregent.adapters.postgres.datadir.recovery import Progress
+from pgregent.adapters.postgres.process.tools import CommandFailed
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal import layout
+from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn, segment_name
+from pgregent.backups.repositories.repository import READ_TIMEOUT_S, run
+from pgregent.backups.restore.route import Archive, Segment
+from pgregent.core.errors import Refused
+
+_OVERLAP = 1 << 20
+"""How far a record other than a commit may continue in the next segment, and still be found."""
+_RECORD = re.compile(r"lsn: (\w+/\w+), prev \S+ desc: (.*)")
+_TRANSACTION_END = re.compile(r"(?:COMMIT|ABORT)(?:_PREPARED \d+:)? (\S+ \S+) UTC")
+_NEW_TABLESPACE = re.compile(r'CREATE \d+ "(/.*)')
+_LAST_READ = re.compile(r"error in WAL record at (\w+/\w+)")
+
+Records = list[tuple[int, str]]
+
+
+class WalSearch:
+    """Methods raise Refused, Unavailable, OSError."""
+
+    def __init__(
+        self, config: ServerConfig, archive: Archive, scratch: Path, progress: Progress
+    ) -> None:
+        self._config, self._archive, self._scratch = config, archive, scratch
+        self._progress, self._size = progress, archive.segment_size
+        self._fetched: dict[int, Segment] = {}
+        self._local: Mapping[int, Path] = {}
+        self._unread: dict[Segment, str] = {}
+        """The segments whose last search stopped before their end, with the reason."""
+
+    async def last_commit(self, segments: Sequence[Segment], before: int) -> datetime | None:
+        """Return when the last transaction before an LSN ended. A rollback counts, as it does for a
+        recovery target."""
+        earlier = [segment for segment in segments if segment.number * self._size < before]
+        async for records in self._backwards(earlier, "Transaction", "the last commit"):
+            if times := [time for lsn, time in _commits(records) if lsn < before]:
+                return max(times)
+        return None
+
+    async def first_commit(self, segments: Sequence[Segment], start: int) -> datetime | None:
+        """Return when the first transaction from an LSN on ended."""
+        for index in (n for n, s in enumerate(segments) if s.number >= start // self._size):
+            if times := [t for lsn, t in await self._commits_in(segments, index) if lsn >= start]:
+                return times[0]
+        return None
+
+    async def commit_before(self, segments: Sequence[Segment], at: datetime) -> int:
+        """Return the LSN of the commit that precedes the first one after `at`; 0 if there is none.
+        This is a binary search, so it reads few segments even of a large archive."""
+        low, high, below, within = 0, len(segments), 0, 0
+        while low < high:
+            self._progress(
+                f"searching for the target: {high - low} of {len(segments)} segments left"
+            )
+            index = middle = (low + high) // 2
+            while not (commits := await self._commits_in(segments, index)) and index > low:
+                index -= 1
+            later = next((lsn for lsn, time in commits if time > at), None)
+            last = max((lsn for lsn, _ in commits if later is None or lsn < later), default=0)
+            if later is None:
+                low, below = middle + 1, last or below
+            else:
+                high, within = index, last
+        found = within or below
+        for segment in segments[:high]:
+            if segment.number >= found // self._size and segment in self._unread:
+                raise Refused(
+                    f"{segment.name} is damaged, and may have commits from before the target: "
+                    f"{self._unread[segment]}; replace that segment, or use --lsn"
+                )
+        return found
+
+    async def _commits_in(
+        self, segments: Sequence[Segment], index: int
+    ) -> list[tuple[int, datetime]]:
+        """An unreadable segment has none: it does no harm if it comes after the target."""
+        segment = segments[index]
+        with suppress(Refused, IndexError):
+            await self._fetch(segments[index + 1])  # The last record may end there.
+        try:
+            start = segment.number * self._size
+            return _commits(await self._dump(segment, start, "--rmgr=Transaction"))
+        except Refused as error:
+            self._unread[segment] = str(error)
+            return []
+
+    async def restore_point(self, segments: Sequence[Segment], name: str) -> int | None:
+        """Return the LSN of the last restore point with this name."""
+        async for records in self._backwards(segments, "XLOG", f"the restore point {name}"):
+            if found := [lsn for lsn, text in records if text == f"RESTORE_POINT {name}"]:
+                return found[-1]
+        return None
+
+    async def new_tablespaces(
+        self, segments: Sequence[Segment], local: Mapping[int, Path]
+    ) -> Records:
+        """Return the LSN and location of each CREATE TABLESPACE, also in the files `local`."""
+        found: Records = []
+        self._local, more = local, (Segment(number, path.name) for number, path in local.items())
+        segments = sorted((*segments, *more), key=lambda segment: segment.number)
+        async for records in self._backwards(segments, "Tablespace", "new tablespaces"):
+            matches = ((lsn, _NEW_TABLESPACE.match(text)) for lsn, text in records)
+            found += [(lsn, match[1].removesuffix('"')) for lsn, match in matches if match]
+        return found
+
+    async def has_record_from(self, segments: Sequence[Segment], lsn: int) -> bool:
+        """True if a complete record begins at or after `lsn`."""
+        later = [segment for segment in segments if segment.number >= lsn // self._size]
+        if len(later) > 2:
+            return True
+        for segment in reversed(later):
+            start = max(lsn, segment.number * self._size)
+            if await self._dump(segment, start, "--limit=1"):
+                return True
+        return False
+
+    async def continues_after(self, last: Segment, lsn: int) -> bool:
+        """True if a record, valid or not, begins at or after `lsn`, and ends within `last`."""
+        await self._fetch(last)
+        return await asyncio.to_thread(self._continues_after, last, lsn)
+
+    def _continues_after(self, last: Segment, lsn: int) -> bool:
+        size, first = self._size, last.number * self._size
+        begin = layout.record_start(lsn, size)
+        with self._path(last.number).open("rb") as file:
+            length = layout.record_length(file, begin - first) if first <= begin else 0
+            if length >= layout.RECORD_HEADER and last.is_whole:
+                fits = length < size and layout.record_end(begin, length, size) <= first + size
+                if fits:
+                    return True
+            for page in range(max(first, begin + -begin % layout.PAGE), first + size, layout.PAGE):
+                header = layout.page_header(file, page - first)
+                room = layout.PAGE - layout.record_start(page, size) % layout.PAGE
+                if header.address == page and header.continued < room:
+                    return True
+        return False
+
+    async def _backwards(
+        self, segments: Sequence[Segment], manager: str, sought: str
+    ) -> AsyncGenerator[Records]:
+        for count, segment in enumerate(reversed(segments)):
+            if count % 16 == 1:
+                self._progress(f"searching for {sought}: {count} of {len(segments)} segments")
+            yield await self._dump(segment, segment.number * self._size, f"--rmgr={manager}")
+
+    def _path(self, number: int) -> Path:
+        # pg_waldump reads only one timeline's files.
+        return self._scratch / segment_name(1, number, self._size)
+
+    async def _fetch(self, segment: Segment) -> None:
+        """Fetch the segment, and keep only its successor."""
+        for number, kept in list(self._fetched.items()):
+            if kept != segment and number != segment.number + 1:
+                self._path(number).unlink()
+                del self._fetched[number]
+        if segment.number not in self._fetched:
+            self._path(segment.number).unlink(missing_ok=True)
+            if segment.number in self._local:
+                self._path(segment.number).symlink_to(self._local[segment.number])
+            else:
+                await self._archive.fetch(segment, self._path(segment.number))
+            with self._path(segment.number).open("rb") as file:
+                try:
+                    layout.check_segment(file, segment.name, self._archive.sample.system_id)
+                except Refused as error:
+                    text = str(error).replace(file.name, segment.name)
+                    raise Refused(f"in the archive, {text}") from error
+            self._fetched[segment.number] = segment
+
+    async def _dump(self, segment: Segment, start: int, option: str) -> Records:
+        await self._fetch(segment)
+        end, output = (segment.number + 1) * self._size, self._scratch / "records"
+        overlap = self._size if option == "--rmgr=Transaction" else _OVERLAP
+        until = end + (overlap if segment.number + 1 in self._fetched else 0)
+        program = self._config.bin_dir / "pg_waldump"
+        limits = (f"--start={format_lsn(start)}", f"--end={format_lsn(until)}")
+        argv = [program, f"--path={self._scratch}", *limits, option]
+        env, failure = {"TZ": "UTC", "LC_ALL": "C"}, f"could not run {program}"
+        self._unread.pop(segment, None)
+        try:
+            await run(self._config, argv, failure, output=output, env=env, timeout=READ_TIMEOUT_S)
+        except CommandFailed as error:
+            if error.exit_code != 1:  # It also fails at the end of WAL.
+                raise
+            if not (last := _LAST_READ.search(str(error))) or parse_lsn(last[1]) < end:
+                self._unread[segment] = str(error).removeprefix(f"{failure}: ")
+        return await asyncio.to_thread(_records, output, end)
+
+
+def _commits(records: Records) -> list[tuple[int, datetime]]:
+    found = ((lsn, _TRANSACTION_END.match(text)) for lsn, text in records)
+    return [(lsn, datetime.fromisoformat(m[1]).replace(tzinfo=UTC)) for lsn, m in found if m]
+
+
+def _records(output: Path, end: int) -> Records:
+    with output.open(errors="surrogateescape") as lines:
+        found = ((parse_lsn(m[1]), m[2]) for m in map(_RECORD.search, lines) if m)
+        return [record for record in found if record[0] < end]

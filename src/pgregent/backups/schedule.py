@@ -1,0 +1,108 @@
+"""Runs the backups and tests of `pgregent.backup` while this member is the primary.
+
+What is due follows from the backups that the repository lists. So a new primary repeats no backup,
+and makes up for a missed one, although the members share no state about the schedule.
+"""
+
+import asyncio
+import logging
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+from pgregent.adapters.postgres.own_thread import in_own_loop
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.api.node import Node, is_silent
+from pgregent.backups.repositories.stanza import TYPES, Stanza, read_own_stanza, uses_pgbackrest
+from pgregent.backups.service import SignedBackup
+from pgregent.config.sections.backup import BackupSchedule
+from pgregent.core.errors import Refused, Unavailable
+
+log = logging.getLogger("pgregent")
+
+_CHECK_S = 5.0
+_EXCHANGE_S = 300.0
+_FIRST_RETRY_S, _LAST_RETRY_S = 15.0, 3600.0
+DueTimes = Mapping[str, float]
+
+
+@dataclass(frozen=True, slots=True)
+class BackupScheduler:
+    node: Node
+    server: LocalServer
+    jobs: SignedBackup
+    schedule: Callable[[], BackupSchedule]
+
+    async def run(self) -> None:
+        try:
+            await asyncio.gather(
+                self._repeat("backup", TYPES, self._back_up),
+                self._repeat("backup test", ("test",), self._test),
+                self._supervise_tests(),
+            )
+        finally:
+            self.jobs.cancel_tests()
+
+    async def _repeat(
+        self, name: str, keys: tuple[str, ...], work: Callable[[DueTimes], Awaitable[None]]
+    ) -> None:
+        """Call `work` when a job becomes due or PostgreSQL has changed, and until it succeeds."""
+        seen, next_at, delay = None, 0.0, _FIRST_RETRY_S
+        while True:
+            await asyncio.sleep(_CHECK_S)
+            due = {k: at for k, at in self.schedule().due_times(time.time()).items() if k in keys}
+            if not due or not self.node.serving:
+                seen = None
+                continue
+            command = self.server.config.parameters.get("archive_command")
+            if (situation := (due, command, self.node.state.process.started_at)) != seen:
+                seen, next_at, delay = situation, 0.0, _FIRST_RETRY_S
+            if time.monotonic() < next_at:
+                continue
+            try:
+                await work(due)
+                next_at = float("inf")
+            except (Refused, Unavailable, OSError) as error:
+                log.warning(
+                    "the scheduled %s failed, and is retried in %d s: %s", name, delay, error
+                )
+                next_at, delay = time.monotonic() + delay, min(2 * delay, _LAST_RETRY_S)
+
+    async def _stanza(self) -> Stanza:
+        read = partial(read_own_stanza, self.server.config, self.jobs.system_id)
+        return await in_own_loop(self.server.config.data_dir, read)
+
+    async def _back_up(self, due: DueTimes) -> None:
+        if kind := (await self._stanza()).due_backup(due):
+            await self.jobs.back_up(kind, lambda _: None)
+
+    async def _test(self, due: DueTimes) -> None:
+        last = (await self.jobs.exchange_results()).last
+        if last is not None and last.finished_at >= due["test"]:
+            return
+        if not (await self._stanza()).backups_of(self.jobs.system_id):
+            raise Refused("there is no backup yet")
+        standbys = [p for p in self.node.peer_records if not is_silent(self.node.state, p)]
+        if not standbys:
+            raise Refused("no standby answers")
+        await self.jobs.run_on(max(standbys, key=lambda p: p.incarnation.name).api_url, "test")
+
+    async def _supervise_tests(self) -> None:
+        """End a test when its standby is promoted, and fetch what other members know of backups."""
+        try:
+            await self.jobs.remove_leftovers()
+        except (Refused, Unavailable, OSError) as error:
+            log.warning("could not remove the copy of an interrupted backup test: %s", error)
+        was_primary, exchange_at = True, 0.0
+        while True:
+            if self.node.state.is_primary and not was_primary:
+                self.jobs.cancel_tests()
+            was_primary = self.node.state.is_primary or self.node.state.register is None
+            await asyncio.sleep(_CHECK_S)
+            if time.monotonic() >= exchange_at and uses_pgbackrest(self.server.config):
+                exchange_at = time.monotonic() + _EXCHANGE_S
+                with suppress(Refused):
+                    await self.jobs.exchange_results()
+                await self.jobs.fetch_directories()

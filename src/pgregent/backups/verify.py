@@ -1,0 +1,87 @@
+"""Tests the newest backup on a recovered copy. Functions block, and raise Refused, Unavailable."""
+
+import os
+import time
+from pathlib import Path
+
+from pgregent.adapters.postgres import tablespaces
+from pgregent.adapters.postgres.datadir.recovery import Progress
+from pgregent.adapters.postgres.own_thread import program_niceness
+from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.process.environment import server_environment
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal.segments import format_lsn
+from pgregent.backups.repositories.stanza import read_own_stanza
+from pgregent.backups.restore import local_copy
+from pgregent.backups.restore.request import RestoreRequest
+from pgregent.backups.results import BackupTest
+from pgregent.core.errors import Refused
+
+_LOWEST_PRIORITY = 19
+_SESSION = (
+    "-c default_transaction_read_only=off -c statement_timeout=0 -c idle_session_timeout=0 "
+    "-c session_replication_role=replica -c role=none"
+)
+"""Lets pg_amcheck install its extension, whatever settings and event triggers a database has."""
+
+
+def _directory(config: ServerConfig) -> Path:
+    return Path(f"{tablespaces.real_data_dir(config).absolute()}-backup-test")
+
+
+async def remove_copy(config: ServerConfig) -> None:
+    await local_copy.remove(config, _directory(config))
+
+
+async def verify_backup(
+    config: ServerConfig, system_id: str, needed_lsn: int, progress: Progress
+) -> BackupTest:
+    """The recovery must pass `needed_lsn`, after which the primary has archived a commit."""
+    program_niceness.set(_LOWEST_PRIORITY)
+    if not os.access(config.bin_dir / "pg_amcheck", os.X_OK):
+        raise Refused(f"{config.bin_dir} lacks pg_amcheck: install PostgreSQL's contrib package")
+    if not (await read_own_stanza(config, system_id)).backups_of(system_id):
+        raise Refused("this cluster has no backup: take one with `pgregent backup run`")
+    await remove_copy(config)
+    try:
+        began = time.monotonic()
+        copy = await local_copy.make(config, RestoreRequest(), _directory(config), progress)
+        if copy.damaged:
+            raise Refused(f"the backup {copy.damaged[0]} is damaged: take a new full backup")
+        if copy.end_lsn <= needed_lsn:
+            raise Refused(
+                f"the archive ends at {format_lsn(copy.end_lsn)}, but the primary has archived "
+                f"beyond {format_lsn(needed_lsn)}: check that all members use the same repository"
+            )
+        await local_copy.start(config, copy)
+        seconds = round(time.monotonic() - began, 1)
+        await _run_amcheck(config, copy, progress)
+    finally:
+        progress("removing the copy")
+        await remove_copy(config)
+    last = copy.last_commit
+    return BackupTest(system_id, config.name, time.time(), "", copy.backup, last, seconds)
+
+
+async def _run_amcheck(
+    config: ServerConfig, copy: local_copy.LocalCopy, progress: Progress
+) -> None:
+    messages: list[str] = []
+
+    def on_line(line: str) -> None:
+        if line.endswith("%)"):
+            progress(f"pg_amcheck has checked {' '.join(line.split())}")
+        elif len(messages) < 6 or "skipping database" in line:
+            messages.append(line)
+
+    progress("checking the tables and indexes with pg_amcheck")
+    argv = [
+        *(str(config.bin_dir / "pg_amcheck"), "--all", "--install-missing", "--progress"),
+        *(f"--host={copy.socket_dir}", f"--port={copy.port}", f"--username={copy.user}", "-w"),
+    ]
+    env = {**server_environment(config.owner), "LC_ALL": "C", "PGOPTIONS": _SESSION}
+    timeout = tools.LONG_TIMEOUT_S
+    ended = await tools.run(argv, owner=config.owner, timeout=timeout, env=env, on_line=on_line)
+    if ended.code or any("skipping database" in line for line in messages):
+        output = " ".join(messages) or f"exit code {ended.code}"
+        raise Refused(f"pg_amcheck failed on the copy of {copy.backup}: {output}")

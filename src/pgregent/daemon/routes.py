@@ -1,0 +1,63 @@
+"""All routes of an agent except the peer channel. docs/openapi.yaml lists them."""
+
+import ssl
+from collections.abc import Callable, Mapping
+
+from aiohttp import web
+
+from pgregent.api import cluster, configuration, server, status, unlogged
+from pgregent.api.route_stream import RouteStream
+from pgregent.api.shared import Work
+from pgregent.api.signed import drill, passwords, storage, wal
+from pgregent.api.signed.config import SignedConfig
+from pgregent.api.signed.operations import SignedOperations
+from pgregent.backups.restore.service import SignedRestore
+from pgregent.backups.service import SignedBackup
+from pgregent.doctor import endpoints
+from pgregent.upgrade.service import SignedUpgrade
+from pgregent.web_page.site import Site
+
+
+def routes(
+    operations: SignedOperations,
+    config: SignedConfig,
+    site: Site,
+    upgrade: SignedUpgrade,
+    *,
+    backup: SignedBackup,
+    restore: SignedRestore,
+    gates: RouteStream,
+    tls: ssl.SSLContext | None,
+    processes: status.Processes,
+    reload: Callable[[], None],
+    read_wal: wal.ReadWal,
+    accept_storage_loss: storage.AcceptLoss,
+    gather_facts: Work,
+    find_unlogged: unlogged.FindUnlogged,
+    run_probes: Work,
+    configured_passwords: Callable[[], Mapping[str, str]] = dict,
+) -> list[web.RouteDef]:
+    """Return all routes."""
+    node, key = operations.node, operations.key
+    return [
+        *status.routes(node, processes),
+        *server.routes(node),
+        *cluster.routes(node, tls),
+        *configuration.routes(config.stored),
+        *configuration.reload_routes(reload),
+        *operations.restarts.routes(),
+        *operations.switchovers.routes(),
+        *operations.routes(),
+        *config.routes(),
+        *wal.routes(key, read_wal),
+        *storage.routes(node, key, accept_storage_loss),
+        *unlogged.routes(key, find_unlogged),
+        *passwords.routes(key, configured_passwords),
+        *upgrade.routes(),
+        *backup.routes(),
+        *restore.routes(),
+        *gates.routes(),
+        *site.routes(),
+        *endpoints.routes(node, key, tls, gather_facts, run_probes),
+        *drill.routes(node, key, processes),
+    ]

@@ -1,0 +1,326 @@
+"""Connects an agent's loop, adapters and REST endpoints, and runs them until the agent ends."""
+
+import asyncio
+import importlib
+import logging
+import os
+import signal
+import ssl
+from collections.abc import Callable, Coroutine, Mapping
+from dataclasses import replace
+from functools import partial
+
+from aiohttp import web
+
+from pgregent.adapters import dns
+from pgregent.adapters.clock import BoottimeClock
+from pgregent.adapters.peers.channel import PeerChannel
+from pgregent.adapters.peers.introductions import Introducer
+from pgregent.adapters.postgres.queries.unlogged import find_unlogged_tables
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.sql import Server
+from pgregent.agent.apply_config import RunningMember
+from pgregent.agent.authentication import build_access
+from pgregent.agent.callbacks import Callbacks
+from pgregent.agent.certificates import watch_certificates
+from pgregent.agent.dcs_servers import dcs_survey
+from pgregent.agent.dynamic_config import DynamicConfig
+from pgregent.agent.event_log import EventLog
+from pgregent.agent.loop import Agent
+from pgregent.agent.memory import release_free_memory
+from pgregent.agent.open_dcs import keep_etcd_compact, keys
+from pgregent.agent.patroni_keys.failover_key import FailoverKey
+from pgregent.agent.patroni_keys.writer import patroni_key_writer
+from pgregent.agent.reload import Reload
+from pgregent.agent.saved_key import keep_key_saved, open_keyring
+from pgregent.agent.settings import build_settings
+from pgregent.agent.state_file import StateFile
+from pgregent.agent.unapplied import check_change, find_unapplied
+from pgregent.api import server as rest
+from pgregent.api.access import Access
+from pgregent.api.events import Events
+from pgregent.api.forward import SignedClient
+from pgregent.api.node import Node
+from pgregent.api.restart import RestartService
+from pgregent.api.route_stream import RouteStream
+from pgregent.api.signed import passwords
+from pgregent.api.signed.config import SignedConfig
+from pgregent.api.signed.operations import SignedOperations
+from pgregent.api.signed.wal import fetch_wal
+from pgregent.api.switchover import SwitchoverService
+from pgregent.api.tls import client_context, server_context
+from pgregent.backups.restore.service import SignedRestore
+from pgregent.backups.saved_config import BackupConfig
+from pgregent.backups.schedule import BackupScheduler
+from pgregent.backups.service import SignedBackup
+from pgregent.backups.watch import BackupWatch
+from pgregent.config.load import Loaded
+from pgregent.config.schema import AgentConfig
+from pgregent.core.errors import Refused
+from pgregent.core.events import Leave, Restart, RestartAgent
+from pgregent.core.state import State
+from pgregent.core.synchronous.site_problems import settings_refusal
+from pgregent.core.types.observation import PgState
+from pgregent.daemon import routes as app
+from pgregent.daemon.start_checks import check_scope_unused
+from pgregent.doctor.probes.start import find_obstacle
+from pgregent.ports import dcs as port
+from pgregent.ports.peers import Introduction
+from pgregent.upgrade.service import SignedUpgrade, fetch_bundle
+from pgregent.web_page.site import Site
+
+log = logging.getLogger("pgregent")
+
+STARTED_AFTER_S = 5.0
+"""Seconds after which the memory that only the start needed is free."""
+
+
+async def serve(
+    config: AgentConfig,
+    dynamic_config: DynamicConfig,
+    state: State,
+    *,
+    store: StateFile,
+    server_config: ServerConfig,
+    dcs: port.Dcs,
+    on_address: Callable[[Server | None], None],
+    load_config: Callable[[], Loaded],
+) -> None:
+    """Run the agent and its background tasks until the agent exits."""
+    clock = BoottimeClock()
+    events = EventLog(server_config.state_dir / "events.jsonl", config.name, clock.epoch)
+    key = open_keyring(config, server_config.state_dir, load_config)
+    tls = client_context(config.restapi, config.ctl)
+    server = LocalServer(server_config, events.set_aside, config.pgregent.lease)
+    forward = SignedClient(key, tls)
+    server.on_address, server.fetch_wal = on_address, partial(fetch_wal, forward)
+    server.upgrade.fetch = partial(fetch_bundle, forward)
+    agent = Agent(
+        state,
+        store=store,
+        server=server,
+        dcs=dcs,
+        keys=keys(config),
+        clock=clock,
+        announce=events.announce,
+        before_step=events.observe,
+        check_unused=partial(check_scope_unused, config, dcs),
+    )
+    channel = PeerChannel(config.name, key, agent.on_peer, tls=tls)
+    agent.introducer = Introducer(Introduction(config.name, state.settings.api_url), key, tls)
+    agent.set_configured_peers(
+        {n: (a.host, a.port) for n, a in config.pgregent.peers.items() if n != config.name}
+    )
+    node = Node(
+        state,
+        config.scope,
+        clock.now,
+        server.version,
+        lambda: server.slots.kept,
+        lambda: server.upgrade.step,
+        dcs_survey=dcs_survey(config),
+    )
+    access = build_access(config, agent, key, [a.host for a in config.pgregent.peers.values()])
+    port_tls = server_context(config.restapi)
+    callbacks = Callbacks(state, config.scope, config.postgresql.callbacks)
+    member = RunningMember(node, access, key, (port_tls, tls), server, callbacks)
+    member.apply(config, dynamic_config.current)
+    reload = Reload(config, dynamic_config.current, load_config, member)
+    dynamic_config.why_unsuitable = lambda new: settings_refusal(
+        state, build_settings(reload.config, new)
+    )
+    backup_config = BackupConfig.attach(dynamic_config, server, state, reload.apply_dynamic)
+    failover = FailoverKey(
+        dcs,
+        f"{config.dcs_path}/failover",
+        node,
+        post=agent.post,
+        announce=events.announce,
+    )
+    keeper = patroni_key_writer(dcs, keys(config), node)
+    restarts = RestartService(
+        node, agent.post, lambda: find_obstacle(server.config), keeper.flush if keeper else None
+    )
+    server.passwords.find_obstacle = partial(passwords.find_obstacle, node, forward)
+    switchovers = SwitchoverService(state, agent.post, forward.switchover, failover)
+    site = Site(node, Events(node, events.recent, tls), forward)
+    watch = BackupWatch(server, node, is_playground=config.local is not None)
+    routes = app.routes(
+        SignedOperations(node, key, agent.post, restarts, switchovers),
+        SignedConfig(
+            key,
+            dynamic_config,
+            reload.reload_file,
+            reload.wait_for_pending_restart,
+            partial(check_change, reload, dynamic_config, server, state),
+        ),
+        site,
+        SignedUpgrade(node, key, server, agent.post),
+        backup=(backup_jobs := SignedBackup(node, server, forward)),
+        restore=SignedRestore(node, key, server, agent.post),
+        gates=(gates := RouteStream(node)),
+        tls=tls,
+        processes=partial(_processes, server),
+        reload=reload.request,
+        read_wal=server.read_wal,
+        accept_storage_loss=server.storage.accept_loss,
+        gather_facts=partial(
+            _gather_facts, config, server, state, access, load_config, watch=watch
+        ),
+        configured_passwords=lambda: {
+            role.user: role.new_password or role.password for role in server.config.roles
+        },
+        find_unlogged=lambda: find_unlogged_tables(server.config),
+        run_probes=partial(_run_probes, reload, dynamic_config, server, agent, load_config),
+    )
+    runner = await _listen(rest.application([*channel.routes(), *routes], access), config, port_tls)
+    await channel.start()
+    _set_server_callbacks(server, agent)
+    agent.peers, agent.on_heartbeat = channel, gates.on_heartbeat
+    _handle_signals(agent, reload)
+    tasks = [asyncio.create_task(_finish_start(backup_config))] + [
+        _start_task(work)
+        for work in (
+            dynamic_config.watch(reload.apply_dynamic),
+            agent.introducer.run(),
+            reload.run(),
+            callbacks.run(agent.unsettled),
+            restarts.run(),
+            failover.watch(),
+            failover.run(),
+            site.run(),
+            gates.run(),
+            BackupScheduler(node, server, backup_jobs, lambda: reload.config.pgregent.backup).run(),
+            keep_key_saved(key, server_config.state_dir, state, tls),
+            watch_certificates(config, server, node),
+            watch.run(),
+            dns.prefetch_forever(access.members),
+            *([keep_etcd_compact(config.etcd3)] if config.etcd3 and config.etcd3.compact else []),
+            *([keeper.run(agent.unsettled)] if keeper is not None else []),
+        )
+    ]
+    try:
+        await agent.run()
+        await agent.dcs.flush_member_key()
+    finally:
+        for task in tasks:
+            task.remove_done_callback(_report_end)
+            task.cancel()
+        # A task that is still writing could recreate a key that keeper.remove_keys() removes.
+        await asyncio.wait(tasks, timeout=0.5)
+        if keeper is not None:
+            await keeper.remove_keys()
+        await channel.close()
+        await runner.cleanup()
+        await callbacks.close()
+        await agent.close()
+
+
+def _processes(server: LocalServer) -> Mapping[str, int | None]:
+    guard, postmaster = server.processes()
+    return {"agent": os.getpid(), "guard": guard, "postmaster": postmaster}
+
+
+async def _finish_start(backup_config: BackupConfig) -> None:
+    await asyncio.sleep(STARTED_AFTER_S)
+    await backup_config.save()  # This agent may have taken over a running server.
+    release_free_memory()
+
+
+async def _gather_facts(
+    config: AgentConfig,
+    server: LocalServer,
+    state: State,
+    access: Access,
+    load_config: Callable[[], Loaded],
+    *,
+    watch: BackupWatch,
+) -> object:
+    # Not at the start: most agents never need it. Not on the loop: it reads a dozen files.
+    await asyncio.to_thread(importlib.import_module, "pgregent.doctor.gather")
+    from pgregent.doctor.gather import gather_facts
+
+    gathering = gather_facts(config, server.config, state, access, load_config)
+    facts, backups = await asyncio.gather(gathering, watch.refresh())
+    return replace(facts, backups=backups)
+
+
+async def _run_probes(
+    reload: Reload,
+    dynamic: DynamicConfig,
+    server: LocalServer,
+    agent: Agent,
+    load_config: Callable[[], Loaded],
+) -> object:
+    await asyncio.to_thread(importlib.import_module, "pgregent.doctor.probes.run")  # As above.
+    from pgregent.doctor.probes.run import run_probes
+
+    return await run_probes(
+        reload.config,
+        dynamic.current,
+        server.config,
+        agent.state,
+        load_config,
+        post=agent.post,
+        find_unapplied=partial(find_unapplied, reload, server, agent.state),
+    )
+
+
+def _start_task(work: Coroutine[None, None, None]) -> asyncio.Task[None]:
+    task = asyncio.create_task(work)
+    task.add_done_callback(_report_end)
+    return task
+
+
+def _report_end(task: asyncio.Task[None]) -> None:
+    """Log a background task that ends before the agent does, which would otherwise go unnoticed."""
+    error = None if task.cancelled() else task.exception()
+    log.error(
+        "background task %r ended unexpectedly; restart the agent (SIGUSR1)",
+        task.get_coro(),
+        exc_info=error,
+    )
+
+
+async def _listen(
+    application: web.Application, config: AgentConfig, tls: ssl.SSLContext | None
+) -> web.AppRunner:
+    runner, listen = rest.runner(application), config.restapi.listen
+    await runner.setup()
+    try:
+        await rest.listen(runner, listen.host, listen.port, tls)
+    except OSError as error:
+        raise Refused(
+            f"restapi.listen: could not listen on {listen}: {error.strerror}", "cannot_listen"
+        ) from error
+    return runner
+
+
+def _set_server_callbacks(server: LocalServer, agent: Agent) -> None:
+    server.request_restart = partial(_restart_standby, agent)
+    server.storage.restart_agent = lambda: agent.post(RestartAgent())
+    server.tuning.awaits_promotion = partial(_awaits_promotion, agent.state)
+
+
+def _awaits_promotion(state: State) -> bool:
+    if (register := state.register) is None or register.is_standby_cluster:
+        return False
+    elected = state.recent_record(register.primary.name)
+    return elected is not None and elected.state is PgState.STANDBY
+
+
+def _restart_standby(agent: Agent, why: str) -> None:
+    """Restart a standby's PostgreSQL, unless the cluster is paused or it has become the primary."""
+    if not agent.state.settings.paused and not agent.state.is_primary:
+        agent.post(Restart(why))
+
+
+def _handle_signals(agent: Agent, reload: Reload) -> None:
+    loop = asyncio.get_running_loop()
+    loop.add_signal_handler(signal.SIGHUP, reload.request)
+    loop.add_signal_handler(signal.SIGTERM, lambda: agent.post(Leave(cluster=False)))
+    loop.add_signal_handler(signal.SIGINT, lambda: agent.post(Leave(cluster=True)))
+    loop.add_signal_handler(signal.SIGUSR1, lambda: agent.post(RestartAgent()))
+    # `up` starts agents with SIGINT blocked.
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})

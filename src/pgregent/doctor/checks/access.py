@@ -1,0 +1,58 @@
+"""Checks who can reach the agents, the DCS and PostgreSQL without proving an identity."""
+
+import ipaddress
+from collections.abc import Iterator
+
+from pgregent.doctor.facts import AccessFacts, Cluster
+from pgregent.doctor.findings import NOTE, Finding, finding
+
+
+def check_access(cluster: Cluster) -> Iterator[Finding]:
+    for name, facts in cluster.facts.items():
+        if facts.access is not None:
+            yield from _check_agent(name, facts.access)
+    for name, server in cluster.servers().items():
+        for line in server.hba:
+            if (
+                line.method == "trust"
+                and line.address
+                and not _is_local(line.address, line.netmask)
+            ):
+                text = (
+                    f"line {line.number} of pg_hba.conf lets other hosts ({line.address}) "
+                    "log in without a password"
+                )
+                yield finding("remote_trust", name, text)
+    for name, status in cluster.answers():
+        if status.get("drill"):
+            yield finding("drill_enabled", name, "`pgregent drill` may kill and freeze this member")
+
+
+def _check_agent(name: str, access: AccessFacts) -> Iterator[Finding]:
+    if not _is_local(access.rest_host):
+        if not access.rest_authenticates:
+            hosts = "the allowed hosts" if access.rest_has_allowlist else "the members' hosts"
+            text = f"every user of {hosts} can change the cluster through the REST API"
+            severity = NOTE if access.rest_has_allowlist else ""
+            yield finding("rest_without_authentication", name, text, severity)
+        if not access.rest_has_tls:
+            yield finding("rest_without_tls", name, "the REST API is on the network without TLS")
+    if access.key_is_public:
+        yield finding("no_key", name, "its agent accepts commands that are signed without a secret")
+    for setting in access.unverified:
+        yield finding(
+            "tls_unverified", name, f"with {setting}, any server's certificate is accepted"
+        )
+    if not access.dcs_authenticates and not all(map(_is_local, access.dcs_hosts)):
+        text = "whoever reaches the DCS can choose the primary and change the configuration"
+        yield finding("dcs_without_authentication", None, text)
+
+
+def _is_local(host: str, netmask: str = "") -> bool:
+    """Whether this name, address or network means only the member's own host."""
+    try:
+        bits = int(ipaddress.ip_address(netmask)).bit_count() if netmask else None
+        network = ipaddress.ip_network(host if bits is None else f"{host}/{bits}", strict=False)
+    except ValueError:
+        return host in ("localhost", "samehost")
+    return network.is_loopback

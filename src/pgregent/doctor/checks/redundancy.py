@@ -1,0 +1,125 @@
+"""Checks that the cluster serves, and that a standby could take over soon."""
+
+from collections.abc import Iterator
+
+from pgregent.core.reports.verdict import Condition
+from pgregent.doctor.facts import Cluster
+from pgregent.doctor.findings import NOTE, Finding, finding, format_size
+from pgregent.messages.older_agents import has_candidate
+from pgregent.messages.status import MemberStatus, Status
+
+MAX_LAG = 100_000_000
+"""Bytes of WAL by which a standby or an inactive slot may lag before `pgregent doctor` reports it.
+alerts.yml has the same value."""
+
+
+def check_leader(cluster: Cluster) -> Iterator[Finding]:
+    status = cluster.status
+    if status.get("paused"):
+        yield finding("paused", None, "automatic failover is paused")
+    verdict = status["verdict"]
+    is_blocked = verdict["condition"] == Condition.COMMITS_BLOCKED
+    is_missing = verdict["condition"] in (Condition.NO_PRIMARY, Condition.UNKNOWN)
+    if is_blocked or is_missing:
+        text = "; ".join(filter(None, (status["why"], verdict["reason"])))
+        kind = "commits_blocked" if is_blocked else "no_primary"
+        yield finding(kind, cluster.leader, text, remedy=verdict["remedy"])
+    if leader := status.get("standby_leader"):
+        running = {m["name"] for m in cluster.members if m["state"] in ("running", "streaming")}
+        if running == {leader}:
+            yield finding("no_candidate", None, f"no other member could take over from {leader}")
+    elif not (is_missing or has_candidate(status)):
+        yield finding("no_candidate", None, status["succession"])
+
+
+def check_hosts(cluster: Cluster) -> Iterator[Finding]:
+    for name, loss in (cluster.status.get("hosts") or {}).items():
+        if loss["stops_dcs"]:
+            yield finding("host_critical", name, f"if its host failed now: {loss['text']}")
+
+
+def check_commits(cluster: Cluster) -> Iterator[Finding]:
+    register = cluster.register
+    if (
+        register is None
+        or not register.sync_sets
+        or register.is_standby_cluster
+        or register.electing
+    ):
+        return
+    sync_set, primary = register.sync_set, register.primary.name
+    if not sync_set.asynchronous:
+        return
+    yield finding("asynchronous", None, "replication is asynchronous: a failover can lose commits")
+    facts = cluster.facts.get(primary)
+    seconds = facts.failover_without_short_lease if facts and not facts.short_lease_standbys else 0
+    if seconds and not cluster.status.get("paused"):
+        text = f"the short lease is not in force, so a failover would take {seconds:g} s"
+        if off := [name for name, one in cluster.facts.items() if not one.short_lease_allowed]:
+            text += f": the configuration of {', '.join(off)} turns it off"
+        yield finding("slow_failover", primary, text, NOTE if off else "")
+
+
+def check_members(cluster: Cluster) -> Iterator[Finding]:
+    members = {m["name"]: m for m in cluster.members}
+    for name in sorted({*members, *cluster.statuses}):
+        member, own = members.get(name), cluster.statuses.get(name)
+        if own is None:
+            yield finding(
+                "agent_unreachable", name, "its agent does not answer, so its host was not checked"
+            )
+        elif member is None or member["state"] == "not answering":
+            text = f"its agent answers, but {cluster.status['name']} gets no heartbeats from it"
+            yield finding(
+                "agent_unreachable",
+                name,
+                text,
+                remedy="check that the agents reach each other's REST ports, and have the same key",
+            )
+        elif cluster.register is not None and name == cluster.register.kept_member:
+            text = (
+                "it is kept on the old version for a rollback, and stopped: it receives no "
+                "commits, serves no reads, and cannot take over"
+            )
+            yield finding("member_kept", name, text)
+        elif member["state"] not in ("running", "streaming"):
+            yield finding("postgres_down", name, f"PostgreSQL is not running: {member['why']}")
+        elif name != cluster.status.get("primary"):
+            yield from _check_standby(cluster, member, own)
+
+
+def _check_standby(cluster: Cluster, member: MemberStatus, own: Status) -> Iterator[Finding]:
+    name = member["name"]
+    server = cluster.servers().get(name)
+    delayed = server is not None and server.settings.get("recovery_min_apply_delay", "0") != "0"
+    # A delayed standby lags on purpose, and streams only once it has replayed what it has.
+    severity = NOTE if delayed and cluster.is_never_promoted(name) else ""
+    if member["state"] != "streaming" and not own.get("reads_archive"):
+        yield finding(
+            "not_streaming", name, f"this standby does not stream: {member['why']}", severity
+        )
+    if server is not None and server.replay_paused:
+        yield finding("replay_paused", name, "replay is paused, so this standby is not promoted")
+    if (lag := member.get("replay_lag") or 0) > MAX_LAG:
+        yield finding("replay_lag", name, f"replay lags by {format_size(lag)}", severity)
+
+
+def check_limits(cluster: Cluster) -> Iterator[Finding]:
+    """Report the members whose max_wal_senders or max_replication_slots would be too low for a
+    primary: it needs one of each for every standby and other consumer, and one for a base
+    backup."""
+    servers, standbys = cluster.servers(), len(cluster.members) - 1
+    leader = servers.get(cluster.leader or "")
+    for name, server in servers.items():
+        both = (server, leader or server)
+        used = {
+            "max_wal_senders": max(one.walsenders for one in both),
+            "max_replication_slots": max(len(one.slots) for one in both),
+        }
+        for key, count in used.items():
+            limit, needed = int(server.settings[key]), max(count, standbys) + 1
+            if limit < needed:
+                text = (
+                    f"{key} is {limit}, but the standbys, other consumers and a clone need {needed}"
+                )
+                yield finding("replication_limit", name, text)

@@ -1,0 +1,85 @@
+"""Collects the status and the facts of all agents, and runs the checks of `pgregent doctor`."""
+
+import asyncio
+import json
+import ssl
+from collections.abc import Mapping
+from typing import TypeVar
+
+from pgregent.api.client import fetch_statuses, request, with_checked_dcs
+from pgregent.core import codec
+from pgregent.core.errors import Refused
+from pgregent.core.types.register import Register
+from pgregent.doctor.facts import Cluster, Facts, has_facts
+from pgregent.doctor.findings import Finding, finding
+from pgregent.doctor.probe_results import Probes
+from pgregent.doctor.report import run_checks
+from pgregent.doctor.unchecked import Unchecked
+from pgregent.messages.signing import FACTS, HEADER, PROBES, sign
+from pgregent.ports.keyring import Key
+from pgregent.ports.time_limits import time_limit
+
+T = TypeVar("T", Facts, Probes)
+
+_REQUESTS = {
+    Facts: (FACTS, 7.0, "more than its status"),
+    Probes: (PROBES, 35.0, "starts and logins"),
+}
+"""The path, more seconds than an agent takes to give up, and what the answer is about."""
+_UNKNOWN_ROUTE = (401, 403, 404, 405)
+"""How an agent that has accepted the request for facts answers one that it does not know."""
+_REJECTED = {
+    401: "its agent has another key: use a current configuration file of this cluster",
+    403: "its agent denies access: see restapi.allowlist and restapi.verify_client",
+}
+
+
+async def examine(
+    agents: Mapping[str, tuple[str, int]],
+    key: Key,
+    tls: ssl.SSLContext | None,
+    *,
+    probe: bool = True,
+) -> tuple[list[Finding], Cluster | None]:
+    """Return the findings about the cluster of these agents, and the facts behind them (None if no
+    agent answered). Raises Refused if the register is of an unknown format."""
+    statuses = await with_checked_dcs(await fetch_statuses(agents, tls), agents, tls)
+    if (best := statuses.best) is None:
+        names = ", ".join(f"{name} at {host}:{port}" for name, (host, port) in agents.items())
+        text = f"nothing was checked: no answer from {names}"
+        return [finding("no_agent", None, text)], None
+    able = [name for name, one in sorted(statuses.by_node.items()) if one and has_facts(one)]
+    answers = await asyncio.gather(*(_fetch(Facts, agents[name], key, tls) for name in able))
+    register = None
+    if fields := best.get("register"):
+        stored = json.dumps({"v": codec.VERSION, **fields}).encode()
+        register = codec.decode(Register, stored, f"the register of {statuses.best_name}")
+    facts = dict(zip(able, answers, strict=True))
+    # Only now: the probes' load and connections would distort the facts.
+    probed = [name for name in able if probe and facts[name].access is not None]
+    results = await asyncio.gather(*(_fetch(Probes, agents[name], key, tls) for name in probed))
+    probes = dict(zip(probed, results, strict=True))
+    cluster = Cluster(statuses.judged, register, statuses.by_node, statuses.problems, facts, probes)
+    return run_checks(cluster), cluster
+
+
+async def _fetch(cls: type[T], address: tuple[str, int], key: Key, tls: ssl.SSLContext | None) -> T:
+    """Return an agent's answer, or one that says why there is none."""
+    path, limit, what = _REQUESTS[cls]
+    body, limit = b"{}", time_limit(limit)
+    header = f"{HEADER}: {sign(key, path, body)}\r\n"
+    try:
+        async with asyncio.timeout(limit):
+            code, answer, _ = await request(
+                *address, "POST", path, body=body, headers=header, tls=tls
+            )
+        if code == 200:
+            return codec.decode(cls, answer, "its agent's answer")
+        why = _REJECTED.get(code, f"its agent returned HTTP status {code}; see its log")
+        if cls is Probes and code in _UNKNOWN_ROUTE:
+            why = "its agent is of an older release"
+    except TimeoutError:
+        why = f"its agent did not answer within {limit:g} s"
+    except (OSError, ValueError, asyncio.IncompleteReadError, Refused) as error:
+        why = str(error)
+    return cls(unchecked=(Unchecked(what, why),))

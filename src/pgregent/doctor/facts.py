@@ -1,0 +1,191 @@
+"""What `pgregent doctor` knows about a cluster. Sizes are bytes, durations are seconds.
+
+`Facts` and its parts are JSON that other releases read (see `core.codec`).
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from pgregent.core.fitness.wraparound import OldestId
+from pgregent.core.types.backup_status import BackupStatus
+from pgregent.core.types.register import Register
+from pgregent.doctor.probe_results import Probes
+from pgregent.doctor.unchecked import Unchecked
+from pgregent.messages.status import MemberStatus, Status
+
+
+@dataclass(frozen=True, slots=True)
+class Slot:
+    """A row of pg_replication_slots."""
+
+    name: str
+    logical: bool
+    active: bool
+    wal_status: str
+    retained: int
+    of_archive: bool
+    """Whether the agent uses this replication slot to retain WAL until the WAL is archived."""
+
+
+@dataclass(frozen=True, slots=True)
+class HbaLine:
+    """A line of pg_hba.conf. `address` and `netmask` are empty for a Unix socket."""
+
+    number: int
+    address: str
+    netmask: str
+    method: str
+    invalid: bool
+
+
+@dataclass(frozen=True, slots=True)
+class ServerFacts:
+    """Facts about a running PostgreSQL server. `warnings` has what `pgregent config check` would
+    say about its parameters."""
+
+    replay_paused: bool
+    settings: Mapping[str, str]
+    warnings: Mapping[str, str]
+    walsenders: int
+    slots: tuple[Slot, ...]
+    hba: tuple[HbaLine, ...]
+    unarchived_files: int
+    unarchived_for: float
+    discards_wal: bool
+    """Whether archive_command is a program that does nothing."""
+    loaded_ago: float
+    """Seconds since the server last loaded its configuration files and TLS certificates."""
+    oldest_ids: tuple[OldestId, ...] = ()
+    connections: int = 0
+    connection_limit: int = 0
+    """max_connections minus the reserved connections; 0 if an older release sent these facts."""
+
+
+@dataclass(frozen=True, slots=True)
+class Disk:
+    """The size and free bytes of a file system. `directory` is the first of the member's
+    directories that lies on it."""
+
+    directory: str
+    size: int
+    free: int
+
+
+@dataclass(frozen=True, slots=True)
+class CertificateFile:
+    """A certificate file, which the setting `key` names. `left` has the seconds until each
+    certificate in the file expires."""
+
+    key: str
+    path: str
+    is_ca: bool
+    left: tuple[float, ...]
+    changed_ago: float
+
+
+@dataclass(frozen=True, slots=True)
+class DcsServer:
+    """One server of the DCS. `error` is empty if the server works. `size` and `quota` are its
+    database's bytes and their limit, or 0 if no limit is known."""
+
+    name: str
+    error: str = ""
+    size: int = 0
+    quota: int = 0
+    host: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class DcsFacts:
+    """The state of the DCS's servers as one member sees it. `product` is the kind of DCS, named
+    like its section in the configuration file."""
+
+    product: str
+    servers: tuple[DcsServer, ...] = ()
+    ensemble: int = 0
+    """The number of voting servers; 0 if the DCS does not tell."""
+    alarms: tuple[str, ...] = ()
+    unchecked: tuple[Unchecked, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class AccessFacts:
+    """How an agent's port and its DCS are protected."""
+
+    rest_host: str
+    rest_authenticates: bool
+    rest_has_allowlist: bool
+    rest_has_tls: bool
+    key_is_public: bool
+    dcs_hosts: tuple[str, ...]
+    dcs_authenticates: bool
+    unverified: tuple[str, ...]
+    """The settings that turn off the verification of certificates."""
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """What one agent has gathered. `unchecked` lists the parts that it tried and failed to
+    gather."""
+
+    access: AccessFacts | None = None
+    server: ServerFacts | None = None
+    dcs: DcsFacts | None = None
+    disks: tuple[Disk, ...] = ()
+    certificates: tuple[CertificateFile, ...] = ()
+    installed_version: int = 0
+    """The version of the installed PostgreSQL binaries, such as 150004; 0 if it is unknown."""
+    commands: Mapping[str, str] = field(default_factory=dict[str, str])
+    """Maps each setting that holds a command to a hash of its value, or to an empty string if it is
+    unset. Members are compared by hashes because a command may contain a secret."""
+    config_is_invalid: bool = False
+    config_warnings: int = 0
+    short_lease_allowed: bool = True
+    short_lease_standbys: int = 0
+    failover_without_short_lease: float = 0.0
+    backups: BackupStatus = field(default_factory=BackupStatus)
+    unchecked: tuple[Unchecked, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Cluster:
+    """All that the agents have reported, as the input of every `pgregent doctor` check. `status`
+    comes from the agent that has the newest register."""
+
+    status: Status
+    register: Register | None
+    statuses: Mapping[str, Status | None]
+    """Each agent's own status; None if it did not answer."""
+    problems: Mapping[str, list[dict[str, str]]]
+    facts: Mapping[str, Facts] = field(default_factory=dict[str, Facts])
+    probes: Mapping[str, Probes] = field(default_factory=dict[str, Probes])
+
+    @property
+    def members(self) -> list[MemberStatus]:
+        return list(self.status.get("members") or ())
+
+    @property
+    def leader(self) -> str | None:
+        """The name of the primary or, in a standby cluster, of the member that replicates from the
+        upstream cluster; None if there is none."""
+        return self.status.get("primary") or self.status.get("standby_leader")
+
+    def answers(self) -> Iterator[tuple[str, Status]]:
+        """Yield the name and the own status of each agent that answered."""
+        return ((name, one) for name, one in self.statuses.items() if one is not None)
+
+    def is_never_promoted(self, name: str) -> bool:
+        """Whether this member has the tag nofailover."""
+        own = self.statuses.get(name) or dict[str, Any]()
+        return bool((own.get("tags") or dict[str, bool]()).get("nofailover"))
+
+    def servers(self) -> dict[str, ServerFacts]:
+        """Return the facts about each PostgreSQL that answered."""
+        return {name: one.server for name, one in self.facts.items() if one.server is not None}
+
+
+def has_facts(status: Status) -> bool:
+    """Whether the agent that sent this status is new enough to gather facts for `pgregent doctor`.
+    The status key `candidates` shows that, because both were added in the same release."""
+    return "candidates" in status

@@ -1,0 +1,239 @@
+"""Gathers this member's facts for `pgregent doctor`. The first request imports this module."""
+
+import asyncio
+import hashlib
+import threading
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
+from typing import TypeVar
+
+from pgregent.adapters.certificates import expiry_times
+from pgregent.adapters.dcs.network import host_of
+from pgregent.adapters.postgres.monitor.disk_space import disk_space
+from pgregent.adapters.postgres.own_thread import start_thread
+from pgregent.adapters.postgres.process.installation import postgres_version
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.agent.certificates import SERVER_FILES, certificate_files, is_ca_setting
+from pgregent.agent.open_dcs import (
+    consul_options,
+    etcd_options,
+    kubernetes_options,
+    zookeeper_options,
+)
+from pgregent.api.access import Access
+from pgregent.config.load import Loaded
+from pgregent.config.parameters import parameter_warnings
+from pgregent.config.schema import AgentConfig
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.state import State
+from pgregent.core.timing import replaced_after
+from pgregent.doctor.checks.differences import COMPARED
+from pgregent.doctor.checks.maintenance import UNSAFE
+from pgregent.doctor.facts import (
+    AccessFacts,
+    CertificateFile,
+    DcsFacts,
+    Facts,
+    ServerFacts,
+)
+from pgregent.doctor.queries import server_facts
+from pgregent.doctor.unchecked import Unchecked
+from pgregent.ports.time_limits import time_limit
+
+SERVER_S, FILES_S, DCS_S = 3.0, 2.0, 5.0
+"""Time limits. The files are read after the server has answered, and the DCS is asked meanwhile."""
+_THREAD = "doctor"
+_PARAMETERS = (
+    *("archive_mode", "max_wal_senders", "max_replication_slots", "recovery_min_apply_delay"),
+    *("ssl", *SERVER_FILES, *UNSAFE, *COMPARED),
+)
+_WARNED_OF = ("archive_command", "password_encryption")
+_ARCHIVER = ("archive_command", "archive_library")
+"""Only warnings and digests of these leave the agent: a command may contain a password."""
+
+T = TypeVar("T")
+
+
+async def gather_facts(
+    config: AgentConfig,
+    server: ServerConfig,
+    state: State,
+    access: Access,
+    load_config: Callable[[], Loaded],
+) -> Facts:
+    """Return the facts within DCS_S. `config` is the one that the agent started with."""
+    unchecked: list[Unchecked] = []
+
+    async def on_this_host() -> Facts:
+        what = "PostgreSQL's settings, certificates, slots and archive"
+        running, archiver = None, dict[str, str]()
+        if not state.is_kept:
+            answer = await attempt(what, _ask_server(server), SERVER_S, unchecked)
+            running, archiver = answer or (None, archiver)
+        reading = in_own_thread(lambda: _read_files(config, server, running, load_config), _THREAD)
+        files = await attempt(
+            "disks, certificates and installed programs", reading, FILES_S, unchecked
+        )
+        commands = _command_digests(server, state, archiver)
+        return replace(files or Facts(), server=running, commands=commands)
+
+    facts, dcs = await asyncio.gather(
+        on_this_host(), attempt("the DCS's servers", _ask_dcs(config), DCS_S, unchecked)
+    )
+    settings = state.settings
+    return replace(
+        facts,
+        dcs=dcs,
+        access=access_facts(config, access),
+        short_lease_allowed=settings.short_lease,
+        short_lease_standbys=len(state.heartbeats.published.short_lease_for)
+        if state.heartbeats.published
+        else 0,
+        failover_without_short_lease=round(
+            replaced_after(replace(settings, short_lease=False, synchronous=False)), 1
+        ),
+        unchecked=(*unchecked, *facts.unchecked),
+    )
+
+
+async def attempt(
+    what: str, work: Awaitable[T], limit: float, unchecked: list[Unchecked]
+) -> T | None:
+    """Return the result of `work`, or add to `unchecked` why there is none."""
+    limit = time_limit(limit)
+    try:
+        async with asyncio.timeout(limit):
+            return await work
+    except TimeoutError:
+        unchecked.append(Unchecked(what, f"no answer within {limit:g} s"))
+    except (OSError, Refused, Unavailable) as error:
+        unchecked.append(Unchecked(what, str(error)))
+    return None
+
+
+async def _ask_server(config: ServerConfig) -> tuple[ServerFacts, dict[str, str]]:
+    """Return the facts, and the archiver's settings if archiving is on."""
+    facts = await server_facts(config, (*_PARAMETERS, *_WARNED_OF, *_ARCHIVER))
+    settings = dict(facts.settings)
+    warnings = parameter_warnings({key: settings[key] for key in _WARNED_OF}, local=False)
+    archiver = {key: settings.pop(key, "") for key in _ARCHIVER}
+    facts = replace(facts, settings=settings, warnings=dict(warnings))
+    return facts, {} if settings["archive_mode"] == "off" else archiver
+
+
+def _command_digests(
+    server: ServerConfig, state: State, archiver: dict[str, str]
+) -> dict[str, str]:
+    """Commands count as equal if they differ only in their member's data directory."""
+    methods = server.replica_methods
+    commands = {
+        **archiver,
+        "restore_command": server.restore_command,
+        "create_replica_methods": repr(methods) if any(m.command for m in methods) else "",
+        "pre_promote": " ".join(state.settings.pre_promote),
+    }
+    own = str(server.data_dir)
+    return {
+        key: text and hashlib.sha256(text.replace(own, "").encode()).hexdigest()[:8]
+        for key, text in commands.items()
+    }
+
+
+async def _ask_dcs(config: AgentConfig) -> DcsFacts:
+    if config.zookeeper is not None:
+        from pgregent.adapters.dcs.zookeeper import health as zookeeper
+
+        return await zookeeper.health(zookeeper_options(config.zookeeper))
+    if config.etcd3 is not None:
+        from pgregent.adapters.dcs.etcd import health as etcd
+
+        return await etcd.health(etcd_options(config.etcd3))
+    if config.consul is not None:
+        from pgregent.adapters.dcs.consul import health as consul
+
+        return await consul.health(consul_options(config.consul), config.dcs_path)
+    if config.kubernetes is not None:
+        from pgregent.adapters.dcs.health import examine
+        from pgregent.adapters.dcs.kubernetes.connection import Link
+
+        options = kubernetes_options(config.kubernetes)
+        return await examine("kubernetes", Link(options.url, options, config.scope))
+    return DcsFacts("local")
+
+
+def access_facts(config: AgentConfig, access: Access) -> AccessFacts:
+    rest, zookeeper, consul = access.rest, config.zookeeper, config.consul
+    unverified = {
+        "ctl.insecure": config.ctl.insecure and rest.certfile is not None,
+        "zookeeper.verify: false": zookeeper and zookeeper.use_ssl and not zookeeper.verify,
+        "consul.verify: false": consul and consul.uses_tls and not consul.verify,
+    }
+    dcs_hosts, dcs_authenticates = _dcs_access(config)
+    return AccessFacts(
+        rest_host=config.restapi.listen.host,
+        rest_authenticates=rest.authentication is not None or rest.verify_client != "none",
+        rest_has_allowlist=bool(rest.allowlist or rest.allowlist_include_members),
+        rest_has_tls=rest.certfile is not None,
+        key_is_public=bool(access.unprotected()),
+        dcs_hosts=dcs_hosts,
+        dcs_authenticates=dcs_authenticates,
+        unverified=tuple(setting for setting, is_set in unverified.items() if is_set),
+    )
+
+
+def _dcs_access(config: AgentConfig) -> tuple[tuple[str, ...], bool]:
+    """Return the hosts of a DCS that may be open to anyone, and whether the agent authenticates."""
+    if zookeeper := config.zookeeper:
+        return config.dcs_hosts, bool(zookeeper.set_acls or zookeeper.cert)
+    if etcd := config.etcd3:
+        return config.dcs_hosts, bool(etcd.login or etcd.cert)
+    if consul := config.consul:
+        return (host_of(consul.connect_string),), bool(consul.token or consul.cert)
+    return (), config.kubernetes is not None
+
+
+async def in_own_thread(work: Callable[[], T], name: str) -> T:
+    """Run `work`, which a disk may block permanently, in at most one thread of this name. It must
+    not use up the threads that monitor the server, or keep the agent from exiting. Raises Refused.
+    """
+    if any(thread.name == name for thread in threading.enumerate()):
+        raise Refused("a disk has not answered since an earlier check")
+    return await start_thread(work, name)
+
+
+def _read_files(
+    config: AgentConfig,
+    server: ServerConfig,
+    running: ServerFacts | None,
+    load_config: Callable[[], Loaded],
+) -> Facts:
+    facts, unchecked = Facts(), list[Unchecked]()
+    try:
+        facts = replace(facts, config_warnings=len(load_config().warnings))
+    except Refused:
+        facts = replace(facts, config_is_invalid=True)
+    try:
+        facts = replace(facts, disks=disk_space(server.data_dir))
+    except OSError as error:
+        unchecked.append(Unchecked("disk space", f"{error.filename}: {error.strerror}"))
+    try:
+        version = postgres_version(server.bin_dir, server.owner)
+        facts = replace(facts, installed_version=version.major * 10000 + version.minor)
+    except Refused as error:
+        unchecked.append(Unchecked("the installed PostgreSQL", str(error)))
+    certificates: list[CertificateFile] = []
+    parameters: Mapping[str, str] = (
+        running.settings if running and running.settings["ssl"] == "on" else {}
+    )
+    for key, path in certificate_files(config, server, parameters):
+        try:
+            now, is_ca = time.time(), is_ca_setting(key)
+            left = tuple(at - now for at in expiry_times(path))
+            certificates.append(
+                CertificateFile(key, str(path), is_ca, left, now - path.stat().st_mtime)
+            )
+        except (OSError, ValueError) as error:
+            why = error.strerror if isinstance(error, OSError) else error
+            unchecked.append(Unchecked(f"{key} ({path})", str(why)))
+    return replace(facts, certificates=tuple(certificates), unchecked=tuple(unchecked))

@@ -1,0 +1,151 @@
+"""Logs in to each database, and checks the libraries and the collations that it needs."""
+
+import asyncio
+import time
+from collections import defaultdict
+from typing import LiteralString
+
+import psycopg
+from psycopg.sql import SQL, Identifier
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.text_loaders import REPLACEMENT
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.doctor.findings import format_list
+from pgregent.doctor.probe_results import Databases
+from pgregent.doctor.probes.catalog import DEFAULTS
+from pgregent.doctor.probes.libraries import TIMEOUT_S, Libraries, split_list
+from pgregent.doctor.unchecked import Unchecked
+from pgregent.ports.time_limits import time_limit
+
+BUDGET_S = 10.0
+"""Seconds after which no further database is visited."""
+_DATABASE_VERSION_SINCE = 150000
+
+# A session in a template would hold up CREATE DATABASE. A limit of -2 marks a half-dropped one.
+_NAMES: LiteralString = """
+SELECT datname AS name FROM pg_database
+WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 ORDER BY random()
+"""
+_DATABASE_VERSIONS: LiteralString = """
+SELECT format('database "%s" (version %s, now %s)', datname, datcollversion, actual) AS text
+FROM pg_database, pg_database_collation_actual_version(oid) actual
+WHERE datcollversion IS NOT NULL AND datcollversion IS DISTINCT FROM actual ORDER BY datname
+"""
+_LIBRARIES: LiteralString = """
+SELECT DISTINCT probin AS name FROM pg_proc WHERE oid >= 16384 AND prolang = 13 LIMIT 1000
+"""
+_COLLATIONS: LiteralString = """
+SELECT c.oid::int8, nspname AS schema, collname AS name, collversion AS version
+FROM pg_collation c JOIN pg_namespace n ON n.oid = collnamespace,
+     LATERAL (SELECT FROM pg_depend WHERE refclassid = 'pg_collation'::regclass
+              AND refobjid = c.oid AND deptype <> 'p' LIMIT 1) used
+WHERE collprovider <> 'd' ORDER BY 3 LIMIT 1000
+"""
+_USE_COLLATION = SQL("SELECT 'a' < 'b' COLLATE {}, pg_collation_actual_version({}::oid) AS version")
+_PRELOADED = ("session_preload_libraries", "local_preload_libraries")
+
+
+async def visit_databases(config: ServerConfig, unchecked: list[Unchecked]) -> Databases:
+    """Visit one database at a time, for at most BUDGET_S. The order is random, so that repeated
+    runs reach all of them. Raises Refused, Unavailable."""
+    budget = time_limit(BUDGET_S)
+    until = time.monotonic() + budget
+    async with config.local_session() as conn:
+        visits = _Visits(config, await Libraries.of(conn))
+        await visits.check_shared(conn)
+        for row in await sql.fetch(conn, _NAMES, timeout=TIMEOUT_S):
+            if REPLACEMENT in row["name"]:
+                visits.skipped["its name is not in UTF-8"].append(row["name"])
+            elif time.monotonic() < until:
+                await visits.visit(row["name"])
+            else:
+                visits.skipped[f"not reached within {budget:g} s"].append(row["name"])
+        remaining = {row["name"] for row in await sql.fetch(conn, _NAMES, timeout=TIMEOUT_S)}
+    for why, names in visits.skipped.items():
+        if quoted := [f'"{name}"' for name in sorted(names) if name in remaining]:
+            unchecked.append(Unchecked(f"database {format_list(quoted)}", why))
+    errors = {name: error for name, error in sorted(visits.errors.items()) if name in remaining}
+    return Databases(
+        errors, visits.missing, tuple(sorted(visits.changed)), tuple(sorted(visits.unusable))
+    )
+
+
+async def configured_libraries(conn: sql.Connection) -> dict[str, str]:
+    """Return the libraries that roles, databases and the archiver load, each with one user."""
+    found: dict[str, str] = {}
+    for key in _PRELOADED:
+        for row in await sql.fetch(conn, DEFAULTS, (key,), timeout=TIMEOUT_S):
+            user = f'role "{row["role"]}"' if row["role"] else f'database "{row["database"]}"'
+            for name in split_list(row["value"]):
+                in_plugins = key.startswith("local") and "/" not in name
+                library = f"$libdir/plugins/{name}" if in_plugins else name
+                found.setdefault(library, f"{key} of {user}")
+    query = "SELECT setting FROM pg_settings WHERE name = 'archive_library' AND setting <> ''"
+    if library := await sql.value(conn, query, timeout=TIMEOUT_S):
+        found.setdefault(library, "archive_library")
+    return found
+
+
+class _Visits:
+    def __init__(self, config: ServerConfig, libraries: Libraries) -> None:
+        self._config, self._libraries = config, libraries
+        self.errors: dict[str, str] = {}
+        self.missing: dict[str, str] = {}
+        self.changed: list[str] = []
+        self.unusable: list[str] = []
+        self.skipped = defaultdict[str, list[str]](list)
+
+    async def check_shared(self, conn: sql.Connection) -> None:
+        """Check what a superuser's login does not show: templates, and other roles' defaults."""
+        if conn.info.server_version >= _DATABASE_VERSION_SINCE:
+            rows = await sql.fetch(conn, _DATABASE_VERSIONS, timeout=TIMEOUT_S)
+            self.changed += [row["text"] for row in rows]
+        for library, user in (await configured_libraries(conn)).items():
+            await self._need(library, user)
+
+    async def _need(self, library: str, user: str) -> None:
+        if not await self._libraries.has(library):
+            self.missing.setdefault(library, user)
+
+    async def visit(self, name: str) -> None:
+        config, conn, limit = self._config, None, time_limit(TIMEOUT_S)
+        try:
+            async with asyncio.timeout(limit):
+                conn = await sql.connect(
+                    config.local,
+                    config.superuser,
+                    timeout=2 * TIMEOUT_S,
+                    dbname=name,
+                    settings={"lock_timeout": "1s", "statement_timeout": f"{limit:g}s"},
+                    superuser=True,
+                )
+                await self._examine(conn, name)
+        except TimeoutError:
+            self.skipped[f"no answer within {limit:g} s"].append(name)
+        except (Refused, Unavailable) as error:
+            if conn is not None:
+                self.skipped[str(error)].append(name)
+            elif "pg_hba.conf" in str(error):
+                self.skipped["pg_hba.conf does not admit the superuser there"].append(name)
+            else:
+                self.errors[name] = sql.server_message(error)
+        finally:
+            await sql.close(conn)
+
+    async def _examine(self, conn: sql.Connection, database: str) -> None:
+        for row in await sql.fetch(conn, _LIBRARIES, timeout=TIMEOUT_S):
+            await self._need(row["name"], f'functions in database "{database}"')
+        for row in await sql.fetch(conn, _COLLATIONS, timeout=TIMEOUT_S):
+            what = f'collation "{row["name"]}" in database "{database}"'
+            query = _USE_COLLATION.format(Identifier(row["schema"], row["name"]), row["oid"])
+            try:
+                (now,) = await sql.fetch(conn, query, timeout=TIMEOUT_S)
+            except Refused as refused:
+                cause = refused.__cause__
+                why = sql.error_text(cause) if isinstance(cause, psycopg.Error) else refused
+                self.unusable.append(f"{what} ({why})")
+                continue
+            if row["version"] not in (None, now["version"]):
+                self.changed.append(f"{what} (version {row['version']}, now {now['version']})")

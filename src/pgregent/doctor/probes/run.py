@@ -1,0 +1,196 @@
+"""Runs this member's probes for `pgregent doctor`. The first request imports this module."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import replace
+from typing import TypeVar
+
+from pgregent.adapters.postgres import preflight
+from pgregent.adapters.postgres.process import upgraded_bin_dir
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.sql import Server
+from pgregent.agent.open_dcs import tls_context
+from pgregent.agent.settings import build_server_config, load_custom_conf
+from pgregent.api.polling import wait_until
+from pgregent.api.tls import client_context, server_context
+from pgregent.config.dynamic import Dcs
+from pgregent.config.load import Loaded
+from pgregent.config.schema import AgentConfig
+from pgregent.core.errors import Refused
+from pgregent.core.events import CheckPoolers, Event
+from pgregent.core.fitness.scripts import BEFORE_STOP, PRE_PROMOTE
+from pgregent.core.state import State
+from pgregent.core.types.observation import PgState
+from pgregent.core.types.unapplied import Unapplied
+from pgregent.doctor.gather import attempt, in_own_thread
+from pgregent.doctor.probe_results import Catalog, Probes
+from pgregent.doctor.probes import start
+from pgregent.doctor.probes.catalog import read_catalog
+from pgregent.doctor.probes.databases import visit_databases
+from pgregent.doctor.probes.loading import find_load_error
+from pgregent.doctor.probes.logins import Login, needed_logins, try_logins
+from pgregent.doctor.probes.programs import missing_programs
+from pgregent.doctor.unchecked import Unchecked
+from pgregent.ports.time_limits import time_limit
+
+FILES_S, STEP_S, POOLERS_S = 5.0, 20.0, 5.0
+"""Time limits: for reading files, for each of the other steps, and for the poolers' watchers."""
+_RUNNING = (PgState.PRIMARY, PgState.STANDBY)
+_THREAD = "probes"
+
+T = TypeVar("T")
+
+
+async def run_probes(
+    config: AgentConfig,
+    dynamic: Dcs,
+    server: ServerConfig,
+    state: State,
+    load_config: Callable[[], Loaded],
+    *,
+    post: Callable[[Event], None],
+    find_unapplied: Callable[[], Awaitable[list[Unapplied]]],
+) -> Probes:
+    """Return the results within STEP_S and twice FILES_S. `config` is the one in force."""
+    if state.is_kept:
+        return Probes()
+    if not state.running:
+        return Probes(unchecked=(Unchecked("starts and logins", "PostgreSQL is not running"),))
+    if state.register is not None and state.register.pending_upgrade is not None:
+        return Probes(unchecked=(Unchecked("starts and logins", "an upgrade is in progress"),))
+    unchecked: list[Unchecked] = []
+
+    def step(what: str, work: Awaitable[T], limit: float = STEP_S) -> Awaitable[T | None]:
+        return attempt(what, work, limit, unchecked)
+
+    def read_files(what: str, work: Callable[[], T]) -> Awaitable[T | None]:
+        return step(what, in_own_thread(work, _THREAD), FILES_S)
+
+    def read_disks() -> tuple[tuple[str, ...], ServerConfig | None, str]:
+        return start.missing_tablespaces(server), *_next_start(load_config, dynamic, server)
+
+    read = await read_files("whether PostgreSQL and the agent would start", read_disks)
+    tablespaces, from_file, agent_error = read or ((), None, "")
+    logins = _logins(server, from_file, state)
+
+    async def try_starts() -> tuple[str, str, str]:
+        if read is None:  # Leave a disk that hangs alone.
+            return "", "", ""
+        if error := await start.find_obstacle(server):
+            return error, "", ""
+        refusal = await _refusal(from_file, server) if from_file else ""
+        return "", refusal, await step("whether libraries load", find_load_error(server)) or ""
+
+    starts, failed, shared, databases, poolers, unapplied = await asyncio.gather(
+        step("whether PostgreSQL would start", try_starts()),
+        step("logins", try_logins(logins, unchecked)),
+        step("roles, checksums, defaults and plugins", read_catalog(server)),
+        step("the databases", visit_databases(server, unchecked)),
+        _ask_poolers(state, post, unchecked),
+        step("the settings in effect", find_unapplied()),
+    )
+    catalog: Catalog | None
+    catalog, archive_command = shared or (None, "")
+    scripts = {f"the callback {k}": v for k, v in config.postgresql.callbacks.commands.items()}
+    scripts |= {PRE_PROMOTE: state.settings.pre_promote, BEFORE_STOP: state.settings.before_stop}
+    programs, unreadable = await read_files(
+        "the programs of commands, and the data directory's files",
+        lambda: (
+            missing_programs(server, archive_command, scripts),
+            start.unreadable_files(server, FILES_S / 2),
+        ),
+    ) or (None, ())
+    start_error, refusal, load_error = starts or ("", "", "")
+    return Probes(
+        start_error=start_error,
+        agent_error=agent_error or refusal,
+        load_error=load_error,
+        missing_programs=programs or {},
+        missing_tablespaces=tablespaces,
+        unreadable_files=unreadable,
+        unapplied=tuple(unapplied or ()),
+        failed_logins=failed or (),
+        catalog=catalog,
+        databases=databases,
+        blocked_poolers=poolers,
+        unchecked=tuple(unchecked),
+    )
+
+
+def _next_start(
+    load_config: Callable[[], Loaded], dynamic: Dcs, server: ServerConfig
+) -> tuple[ServerConfig | None, str]:
+    """Return the server's settings as a new agent would read them, or why it could not. Blocks."""
+    try:
+        config = load_config().config
+    except Refused:
+        return None, ""  # The facts say so, without the message, which may quote a secret.
+    try:
+        server_context(config.restapi)
+        client_context(config.restapi, config.ctl)
+        tls_context(config.zookeeper or config.etcd3 or config.consul or config.kubernetes)
+        data_dir = config.postgresql.data_dir
+        bin_dir = upgraded_bin_dir.find(config.postgresql.bin_dir, data_dir)
+        if data_dir != server.data_dir or bin_dir != server.bin_dir:
+            preflight.check_data_dir(data_dir, bin_dir, "")
+        found = build_server_config(config, dynamic, bin_dir, load_custom_conf(config))
+    except Refused as refused:
+        return None, str(refused)
+    return preflight.without_parameters(found, server.unknown_parameters), ""
+
+
+async def _refusal(from_file: ServerConfig, server: ServerConfig) -> str:
+    try:
+        await preflight.check_files(from_file)
+        await preflight.check_configuration(from_file, server)
+    except Refused as refused:
+        return "; ".join(str(refused).splitlines())
+    return ""
+
+
+def _logins(server: ServerConfig, from_file: ServerConfig | None, state: State) -> list[Login]:
+    """Return the logins with the credentials in force, and with only those of the file, as a member
+    with a new disk would have them."""
+    upstreams, rewinds = dict(_possible_upstreams(state)), state.settings.use_pg_rewind
+    logins = list(needed_logins(server, upstreams, rewinds=rewinds))
+    if from_file is None:
+        return logins
+    changed = replace(
+        server,
+        superuser=from_file.superuser,
+        replication=from_file.replication,
+        rewind=from_file.rewind,
+    )
+    later = needed_logins(changed, upstreams, rewinds=rewinds)
+    return logins + [replace(login, from_file=True) for login in later if login not in logins]
+
+
+def _possible_upstreams(state: State) -> Iterator[tuple[str, Server]]:
+    leader = state.register.primary.name if state.register is not None else ""
+    for name in sorted(state.peers):
+        if (record := state.recent_record_or_dcs(name)) and record.state in _RUNNING:
+            is_chosen = name in (leader, state.settings.replicate_from)
+            if is_chosen or record.eligible or record.clone_source:
+                yield name, Server(record.host, record.port)
+
+
+async def _ask_poolers(
+    state: State, post: Callable[[Event], None], unchecked: list[Unchecked]
+) -> dict[str, str]:
+    """Have the watchers look at their poolers, and return why any does not serve."""
+    if not state.poolers.reports or state.register is None or state.register.primary != state.me:
+        return {}
+    # Heartbeat numbers never repeat, so no answer to an earlier question counts for this one.
+    number = state.heartbeats.beat + 1
+    post(CheckPoolers(number))
+
+    def silent() -> list[str]:
+        return [
+            name for name, (report, _) in state.poolers.reports.items() if report.checked != number
+        ]
+
+    await wait_until(lambda: not silent(), time_limit(POOLERS_S))
+    why = "its watcher does not answer, or is of an older release"
+    unchecked += [Unchecked(f"pooler {name}", why) for name in silent()]
+    reports = (report for report, _ in state.poolers.reports.values() if report.checked == number)
+    return {report.name: report.blocked for report in reports if report.blocked}

@@ -1,0 +1,163 @@
+"""The document of GET /pgregent/status, as this release writes it.
+
+Agents of older releases lack the newer fields, so read those with `get`. Sentences are for people:
+a program decides by the code beside them (see messages/older_agents.py).
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal, TypedDict
+
+
+class VerdictStatus(TypedDict):
+    condition: Literal["writable", "commits_blocked", "no_primary", "unknown", "standby_cluster"]
+    summary: str
+    since: float | None
+    reason: str
+    code: str
+    needed: list[str]
+    remedy: str
+
+
+class MemberStatus(TypedDict):
+    name: str
+    incarnation: str
+    beat: int
+    site: str | None
+    host: str
+    port: int
+    api_url: str
+    role: str
+    upstream: str | None
+    state: str
+    timeline: int | None
+    receive_lsn: str | None
+    receive_lag: int | None
+    replay_lsn: str | None
+    replay_lag: int | None
+    serving: bool
+    why: str
+    problems: list[dict[str, str]]
+    heard_ms_ago: int | None
+
+
+class DcsStatus(TypedDict):
+    ok: bool
+    why: str
+    lost: str
+
+
+class WalEnd(TypedDict):
+    timeline: int | None
+    lsn: str | None
+
+
+class MissingMember(WalEnd):
+    name: str
+    seconds: float | None
+    more: int | None
+
+
+class LossStatus(WalEnd):
+    """What `failover --accept-loss` would do on this member, and why its last attempt ended."""
+
+    is_needed: bool
+    """Whether, in this member's view, no primary can be elected without `failover
+    --accept-loss`."""
+    refusal: str
+    refusal_code: str
+    under_way: bool
+    given_up: str
+    given_up_code: str
+    replayed_at: float | None
+    rules: list[str]
+    missing: list[MissingMember]
+
+
+class UpgradeStatus(TypedDict):
+    id: int
+    phase: str
+    pending: bool
+    major: int
+    members: list[str]
+    why: str
+    step: str
+    failure: str
+    old_removed: bool
+    kept: str
+    committed_at: float
+    is_rollback: bool
+
+
+class OperationStatus(TypedDict):
+    under_way: bool
+    failure: str
+    failure_code: str
+
+
+class WorkStatus(TypedDict):
+    under_way: bool
+    rewinding: bool
+    replayed: int
+
+
+class VerdictFields(TypedDict):
+    verdict: VerdictStatus
+    serving: bool
+    """Whether a primary is open to clients. Only `verdict` tells whether it commits."""
+    why: str
+    tolerance: str
+    candidates: Sequence[str]
+    succession: str
+    if_dies: dict[str, str]
+    hosts: dict[str, dict[str, Any]]
+    sites: dict[str, dict[str, Any]]
+
+
+class Status(VerdictFields):
+    v: int
+    version: str
+    scope: str
+    name: str
+    register: Any
+    """The `Register` as the DCS stores it; None if there is no cluster yet."""
+    primary: str | None
+    standby_leader: str | None
+    term: int
+    state_code: str
+    synchronous_cross_site: str | None
+    failback: str
+    forgotten: dict[str, str]
+    members: list[MemberStatus]
+    dcs: DcsStatus
+    history: list[dict[str, Any]]
+    hold_timeout: float
+    trusted_cas: Sequence[str]
+    switchover: bool
+    switchovers_ended: int
+    switchover_failure: str
+    switchover_failure_code: str
+    finds_unlogged_tables: bool
+    loss: LossStatus | None
+    removing: list[str]
+    paused: bool
+    restarting: bool
+    restart_failure: str
+    restart_failure_code: str
+    poolers: list[str]
+    reinitializing: bool
+    clone_failure: str
+    reads_archive: bool
+    started_at: str
+    state: str
+    server_version: int | None
+    tags: Mapping[str, Any]
+    drill: bool
+    pending_restart: Mapping[str, Sequence[str]]
+    scheduled_restart: dict[str, Any] | None
+    scheduled_switchover: dict[str, Any] | None
+    schedules: int
+    upgrade: UpgradeStatus | None
+    rollback: OperationStatus
+    restore: OperationStatus
+    work: WorkStatus
+    processes: dict[str, int | None]

@@ -1,0 +1,50 @@
+"""Finds the parameters whose values would change under an agent's configuration."""
+
+import re
+from collections.abc import Mapping
+
+from pgregent.adapters.postgres import sql, unmanaged
+from pgregent.adapters.postgres.conf import dry_run
+from pgregent.adapters.postgres.server_config import ServerConfig
+
+_ROLE_PARAMETERS = frozenset(
+    {"primary_conninfo", "primary_slot_name", "restore_command", "synchronous_standby_names"}
+)
+_PATH_PARAMETERS = frozenset(
+    {"config_file", "data_directory", "hba_file", "ident_file", "unix_socket_directories"}
+)
+
+_NEXT_UNIT = {"B": "kB", "kB": "MB", "MB": "GB", "GB": "TB"}
+_BLOCKS = re.compile(r"(\d*)([kM]?B)")
+_PARAMETERS = (
+    "SELECT name, setting, unit, source IN ('configuration file', 'command line') AS given "
+    "FROM pg_settings"
+)
+
+
+async def find_changes(config: ServerConfig) -> Mapping[str, tuple[str, str]]:
+    """Return (current, new value) for each changing parameter. Raises Refused, Unavailable."""
+    async with unmanaged.session(config) as conn:
+        rows = await sql.fetch(conn, _PARAMETERS, timeout=5.0)
+    running = {str(row["name"]): str(row["setting"]) for row in rows}
+    units = {str(row["name"]): str(row["unit"] or "") for row in rows}
+    names = {str(row["name"]) for row in rows if row["given"]}
+    names |= config.all_parameters(config.name).keys()
+    names -= _ROLE_PARAMETERS | _PATH_PARAMETERS
+    new_values = await dry_run.effective_values(config, sorted(names & running.keys()))
+    return {
+        name: (_readable(running[name], units[name]), _readable(new, units[name]))
+        for name, new in new_values.items()
+        if running[name] != new
+    }
+
+
+def _readable(value: str, unit: str) -> str:
+    """Format a value with its unit: 16384 blocks of 8kB are 128MB."""
+    if value in ("0", "-1") or not unit:
+        return value
+    blocks = _BLOCKS.fullmatch(unit)
+    size, rest = (int(value) * int(blocks[1] or 1), blocks[2]) if blocks else (int(value), unit)
+    while rest in _NEXT_UNIT and size % 1024 == 0:
+        size, rest = size // 1024, _NEXT_UNIT[rest]
+    return f"{size}{rest}"

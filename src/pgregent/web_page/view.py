@@ -1,0 +1,124 @@
+"""Builds the data that the web page shows."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from yarl import URL
+
+from pgregent.api.client import Event
+from pgregent.api.node import Node, format_lsn
+from pgregent.api.status import status
+from pgregent.core.types.register import NOBODY, Register, SyncSet, Term
+from pgregent.messages.status import MemberStatus
+
+MAX_EVENTS = 60
+MAX_DOWNTIMES = 20
+
+
+def view(node: Node, events: Sequence[Event], versions: Mapping[str, str]) -> dict[str, Any]:
+    """Return the data for the page, except for its charts. It is constant while nothing happens."""
+    register = node.state.register
+    document = status(node, dict)
+    primary = document["primary"]
+    return {
+        **{key: document[key] for key in ("scope", "name", "primary", "term", "why", "succession")},
+        **{key: document[key] for key in ("dcs", "paused", "switchover", "verdict")},
+        "electing": register is not None and register.electing,
+        "commits": _commits(node.sync_set),
+        "served_at": document["verdict"]["since"],
+        "members": [
+            {**_member(node, m, document["if_dies"], primary), "version": versions.get(m["name"])}
+            for m in document["members"]
+        ],
+        "outages": downtimes(register, events)[:MAX_DOWNTIMES],
+        "events": events[:MAX_EVENTS],
+    }
+
+
+def ui_address(api_url: str) -> str | None:
+    """Return the URL of the web page of the agent with this REST address."""
+    try:
+        url = URL(api_url)
+        return str(url.origin() / "ui") if url.scheme in ("http", "https") else None
+    except ValueError:
+        return None
+
+
+def _commits(sync_set: SyncSet | None) -> dict[str, Any] | None:
+    """Return which standbys a commit waits for: `k` of `members`. None if there is no primary
+    yet."""
+    if sync_set is None:
+        return None
+    members = sorted(member.name for member in sync_set.members)
+    return {
+        "k": sync_set.k,
+        "members": members,
+        "strict": sync_set.strict,
+        "asynchronous": sync_set.asynchronous,
+    }
+
+
+def _member(
+    node: Node, member: MemberStatus, if_dies: dict[str, str], primary: str | None
+) -> dict[str, Any]:
+    name, is_primary = member["name"], member["role"] == "leader"
+    is_silent = member["state"] == "not answering"
+    heard_at = None if name == node.state.me.name else node.state.peers[name].heard_at
+    return {
+        **{key: member[key] for key in ("name", "state", "serving", "why", "timeline", "site")},
+        "address": f"{member['host']}:{member['port']}" if member["host"] else "",
+        "problems": [problem["text"] for problem in member["problems"]],
+        "primary": is_primary,
+        "waited_for": member["role"] == "quorum_standby",
+        "streams_from": primary if member["state"] == "streaming" else None,
+        "silent": is_silent,
+        "heard_at": node.to_epoch(heard_at) if is_silent and heard_at is not None else None,
+        "if_dies": if_dies.get(name, ""),
+        "ui": ui_address(member["api_url"]),
+    }
+
+
+def downtimes(register: Register | None, events: Iterable[Event]) -> list[dict[str, Any]]:
+    """Return the periods of downtime, newest first: one for each term in the register, with its
+    primary's event if known, and one for each restart of a primary within its term."""
+    if register is None:
+        return []
+    terms = [term for term in register.terms if term.primary != NOBODY]
+    primary_events = [e for e in events if e["event"] == "primary" and e.get("outage_ms")]
+    periods: list[dict[str, Any]] = []
+    for before, term in zip([None, *terms], terms, strict=False):
+        own = [
+            e for e in primary_events if (e["term"], e["member"]) == (term.term, term.primary.name)
+        ]
+        own.sort(key=lambda event: event["ts"])
+        if before is not None:
+            periods.append(_failover(before, term, own.pop(0) if own else {}))
+        periods += [_restart(term, event) for event in own]
+    return sorted(periods, key=lambda outage: outage["at"], reverse=True)
+
+
+def _failover(before: Term, term: Term, event: Event) -> dict[str, Any]:
+    return {
+        "at": event.get("ts", term.at),
+        "from": before.primary.name,
+        "to": term.primary.name,
+        "why": term.why,
+        "ms": event.get("outage_ms"),
+        "parts": event.get("parts_ms", {}),
+        "term": term.term,
+        "start": format_lsn(term.start),
+        "ended": term.parent,
+        "lossy": term.lossy,
+    }
+
+
+def _restart(term: Term, event: Event) -> dict[str, Any]:
+    return {
+        "at": event["ts"],
+        "from": term.primary.name,
+        "to": term.primary.name,
+        "why": event["why"],
+        "ms": event["outage_ms"],
+        "parts": event.get("parts_ms", {}),
+        "term": term.term,
+    }
