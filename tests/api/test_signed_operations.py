@@ -14,10 +14,10 @@ from pgregent.api.status import run_id
 from pgregent.core.events import (
     AcceptLoss,
     Event,
+    RecreateRegister,
     Reinitialize,
     Remove,
     Restart,
-    RestoreDcs,
     Switchover,
 )
 from pgregent.core.state import State
@@ -90,7 +90,7 @@ async def test_accepted_requests_are_posted_to_the_core() -> None:
     async with agent(with_lost_register(primary())) as asked:
         assert await asked.ask(RESTORE_DCS, {"seq": 7}) == (202, "")
         begun += asked.events
-        assert begun == [Switchover(3, "n2"), Switchover(3, ""), RestoreDcs(7)]
+        assert begun == [Switchover(3, "n2"), Switchover(3, ""), RecreateRegister(7)]
 
 
 async def test_a_restart_request_cannot_be_replayed() -> None:

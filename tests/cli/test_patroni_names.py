@@ -20,7 +20,7 @@ from click.testing import CliRunner, Result
 from pgregent.api.client import Statuses
 from pgregent.cli.main import main as pgregent
 from pgregent.cli.patroni_names import patroni, patronictl
-from pgregent.cli.patroni_names.remove_cluster import check_restorable
+from pgregent.cli.patroni_names.remove_cluster import check_recreatable
 from pgregent.config.client import load_client
 from pgregent.core.errors import Refused
 from tests import patience
@@ -270,9 +270,9 @@ def test_a_cluster_is_selected_only_once() -> None:
     ],
 )
 def test_no_removal_that_agents_could_not_undo(status: dict[str, Any]) -> None:
-    check_restorable(Statuses({"n1": None, "n2": {"register": None, "switchover": False}}))
+    check_recreatable(Statuses({"n1": None, "n2": {"register": None, "switchover": False}}))
     with pytest.raises(Refused, match="nothing was removed: "):
-        check_restorable(Statuses({"n1": None, "n2": status}))
+        check_recreatable(Statuses({"n1": None, "n2": status}))
 
 
 def test_a_file_without_a_member(tmp_path: Path) -> None:

@@ -1133,7 +1133,7 @@ state.dcs.read_at = state.now
     # Bugs that are easy to overlook
     Mutant(
         name="only an agent's first switchover remembered",
-        file="core/requests.py",
+        file="core/register_writes.py",
         old="if state.durable.handover_seq != replaced:",
         new="if not state.durable.handover_seq:",
         why="A primary restores a lost register, although its second switchover succeeded.",

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Iterable, Mapping
 from random import Random
 
-from pgregent.core.events import RestoreDcs
+from pgregent.core.events import RecreateRegister
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.register import Incarnation, Position, Register
 from pgregent.core.types.settings import CrossSite
@@ -262,5 +262,5 @@ class Chaos:
         newest = max(known, key=lambda a: a.state.register.seq if a.state.register else 0)
         if newest.state.dcs.lost and newest.state.register is not None:
             newest.node.say("the operator restores the register")
-            newest.post(RestoreDcs(newest.state.register.seq))
+            newest.post(RecreateRegister(newest.state.register.seq))
             self.world.call(5.0, None, self._operator)

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from pgregent.core.events import AcceptLoss, Reinitialize, Restart, RestoreDcs, Switchover
+from pgregent.core.events import AcceptLoss, RecreateRegister, Reinitialize, Restart, Switchover
 from pgregent.core.operations.accepted_loss import loss_refusal, missing_members
 from pgregent.core.timing import ALIVE_WITHIN
 from pgregent.core.types.observation import PgState
@@ -190,7 +190,7 @@ def restore_dcs(chaos: Chaos) -> bool:
         return False
     agent = chaos.random.choice(holders)
     agent.node.say("the operator restores the register")
-    agent.post(RestoreDcs(newest.seq))
+    agent.post(RecreateRegister(newest.seq))
     return True
 
 

@@ -4,7 +4,7 @@ from typing import Any
 
 from pgregent.api.status import estimate_loss
 from pgregent.core.effects import Promote
-from pgregent.core.events import AcceptLoss, RestoreDcs
+from pgregent.core.events import AcceptLoss, RecreateRegister
 from pgregent.core.operations.accepted_loss import loss_refusal, missing_members
 from pgregent.core.reasons import code_of
 from pgregent.core.wal.timelines import is_accepted_loss
@@ -216,7 +216,7 @@ def restore_dcs(story: Story, of: str) -> None:
     """`pgregent dcs restore --accept-loss`."""
     agent = story[of].agent
     assert agent is not None and agent.state.register is not None and agent.state.dcs.lost
-    agent.post(RestoreDcs(agent.state.register.seq))
+    agent.post(RecreateRegister(agent.state.register.seq))
 
 
 def lose_the_only_copy(story: Story, *standbys: str) -> None:

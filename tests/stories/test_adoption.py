@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pgregent.core.cluster.lost_register import restore_by_operator
+from pgregent.core.cluster.lost_register import recreate_register_on_request
 from pgregent.core.effects import WriteRegister
 from pgregent.core.errors import Refused
 from pgregent.core.failover.election import choose_winner
@@ -333,7 +333,7 @@ def test_a_restored_register_is_not_mistaken_for_an_adoption() -> None:
     assert agent is not None and agent.state.register is not None
     state = agent.state
     state.dcs.cas, state.dcs.loss = None, RegisterLoss(0, 0)
-    restore_by_operator(state, story.register.seq)
+    recreate_register_on_request(state, story.register.seq)
     assert isinstance(state.dcs.cas, WriteRegister)
     restored = state.dcs.cas.register
     own, unclean = Durable(restored.primary, restored), Stopped(1, clean=False, was_primary=True)

@@ -7,7 +7,7 @@ import pytest
 
 from pgregent.core.cluster.lost_register import SEQ_JUMP
 from pgregent.core.effects import WriteRegister
-from pgregent.core.events import CasAnswer, RegisterRead, RestoreDcs
+from pgregent.core.events import CasAnswer, RecreateRegister, RegisterRead
 from pgregent.core.state import State
 from pgregent.core.step import step
 from pgregent.core.types.durable import Durable
@@ -218,10 +218,10 @@ def test_operator_restores_the_register() -> None:
     agent = story["n2"].agent
     assert agent is not None
     assert agent.state.register is not None
-    agent.post(RestoreDcs(agent.state.register.seq - 1))
+    agent.post(RecreateRegister(agent.state.register.seq - 1))
     story.run(1.0)
     assert story.dcs.register is None, "not the copy that the operator was shown"
-    agent.post(RestoreDcs(agent.state.register.seq))
+    agent.post(RecreateRegister(agent.state.register.seq))
     story.until("n2 or n3 serves", lambda: story.serves("n2") or story.serves("n3"), 30.0)
     assert story.register.term > 16
     story["n1"].start_agent()
@@ -318,7 +318,7 @@ def test_operator_never_skips_the_same_terms_twice() -> None:
         state = agent.state
         story.until("n3 sees it", lambda s=state: s.dcs.lost, 5.0)
         assert state.register is not None
-        agent.post(RestoreDcs(state.register.seq))
+        agent.post(RecreateRegister(state.register.seq))
         story.until("it is back", lambda: story.dcs.register is not None, 3.0)
         story.run(0.5)
     skipped = [t.term for t in story.register.terms if t.primary == NOBODY]

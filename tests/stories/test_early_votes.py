@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pgregent.core.events import Restart, RestoreDcs, Switchover
+from pgregent.core.events import RecreateRegister, Restart, Switchover
 from pgregent.core.types.register import Register
 from tests.sim.port import Port
 from tests.sim.world import Work
@@ -147,7 +147,7 @@ def test_a_lost_register_is_not_restored_on_the_word_of_early_voters() -> None:
     assert story.dcs.register is None
     assert agent is not None and agent.state.dcs.loss is not None
     assert "dcs restore" in agent.state.dcs.loss.blocker
-    agent.post(RestoreDcs(seq))
+    agent.post(RecreateRegister(seq))
     story.well()
 
 

@@ -8,7 +8,7 @@ import pytest
 from pgregent.core.effects import Probe, Publish, WriteRegister
 from pgregent.core.errors import Unavailable
 from pgregent.core.events import CasAnswer, Observed, PeerClosed, PostgresExited, Probed
-from pgregent.core.requests import write_register
+from pgregent.core.register_writes import write_register
 from pgregent.core.state import State
 from pgregent.core.step import step
 from pgregent.core.timing import VOTE_WAIT

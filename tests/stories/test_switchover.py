@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from pgregent.core.effects import WriteRegister
-from pgregent.core.events import RestoreDcs, Switchover
+from pgregent.core.events import RecreateRegister, Switchover
 from pgregent.core.failover.election import with_election
 from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.operations.switchover import switchover_refusal
@@ -182,7 +182,7 @@ def test_no_switchover_from_a_server_that_was_shut_down_in_recovery(seed: int) -
     story.dcs.forget()
     story.until("n1 sees it", lambda: state.dcs.lost and state.dcs.cas is None, 5.0)
     assert state.register is not None
-    n1.agent.post(RestoreDcs(state.register.seq))
+    n1.agent.post(RecreateRegister(state.register.seq))
     story.until("it is back", lambda: story.dcs.register is not None, 5.0)
     n1.leave()
     story.run(6.0)

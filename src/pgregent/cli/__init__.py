@@ -1,0 +1,1 @@
+"""Parses arguments, and prints results. `main.py` loads one module for each command."""

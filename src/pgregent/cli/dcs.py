@@ -7,7 +7,7 @@ import click
 from pgregent.api.client import Statuses
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
-from pgregent.client.lost_register import PrimarySearch, describe_refusals, restore_register
+from pgregent.client.lost_register import PrimarySearch, describe_refusals, recreate_register
 from pgregent.client.members import require_member
 from pgregent.client.output import Steps
 from pgregent.client.succession import Succession, longest_lease
@@ -122,7 +122,7 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
             "loss_not_accepted",
         )
     steps = Steps()
-    restore_register(target, chosen, register["seq"], steps)
+    recreate_register(target, chosen, register["seq"], steps)
     restored = PrimarySearch(target, unreachable, steps).run().register
     role = "the standby leader" if restored.is_standby_cluster else "the primary and accepts writes"
     click.echo(

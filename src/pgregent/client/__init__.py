@@ -1,0 +1,5 @@
+"""Requests operations from agents, and follows them to their end.
+
+`target.Target` is the cluster that a command acts on, and `agent_requests.ask_agent` sends a
+request.
+"""

@@ -32,7 +32,7 @@ _POLL_S = 0.2
 _PROMOTE = "`pgregent failover --candidate {} --accept-loss`"
 
 
-def restore_register(target: Target, name: str, seq: int, steps: Steps) -> None:
+def recreate_register(target: Target, name: str, seq: int, steps: Steps) -> None:
     """Have member `name` write its copy `seq` to the DCS. Raises Refused, Unavailable."""
     call_agent(target, name, RESTORE_DCS, {"seq": seq})
     steps.show(f"{name} is restoring the DCS keys")

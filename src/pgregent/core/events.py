@@ -357,7 +357,7 @@ class Reinitialize:
 
 
 @dataclass(frozen=True, slots=True)
-class RestoreDcs:
+class RecreateRegister:
     """The operator wants the register, which the DCS has lost, restored from the copy with version
     `seq`, and accepts that unreachable members may have newer state."""
 
@@ -401,7 +401,7 @@ Request = (
     | Switchover
     | Restart
     | Reinitialize
-    | RestoreDcs
+    | RecreateRegister
     | AcceptLoss
     | CutOver
     | Remove

@@ -1,7 +1,7 @@
-"""Asks the adapters for actions (effects). The core awaits at most one write of the register and
-one action on PostgreSQL at a time. A checkpoint and a test commit (barrier) run beside that action.
+"""Asks the adapters for actions (effects). The core awaits at most one action on PostgreSQL at a
+time. A checkpoint and a test commit (barrier) run beside that action.
 
-Changes: dcs, durable, peers, postgres, process, running_effect, server.
+Changes: durable, peers, postgres, process, running_effect, server.
 """
 
 from dataclasses import replace
@@ -23,7 +23,6 @@ from pgregent.core.effects import (
     Seal,
     Start,
     Stop,
-    WriteRegister,
 )
 from pgregent.core.fitness.health import needs_restart, why_unfit
 from pgregent.core.fitness.scripts import ensure_before_stop
@@ -31,32 +30,10 @@ from pgregent.core.reasons import Reason
 from pgregent.core.retries import may_attempt
 from pgregent.core.state import State
 from pgregent.core.synchronous.sync_sets import synchronous_standby_names
-from pgregent.core.timing import DCS_FRESH, FAILOVER_TICK, HEARTBEAT, LATE_AFTER, TICK
+from pgregent.core.timing import DCS_FRESH, FAILOVER_TICK, HEARTBEAT, LATE_AFTER
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.observation import PgState, StorageCondition
-from pgregent.core.types.register import NOBODY, Incarnation, Register, SyncSet
-
-
-def write_register(state: State, register: Register) -> None:
-    """Ask the DCS to replace the newest known register by `register`, with a compare-and-swap. Does
-    nothing while another write is pending or has just failed, or the DCS has wrong data."""
-    if state.dcs.cas is not None or state.dcs.lost or state.dcs.foreign:
-        return
-    expected = state.register.seq if state.register is not None else 0
-    if state.now - state.dcs.cas_failed_at < TICK and expected == state.dcs.cas_expected:
-        return
-    state.dcs.cas, state.dcs.cas_expected = WriteRegister(expected, register), expected
-    state.out.append(state.dcs.cas)
-
-
-def write_new_term(state: State, register: Register) -> None:
-    """Write a register that begins a term without an election, as in a switchover. The write may
-    succeed without a reply, so the attempt is first saved on disk; core/cluster/lost_register.py then knows
-    that this member's copy may be outdated."""
-    replaced = state.register.seq if state.register is not None else 0
-    if state.durable.handover_seq != replaced:
-        state.durable = replace(state.durable, handover_seq=replaced)
-    write_register(state, register)
+from pgregent.core.types.register import NOBODY, Incarnation, SyncSet
 
 
 def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> bool:

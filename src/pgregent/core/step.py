@@ -12,7 +12,7 @@ server.
 from dataclasses import replace
 
 from pgregent.core.cluster.bootstrap import plan_bootstrap
-from pgregent.core.cluster.lost_register import plan_restore, restore_by_operator
+from pgregent.core.cluster.lost_register import plan_lost_register, recreate_register_on_request
 from pgregent.core.cluster.standby_cluster import STAYS_STOPPED, plan_demotion, plan_standby_cluster
 from pgregent.core.cluster.view import (
     accept_register,
@@ -62,6 +62,7 @@ from pgregent.core.events import (
     PoolerHeard,
     PostgresExited,
     Probed,
+    RecreateRegister,
     RegisterChanged,
     RegisterRead,
     Reinitialize,
@@ -70,7 +71,6 @@ from pgregent.core.events import (
     ResetDamping,
     Restart,
     RestartAgent,
-    RestoreDcs,
     RollBackUpgrade,
     ScriptEnded,
     StartUpgrade,
@@ -170,7 +170,7 @@ def _decide(state: State) -> None:
     state.why = state.agent.plain_why or state.why  # A plan may keep it; errors must not pile up.
     state.operations.preparing = None
     if state.dcs.loss is not None:
-        plan_restore(state, state.dcs.loss)
+        plan_lost_register(state, state.dcs.loss)
     if _plan_stop_or_new_data(state, register) or stop_without_storage(state):
         pass
     elif state.has_foreign_data:
@@ -321,8 +321,8 @@ def _apply_request(state: State, event: Request) -> None:
             begin_cut_over(state, event)
         case Switchover():
             begin_switchover(state, event)
-        case RestoreDcs(seq):
-            restore_by_operator(state, seq)
+        case RecreateRegister(seq):
+            recreate_register_on_request(state, seq)
         case Leave(cluster):
             begin_leaving(state, cluster=cluster)
         case Restart():

@@ -1,0 +1,4 @@
+"""Starts the process of `pgregent agent`, and connects its loop, adapters and features.
+
+The entry point is `main.py`. `wiring.py` makes the connections.
+"""

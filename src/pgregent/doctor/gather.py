@@ -11,7 +11,6 @@ from typing import TypeVar
 from pgregent.adapters.certificates import expiry_times
 from pgregent.adapters.dcs.network import host_of
 from pgregent.adapters.postgres.monitor.disk_space import disk_space
-from pgregent.adapters.postgres.own_thread import start_thread
 from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.agent.certificates import SERVER_FILES, certificate_files, is_ca_setting
@@ -40,6 +39,7 @@ from pgregent.doctor.facts import (
 from pgregent.doctor.queries import server_facts
 from pgregent.doctor.unchecked import Unchecked
 from pgregent.ports.time_limits import time_limit
+from pgregent.utilities.threads import start_thread
 
 SERVER_S, FILES_S, DCS_S = 3.0, 2.0, 5.0
 """Time limits. The files are read after the server has answered, and the DCS is asked meanwhile."""

@@ -1,0 +1,4 @@
+"""Installs a cluster on hosts, for `pgregent init` and `pgregent install`.
+
+`cluster_file.py` reads cluster.yml, and `steps.py` lists what an installation does.
+"""

@@ -1,0 +1,1 @@
+"""Holds the programs that the Helm chart runs. `cli/kubernetes.py` calls them."""

@@ -1,0 +1,1 @@
+"""Serves an agent's web page and its data. The entry point is `site.Site`."""

@@ -1,0 +1,1 @@
+"""Carries signed heartbeats between agents. The entry point is `channel.PeerChannel`."""

@@ -7,38 +7,19 @@ waited there for a busy disk, or computed there for a second, would cause a fail
 import asyncio
 import contextlib
 import os
-import threading
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Future
 from contextvars import ContextVar
 from pathlib import Path
 from typing import Any, TypeVar
 
 from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.threads import start_thread
 
 T = TypeVar("T")
 
 program_niceness = ContextVar[int | None]("program_niceness", default=None)
 """The nice value of the programs that the current task runs. None: that of the agent."""
-
-
-def start_thread(work: Callable[[], T], name: str) -> asyncio.Future[T]:
-    """Call `work` in a new thread, which does not keep the agent from exiting. Raises Refused."""
-    result = Future[T]()
-    result.set_running_or_notify_cancel()
-
-    def run() -> None:
-        try:
-            result.set_result(work())
-        except Exception as error:
-            result.set_exception(error)
-
-    try:
-        threading.Thread(target=run, name=name, daemon=True).start()
-    except RuntimeError as error:
-        raise Refused("could not start a thread: raise the limit on processes") from error
-    return asyncio.wrap_future(result)
 
 
 async def in_own_loop(data_dir: Path, work: Callable[[], Coroutine[Any, Any, T]]) -> T:

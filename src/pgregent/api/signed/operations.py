@@ -14,7 +14,14 @@ from pgregent.api.signed.route import signed_route
 from pgregent.api.status import require_same_run, run_id
 from pgregent.api.switchover import SwitchoverService, parse_request
 from pgregent.core.errors import Refused
-from pgregent.core.events import AcceptLoss, Event, Remove, ResetDamping, RestoreDcs, Switchover
+from pgregent.core.events import (
+    AcceptLoss,
+    Event,
+    RecreateRegister,
+    Remove,
+    ResetDamping,
+    Switchover,
+)
 from pgregent.core.operations.accepted_loss import loss_refusal
 from pgregent.core.operations.removal import removal_refusal
 from pgregent.messages import signing
@@ -116,7 +123,7 @@ class SignedOperations:
             raise Refused(
                 "the member's copy of the register has changed; try again", "state_changed"
             )
-        self._start(RestoreDcs(seq))
+        self._start(RecreateRegister(seq))
 
     def _start(self, event: Event, refusal: str = "") -> None:
         if refusal:

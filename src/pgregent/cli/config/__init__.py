@@ -1,0 +1,1 @@
+"""Implements `pgregent config`. The entry point is `command.py`."""

@@ -1,0 +1,1 @@
+"""Provides the programs `patroni` and `patronictl`, in the modules with those names."""

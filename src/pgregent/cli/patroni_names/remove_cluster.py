@@ -1,7 +1,8 @@
 """`patronictl remove CLUSTER`: delete a cluster's keys in the DCS, and nothing else.
 
-To the agents, this is a DCS that has lost its data (core/cluster/lost_register.py). They restore the register
-from their copies, now or at their next start, and no member with a copy creates a new cluster.
+To the agents, this is a DCS that has lost its data (core/cluster/lost_register.py). They restore
+the register from their copies, now or at their next start, and no member with a copy creates a new
+cluster.
 """
 
 import asyncio
@@ -36,7 +37,7 @@ def command(source: Source, cluster: str, form: str) -> None:
     target = target_from(source, cluster)
     statuses = poll_agents(target)
     print_members(target, statuses, form)
-    check_restorable(statuses)
+    check_recreatable(statuses)
     if click.prompt("Please confirm the cluster name to remove") != cluster:
         raise Refused("Cluster names specified do not match")
     warning = f"You are about to remove all information in DCS for {cluster}"
@@ -48,7 +49,7 @@ def command(source: Source, cluster: str, form: str) -> None:
     if leader and click.prompt(question) != leader:
         raise Refused("You did not specify the current leader of the cluster")
     statuses = poll_agents(target)
-    check_restorable(statuses)
+    check_recreatable(statuses)
     asyncio.run(_delete_keys(config))
     running = ", ".join(name for name, status in statuses.by_node.items() if status)
     click.echo(
@@ -60,7 +61,7 @@ def command(source: Source, cluster: str, form: str) -> None:
     )
 
 
-def check_restorable(statuses: Statuses) -> None:
+def check_recreatable(statuses: Statuses) -> None:
     """Raise Refused if running agents could not restore the register without an operator."""
     if statuses.primary in statuses.unreachable:
         raise Refused(

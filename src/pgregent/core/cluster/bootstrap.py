@@ -11,7 +11,8 @@ from pgregent.core.effects import Exit, Initdb, Start, Stop
 from pgregent.core.failover.standby_leader import as_standby_cluster
 from pgregent.core.fitness.health import why_unfit
 from pgregent.core.reasons import Reason
-from pgregent.core.requests import request, write_register
+from pgregent.core.register_writes import write_register
+from pgregent.core.requests import request
 from pgregent.core.state import State
 from pgregent.core.timing import FIRST_BY_NAME, GONE_AFTER, NEWS_WITHIN, SETTLE_TIME
 from pgregent.core.types.durable import Stage

@@ -38,7 +38,7 @@ _ELECTION_UNKNOWN = (
 )
 
 
-def plan_restore(state: State, loss: RegisterLoss) -> None:
+def plan_lost_register(state: State, loss: RegisterLoss) -> None:
     """After the DCS has lost the register, write this member's copy back if that is safe."""
     register = state.register
     if register is None or state.dcs.cas is not None or state.now - state.dcs.cas_failed_at < TICK:
@@ -52,7 +52,7 @@ def plan_restore(state: State, loss: RegisterLoss) -> None:
             begun = serving_backup(state, register)
             _write(state, loss, begun, begun.why)
         return
-    loss.blocker = _restore_blocker(state, loss, register)
+    loss.blocker = _why_register_is_not_recreated(state, loss, register)
     if not loss.blocker and register.term == 0:
         # The cluster was not created yet. A member that knows more has a newer copy.
         state.dcs.cas = WriteRegister(loss.seq, register)
@@ -62,7 +62,7 @@ def plan_restore(state: State, loss: RegisterLoss) -> None:
         _write(state, loss, register, why)
 
 
-def restore_by_operator(state: State, seq: int) -> None:
+def recreate_register_on_request(state: State, seq: int) -> None:
     """Carry out `pgregent dcs restore`: write this member's copy of the register to the DCS,
     although unreachable members may have a newer copy. Does nothing unless the DCS has lost the
     register and the copy still has the version `seq` that the operator was shown."""
@@ -88,7 +88,7 @@ def _write(state: State, loss: RegisterLoss, register: Register, why: str) -> No
     state.out.append(state.dcs.cas)
 
 
-def _restore_blocker(state: State, loss: RegisterLoss, register: Register) -> str:
+def _why_register_is_not_recreated(state: State, loss: RegisterLoss, register: Register) -> str:
     """Why this member may not restore the register; empty if it may."""
     primary = register.primary
     if register.term == 0:

@@ -29,7 +29,8 @@ from pgregent.core.operations.reinitialize import plan_reinitialize
 from pgregent.core.operations.restart import plan_restart
 from pgregent.core.operations.switchover import end_switchover
 from pgregent.core.reasons import CANDIDATE_LOST, Reason
-from pgregent.core.requests import request, why_dcs_unavailable, write_register
+from pgregent.core.register_writes import write_register
+from pgregent.core.requests import request, why_dcs_unavailable
 from pgregent.core.standby.plan import run_standby
 from pgregent.core.standby.when_to_clone import reclone_if_promoted_manually
 from pgregent.core.state import State

@@ -12,7 +12,8 @@ from pgregent.core.failover.early_votes import (
 from pgregent.core.failover.election import rank, with_election
 from pgregent.core.failover.pre_vote import pre_vote
 from pgregent.core.failover.suspicion import suspicion, wants_probe
-from pgregent.core.requests import probe, write_register
+from pgregent.core.register_writes import write_register
+from pgregent.core.requests import probe
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
 from pgregent.core.timing import HEARTBEAT

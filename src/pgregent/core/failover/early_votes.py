@@ -18,7 +18,8 @@ from dataclasses import replace
 
 from pgregent.core.failover.voting import elect_winner, seal_and_vote
 from pgregent.core.quorum import satisfies_all, wal_ends
-from pgregent.core.requests import why_dcs_unavailable, write_register
+from pgregent.core.register_writes import write_register
+from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.state import State
 from pgregent.core.timing import EARLY_VOTES_LAST
 from pgregent.core.types.observation import PgState

@@ -6,7 +6,7 @@ Changes: role.
 from dataclasses import replace
 
 from pgregent.core.fitness.health import is_eligible
-from pgregent.core.requests import write_register
+from pgregent.core.register_writes import write_register
 from pgregent.core.state import State
 from pgregent.core.state.roles import Standby
 from pgregent.core.timing import GONE_AFTER, RESTART_TIME

@@ -28,9 +28,10 @@ from pgregent.core.failover.site_preference import lacks_remote_vote, prefer_sit
 from pgregent.core.failover.slot_preference import prefer_slots
 from pgregent.core.quorum import missing_voters
 from pgregent.core.reasons import Reason
+from pgregent.core.register_writes import write_register
 from pgregent.core.replication.cascading import verify_timeline
 from pgregent.core.replication.stuck_standby import is_locked, restart_if_stuck
-from pgregent.core.requests import request, write_register
+from pgregent.core.requests import request
 from pgregent.core.state import State
 from pgregent.core.synchronous.sync_sets import spare_standbys
 from pgregent.core.timing import (

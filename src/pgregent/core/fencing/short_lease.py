@@ -28,7 +28,7 @@ from dataclasses import replace
 from pgregent.core.effects import Suspend
 from pgregent.core.events import SuspendConfirmed
 from pgregent.core.fencing.lease import granted_at
-from pgregent.core.requests import write_register
+from pgregent.core.register_writes import write_register
 from pgregent.core.state import State
 from pgregent.core.state.peer import Peer, Promise
 from pgregent.core.state.server import ShortLease

@@ -1,0 +1,1 @@
+"""Judges whether a member works, and whether it could take over. Begin with `health.py`."""

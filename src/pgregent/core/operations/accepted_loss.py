@@ -40,7 +40,8 @@ from pgregent.core.failover.election import (
 )
 from pgregent.core.quorum import unsatisfied, wal_ends
 from pgregent.core.reasons import NO_CLUSTER, Reason
-from pgregent.core.requests import why_dcs_unavailable, write_register
+from pgregent.core.register_writes import write_register
+from pgregent.core.requests import why_dcs_unavailable
 from pgregent.core.state import State
 from pgregent.core.state.operations import AcceptingLoss
 from pgregent.core.synchronous.sync_sets import make_sync_set

@@ -14,7 +14,8 @@ from pgregent.core.fitness.scripts import ensure_before_stop
 from pgregent.core.heartbeats.heartbeat import record_of, serving
 from pgregent.core.quorum import retire_sync_sets
 from pgregent.core.reasons import Reason
-from pgregent.core.requests import begin_checkpoint, request, write_new_term
+from pgregent.core.register_writes import write_new_term
+from pgregent.core.requests import begin_checkpoint, request
 from pgregent.core.routing.poolers import ensure_paused
 from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown

@@ -26,14 +26,9 @@ from pgregent.core.operations.accepted_loss import missing_members
 from pgregent.core.operations.restart import end_restart
 from pgregent.core.operations.switchover import end_switchover
 from pgregent.core.reasons import NO_CLUSTER, PAUSED, SHUTTING_DOWN, Reason
+from pgregent.core.register_writes import write_new_term, write_register
 from pgregent.core.replication.upstream import primary_serves
-from pgregent.core.requests import (
-    new_incarnation,
-    request,
-    why_dcs_unavailable,
-    write_new_term,
-    write_register,
-)
+from pgregent.core.requests import new_incarnation, request, why_dcs_unavailable
 from pgregent.core.state import State
 from pgregent.core.state.operations import CuttingOver
 from pgregent.core.synchronous.sync_sets import make_sync_set

@@ -5,7 +5,7 @@ Changes: role.
 
 from pgregent.core.failover.election import with_election
 from pgregent.core.quorum import can_elect, satisfies_all, wal_ends
-from pgregent.core.requests import write_register
+from pgregent.core.register_writes import write_register
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.types.observation import PgState

@@ -32,13 +32,9 @@ from pgregent.core.primary.restart import (
 )
 from pgregent.core.primary.serving import apply_sync_set, serve
 from pgregent.core.reasons import Reason
+from pgregent.core.register_writes import write_register
 from pgregent.core.replication.stuck_standby import restart_if_stuck
-from pgregent.core.requests import (
-    new_incarnation,
-    request,
-    restart_if_sessions_fail,
-    write_register,
-)
+from pgregent.core.requests import new_incarnation, request, restart_if_sessions_fail
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.timing import GIVE_WAY_AFTER, SETTLE_TIME, STEP_TIMEOUT, stop_server_after

@@ -12,7 +12,8 @@ from dataclasses import replace
 
 from pgregent.core.failover.election import with_election
 from pgregent.core.primary.giving_way import others_could_elect, others_could_take_over
-from pgregent.core.requests import renew_incarnation, why_dcs_unavailable, write_register
+from pgregent.core.register_writes import write_register
+from pgregent.core.requests import renew_incarnation, why_dcs_unavailable
 from pgregent.core.state import State
 from pgregent.core.types.durable import Stage
 from pgregent.core.types.observation import PgState

@@ -10,7 +10,8 @@ from pgregent.core.failover.election import vote_is_eligible, with_election
 from pgregent.core.fencing.lease import lease_end
 from pgregent.core.primary.giving_way import others_could_take_over, request_failover
 from pgregent.core.quorum import satisfies_all
-from pgregent.core.requests import request, write_register
+from pgregent.core.register_writes import write_register
+from pgregent.core.requests import request
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary
 from pgregent.core.timing import CLIENT_WAIT, FAILOVER_TIME, NEWS_WITHIN

@@ -12,8 +12,9 @@ from pgregent.core.failover.early_votes import release_stranded_voters
 from pgregent.core.fencing.lease import has_lease, is_deadline_confirmed
 from pgregent.core.primary.giving_way import others_could_take_over
 from pgregent.core.reasons import Reason
+from pgregent.core.register_writes import write_register
 from pgregent.core.replication.slots import maintain_slots
-from pgregent.core.requests import commit_barrier, probe, request, write_register
+from pgregent.core.requests import commit_barrier, probe, request
 from pgregent.core.state import State
 from pgregent.core.state.roles import Primary, Stream
 from pgregent.core.synchronous.sites import awaits_sites, cross_site_mode

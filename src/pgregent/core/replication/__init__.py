@@ -1,0 +1,1 @@
+"""Decides where each standby gets its WAL, and which slots are kept. Begin with `upstream.py`."""

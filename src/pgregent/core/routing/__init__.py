@@ -1,0 +1,1 @@
+"""Decides where clients are sent, and when poolers pause. Begin with `routes.py`."""

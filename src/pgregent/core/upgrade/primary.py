@@ -21,13 +21,8 @@ from pgregent.core.events import AbortUpgrade, FinishUpgrade, StartUpgrade, Upgr
 from pgregent.core.fitness.scripts import ensure_before_stop
 from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.reasons import PAUSED, Reason, not_possible
-from pgregent.core.requests import (
-    begin_checkpoint,
-    request,
-    why_dcs_unavailable,
-    write_new_term,
-    write_register,
-)
+from pgregent.core.register_writes import write_new_term, write_register
+from pgregent.core.requests import begin_checkpoint, request, why_dcs_unavailable
 from pgregent.core.routing.poolers import ensure_paused, pause_refusal
 from pgregent.core.state import State
 from pgregent.core.state.operations import Pause, Upgrading

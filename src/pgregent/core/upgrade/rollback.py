@@ -17,7 +17,8 @@ from pgregent.core.effects import Start, Stop
 from pgregent.core.events import RollBackUpgrade
 from pgregent.core.operations.accepted_loss import with_loss_accepted
 from pgregent.core.reasons import PAUSED, SHUTTING_DOWN, Reason
-from pgregent.core.requests import request, why_dcs_unavailable, write_new_term
+from pgregent.core.register_writes import write_new_term
+from pgregent.core.requests import request, why_dcs_unavailable
 from pgregent.core.state import State
 from pgregent.core.state.operations import RollingBack
 from pgregent.core.timing import DRIFT, asynchronous_lease

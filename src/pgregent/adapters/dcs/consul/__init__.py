@@ -1,0 +1,1 @@
+"""Uses Consul as the DCS. The entry point is `store.py`."""

@@ -1,0 +1,1 @@
+"""Uses etcd as the DCS. The entry point is `store.py`."""

@@ -1,0 +1,1 @@
+"""Uses ConfigMaps of Kubernetes as the DCS. The entry point is `store.py`."""

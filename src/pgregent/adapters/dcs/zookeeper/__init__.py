@@ -1,0 +1,1 @@
+"""Uses ZooKeeper as the DCS. The entry point is `store.py`."""

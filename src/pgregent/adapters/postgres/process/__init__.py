@@ -1,0 +1,5 @@
+"""Runs PostgreSQL's programs.
+
+`guard_client.py` controls the guard, which is the postmaster's parent. `tools.py` runs the other
+programs.
+"""

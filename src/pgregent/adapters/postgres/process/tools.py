@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import IO
 
 from pgregent.adapters.postgres.conf_format import Upstream, upstream_conninfo
-from pgregent.adapters.postgres.own_thread import program_niceness, start_thread
+from pgregent.adapters.postgres.own_thread import program_niceness
 from pgregent.adapters.postgres.process.environment import (
     script_environment,
     server_environment,
@@ -29,6 +29,7 @@ from pgregent.adapters.postgres.sql import libpq_options
 from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn, segment_name
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.utilities.atomic_files import Owner, write_file
+from pgregent.utilities.threads import start_thread
 
 _PROGRESS = re.compile(r"\d+/\d+ kB ")
 _LAST_RECORD = re.compile(r"error in WAL record at ([0-9A-F]+/[0-9A-F]+): ")

@@ -1,0 +1,29 @@
+"""Runs work that may hang, for example on a lost disk, outside the event loop's thread pool."""
+
+import asyncio
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import TypeVar
+
+from pgregent.core.errors import Refused
+
+T = TypeVar("T")
+
+
+def start_thread(work: Callable[[], T], name: str) -> asyncio.Future[T]:
+    """Call `work` in a new thread, which does not keep the agent from exiting. Raises Refused."""
+    result = Future[T]()
+    result.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            result.set_result(work())
+        except Exception as error:
+            result.set_exception(error)
+
+    try:
+        threading.Thread(target=run, name=name, daemon=True).start()
+    except RuntimeError as error:
+        raise Refused("could not start a thread: raise the limit on processes") from error
+    return asyncio.wrap_future(result)
