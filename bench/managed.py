@@ -38,7 +38,7 @@ class ManagedCluster(Cluster):
         self, bin_dir: Path, nodes: int, parameters: Mapping[str, str], segment_mb: int = 16
     ) -> None:
         super().__init__(bin_dir, nodes)
-        options = UpOptions(nodes, bin_dir, entry_port=0, port_base=0)
+        options = UpOptions(nodes=nodes, bin_dir=bin_dir, entry_port=0, port_base=0)
         self._files, lock = prepare(self.dir, options)
         lock.release()
         for node in self._files.nodes:

@@ -151,7 +151,9 @@ def failover_delay(cluster: Cluster, dsn: str) -> float:
     """Kill the primary's host. Return the seconds from the new primary's first accepting writes to
     the first commit through the pooler."""
     primary, mark = cluster.wait_healthy(TIMEOUT_S), cluster.events.mark()
-    with Writers("pooled", [Client(n, dsn, pace=Pace(rate=100)) for n in (1, 2)]) as writers:
+    with Writers(
+        "pooled", [Client(number=n, conninfo=dsn, pace=Pace(rate=100)) for n in (1, 2)]
+    ) as writers:
         time.sleep(SETTLE_S)
         killed = kill_node(cluster, primary)
         event = cluster.events.wait(lambda e: e.name == "primary", TIMEOUT_S, mark)

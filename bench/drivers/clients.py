@@ -68,7 +68,9 @@ def writing(ways: Mapping[str, Destination], logs: Path) -> Generator[Callable[[
 @contextmanager
 def _test_client(to: Destination) -> Generator[Callable[[], list[Commit]]]:
     pace = Pace(rate=1 / _PAUSE_S)
-    workers = [Client(next(_numbers), conninfo(to), pace=pace) for _ in range(WORKERS)]
+    workers = [
+        Client(number=next(_numbers), conninfo=conninfo(to), pace=pace) for _ in range(WORKERS)
+    ]
     with ExitStack() as stack:
         running = [stack.enter_context(Writers(writers.TABLE, [one])) for one in workers]
         yield lambda: [

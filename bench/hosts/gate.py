@@ -22,7 +22,7 @@ def main() -> None:
             return {node.name: (address, node.rest_port) for node, address in places}
 
     cluster = open_cluster(Path(directory))
-    run_gate(OnHosts(*(getattr(cluster, field.name) for field in fields(cluster))))
+    run_gate(OnHosts(**{field.name: getattr(cluster, field.name) for field in fields(cluster)}))
 
 
 if __name__ == "__main__":

@@ -143,7 +143,7 @@ def _clients(competitor: Competitor) -> list[Client]:
     logins would take the cores from the failover.
     """
     return [
-        Client(number, f"{conninfo(node)} {_NO_LOG}", node.name, _PACE)
+        Client(number=number, conninfo=f"{conninfo(node)} {_NO_LOG}", path=node.name, pace=_PACE)
         for number, node in enumerate(competitor.nodes)
     ]
 

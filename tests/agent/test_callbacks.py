@@ -106,7 +106,7 @@ async def test_a_primary_that_becomes_a_standby(tmp_path: Path, watch: Watch) ->
     await observe(one, state, PRIMARY)
     await scripts.wait_for_calls(1)
     state.operations.demotion = Shutdown(
-        0.0, holding=True
+        since=0.0, holding=True
     )  # A brief hold does not make it a standby.
     await observe(one, state, PRIMARY)
     state.operations.demotion = None

@@ -21,9 +21,18 @@ from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
 from pgregent.core.types.settings import Settings
 
-N1, N2 = Incarnation("n1", "a"), Incarnation("n2", "b")
-ALONE, WITH_N2 = SyncSet(N1, 0, ()), SyncSet(N1, 1, (N2,))
-REGISTER = Register(7, 3, 1, N1, (ALONE,), False, "42", (Term(1, N1, 0, 0),))
+N1, N2 = Incarnation(name="n1", id="a"), Incarnation(name="n2", id="b")
+ALONE, WITH_N2 = SyncSet(primary=N1, k=0, members=()), SyncSet(primary=N1, k=1, members=(N2,))
+REGISTER = Register(
+    seq=7,
+    round=3,
+    term=1,
+    primary=N1,
+    sync_sets=(ALONE,),
+    electing=False,
+    system_id="42",
+    terms=(Term(term=1, primary=N1, parent=0, start=0),),
+)
 
 
 def newer(register: Register) -> bytes:
@@ -44,7 +53,9 @@ def test_unknown_fields_survive_a_change_of_the_register() -> None:
     found = decode(Register, newer(REGISTER), "the test")
     assert found == REGISTER
     both = with_set_appended(found, WITH_N2, "n2 streams")
-    content = rewritten(replace(both, terms=(*both.terms, Term(2, N2, 1, 50))))
+    content = rewritten(
+        replace(both, terms=(*both.terms, Term(term=2, primary=N2, parent=1, start=50)))
+    )
     assert (content["colour"], content["others"]) == ({"of": ["the", "register"]}, 1)
     assert [sync_set.get("colour") for sync_set in content["rules"]] == ["rules", None]
     assert [term.get("colour") for term in content["terms"]] == ["terms", None]
@@ -54,7 +65,7 @@ def test_unknown_fields_survive_a_change_of_the_register() -> None:
 
 
 def test_unknown_fields_survive_in_the_state_file(tmp_path: Path) -> None:
-    wrote = replace(Durable(N1, REGISTER), others={"colour": "green"})
+    wrote = replace(Durable(incarnation=N1, register=REGISTER), others={"colour": "green"})
     StateFile(tmp_path).save(wrote)
     store = StateFile(tmp_path)
     store.save(replace(store.load("n1"), promoted=1))
@@ -68,7 +79,7 @@ def test_a_newer_format_is_refused() -> None:
         decode(Register, json.dumps(content).encode(), "the test")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class NewerTerm(Term):
     """With a field that a member of an older release does not pass on."""
 
@@ -77,8 +88,10 @@ class NewerTerm(Term):
 
 def test_a_copy_from_an_older_release_is_not_a_lost_register() -> None:
     """Otherwise the member would conclude that the DCS has lost data."""
-    complete = replace(REGISTER, terms=(NewerTerm(1, N1, 0, 0),))
-    state = State(Settings("n2"), Durable(N2), started_at=0.0, now=9.0)
+    complete = replace(REGISTER, terms=(NewerTerm(term=1, primary=N1, parent=0, start=0),))
+    state = State(
+        settings=Settings(name="n2"), durable=Durable(incarnation=N2), started_at=0.0, now=9.0
+    )
     step(state, PeerHeard(Record(N1, 1, PgState.PRIMARY, register=REGISTER)), 10.0)
     assert state.register is REGISTER
     step(state, RegisterRead(complete, 10.1), 10.2)

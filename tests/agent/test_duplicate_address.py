@@ -12,12 +12,18 @@ from pgregent.core.types.settings import Settings
 
 
 def check_of(host: str, port: int) -> DuplicateAddressCheck:
-    settings = Settings("n1", host=host, port=port)
-    return DuplicateAddressCheck(State(settings, Durable(Incarnation("n1", "a")), started_at=0.0))
+    settings = Settings(name="n1", host=host, port=port)
+    return DuplicateAddressCheck(
+        State(
+            settings=settings,
+            durable=Durable(incarnation=Incarnation(name="n1", id="a")),
+            started_at=0.0,
+        )
+    )
 
 
 def record_of(name: str, host: str, port: int) -> Record:
-    return Record(Incarnation(name, "b"), 1, PgState.STANDBY, host=host, port=port)
+    return Record(Incarnation(name=name, id="b"), 1, PgState.STANDBY, host=host, port=port)
 
 
 def test_a_duplicate_address_is_logged_once_until_it_changes(

@@ -19,7 +19,7 @@ from pgregent.daemon.identity_checks import (
 from pgregent.ports.dcs import Versioned
 
 KEYS = Keys("/service/demo/pgregent")
-ME = Incarnation("n2", "b")
+ME = Incarnation(name="n2", id="b")
 
 
 @pytest.fixture
@@ -41,7 +41,7 @@ async def url() -> AsyncIterator[str]:
 
 
 def entries(name: str, url: str) -> dict[str, Versioned]:
-    record = Record(Incarnation(name, "b"), 1, PgState.STANDBY, api_url=url)
+    record = Record(Incarnation(name=name, id="b"), 1, PgState.STANDBY, api_url=url)
     return {KEYS.member(name): Versioned(encode(record), 1)}
 
 
@@ -71,7 +71,9 @@ async def test_a_member_whose_old_agent_is_dead_starts(unused_tcp_port: int) -> 
 
 
 def test_two_members_do_not_share_a_slot() -> None:
-    older = Register(7, 3, 1, ME, (), False, "4242", ())
+    older = Register(
+        seq=7, round=3, term=1, primary=ME, sync_sets=(), electing=False, system_id="4242", terms=()
+    )
     newer, there = replace(older, plain_slots=True), entries("pg-1", "")
     with pytest.raises(Refused, match="slot pg_1 with member 'pg-1'"):
         check_slot_name_unused("PG.1", KEYS, there, newer)
@@ -81,8 +83,12 @@ def test_two_members_do_not_share_a_slot() -> None:
 
 
 def test_a_scope_that_another_cluster_has_is_refused_with_both_identifiers() -> None:
-    own = Register(7, 3, 1, ME, (), False, "4242", ())
-    other = Register(9, 3, 1, ME, (), False, "9999", ())
+    own = Register(
+        seq=7, round=3, term=1, primary=ME, sync_sets=(), electing=False, system_id="4242", terms=()
+    )
+    other = Register(
+        seq=9, round=3, term=1, primary=ME, sync_sets=(), electing=False, system_id="9999", terms=()
+    )
     with pytest.raises(Refused, match=r"system ID mismatch.* 4242 != 9999"):
         check_system_id("n2", KEYS, own, other)
     check_system_id("n2", KEYS, own, own)

@@ -91,10 +91,10 @@ def request(at: datetime, **named: str) -> bytes:
 async def test_a_request_is_carried_out_once(world: World) -> None:
     async with asyncio.timeout(LIMIT_S), world.member(primary()) as leader:
         await world.dcs.put(KEY, b'{"leader": "n1", "member": "n2"}')
-        assert await leader.posted.get() == Switchover(3, "n2")
+        assert await leader.posted.get() == Switchover(term=3, candidate="n2")
         await until_stored(world.dcs, KEY, NO_REQUEST)
         await world.dcs.put(KEY, b'{"member": "n3"}')
-        assert await leader.posted.get() == Switchover(3, "n3")
+        assert await leader.posted.get() == Switchover(term=3, candidate="n3")
         await until_stored(world.dcs, KEY, NO_REQUEST)
         assert leader.posted.empty()
         assert leader.announced.empty()
@@ -107,7 +107,7 @@ async def test_a_request_is_refused_with_an_event(world: World) -> None:
         await until_stored(world.dcs, KEY, NO_REQUEST)
     where = f"rejected the switchover request in the DCS key {KEY}"
     why = "leader name does not match: n1 is the leader"
-    assert announced == Announce("refused", f"{where}: {why}", 3)
+    assert announced == Announce(event="refused", why=f"{where}: {why}", term=3)
     assert leader.posted.empty()
 
 
@@ -121,11 +121,11 @@ async def test_a_scheduled_switchover_starts_when_due(world: World) -> None:
         world.member(standby()) as n2,
     ):
         at = in_seconds(0.4)
-        await n2.key.schedule(ScheduledSwitchover(at, "n1", "n2"))
+        await n2.key.schedule(ScheduledSwitchover(at=at, leader="n1", candidate="n2"))
         shown = {"at": at.isoformat(), "from": "n1", "to": "n2"}
         await eventually("both show it", lambda: leader.shown() == n2.shown() == shown)
         state.settings = replace(state.settings, paused=False)
-        assert await leader.posted.get() == Switchover(3, "n2")
+        assert await leader.posted.get() == Switchover(term=3, candidate="n2")
         assert datetime.now(UTC) >= at
         await eventually("nobody shows it any more", lambda: leader.shown() is n2.shown() is None)
         assert n2.posted.empty()
@@ -135,7 +135,7 @@ async def test_a_scheduled_switchover_survives_a_restart_and_can_be_cancelled(wo
     at = in_seconds(3600)
     async with asyncio.timeout(LIMIT_S):
         async with world.member(primary()) as leader:
-            await leader.key.schedule(ScheduledSwitchover(at, "n1", ""))
+            await leader.key.schedule(ScheduledSwitchover(at=at, leader="n1", candidate=""))
         async with world.member(primary()) as leader:
             await eventually(
                 "the next agent shows it",
@@ -169,7 +169,7 @@ def test_requests_that_are_refused(value: str, why: str) -> None:
 
 def test_an_overdue_switchover_is_rejected() -> None:
     late, too_late = in_seconds(-MAX_OVERDUE_S / 3), in_seconds(-1 - MAX_OVERDUE_S)
-    assert due_switchover(primary(), request(late, leader="n1")) == Switchover(3, "")
+    assert due_switchover(primary(), request(late, leader="n1")) == Switchover(term=3, candidate="")
     with pytest.raises(Refused, match=r"and is \d+ s overdue"):
         due_switchover(primary(), request(too_late, leader="n1"))
 
@@ -178,4 +178,4 @@ def test_a_scheduled_switchover_waits_while_paused() -> None:
     state, asked = primary(paused=True), request(in_seconds(0), leader="n1")
     assert due_switchover(state, asked) is None
     state.settings = replace(state.settings, paused=False)
-    assert due_switchover(state, asked) == Switchover(3, "")
+    assert due_switchover(state, asked) == Switchover(term=3, candidate="")

@@ -27,9 +27,9 @@ from tests.releases import FIRST, run_with, source_of
 FORMAT_1 = Path(__file__).parents[1] / "format1"
 """Written by e2f6530; the state file without its padding."""
 N1, N2, N3 = (
-    Incarnation("n1", "0b86b6bf.1"),
-    Incarnation("n2", "be92970b"),
-    Incarnation("n3", "06a061e7.1"),
+    Incarnation(name="n1", id="0b86b6bf.1"),
+    Incarnation(name="n2", id="be92970b"),
+    Incarnation(name="n3", id="06a061e7.1"),
 )
 
 
@@ -46,7 +46,7 @@ def test_an_old_register_is_read() -> None:
     content = (FORMAT_1 / "register.json").read_bytes()
     found = decode(Register, content, "the file")
     assert (found.seq, found.term, found.primary) == (6, 1, N2)
-    assert found.sync_sets == (SyncSet(N2, 1, (N1, N3)),)
+    assert found.sync_sets == (SyncSet(primary=N2, k=1, members=(N1, N3)),)
     assert round_trips(found, content)
 
 
@@ -209,8 +209,22 @@ def test_the_first_release_reads_the_dynamic_configuration(old: Path) -> None:
 
 @pytest.mark.needs("git")
 def test_the_first_release_reads_cluster_json(old: Path, tmp_path: Path) -> None:
-    nodes, server = (Node("n1", 5432, 8008),), Server("system", "/usr/bin", "15.20", "/usr/bin")
-    save_cluster(ClusterDir(tmp_path, "demo", nodes, 5000, 5001, server, 15.0, 7.5))
+    nodes, server = (
+        (Node(name="n1", port=5432, rest_port=8008),),
+        Server(source="system", bin_dir="/usr/bin", version="15.20", run_dir="/usr/bin"),
+    )
+    save_cluster(
+        ClusterDir(
+            path=tmp_path,
+            scope="demo",
+            nodes=nodes,
+            entry_port=5000,
+            entry_ro_port=5001,
+            server=server,
+            hold_timeout=15.0,
+            created=7.5,
+        )
+    )
     program = (
         "from pathlib import Path; from pgregent.cli.cluster_dir import open_cluster;"
         f"print(open_cluster(Path({str(tmp_path)!r})).nodes[0].rest_port)"

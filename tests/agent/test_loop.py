@@ -25,8 +25,17 @@ from tests.conformance.fakes.memory_dcs import MemoryDcs
 from tests.waiting import LIMIT_S, eventually
 
 KEYS = Keys("/service/demo/pgregent")
-OTHER = Incarnation("n2", "b")
-REGISTER = Register(7, 3, 1, OTHER, (SyncSet(OTHER, 0, ()),), False, "42", (Term(1, OTHER, 0, 0),))
+OTHER = Incarnation(name="n2", id="b")
+REGISTER = Register(
+    seq=7,
+    round=3,
+    term=1,
+    primary=OTHER,
+    sync_sets=(SyncSet(primary=OTHER, k=0, members=()),),
+    electing=False,
+    system_id="42",
+    terms=(Term(term=1, primary=OTHER, parent=0, start=0),),
+)
 ANSWER_TAKES = 3.0
 
 
@@ -107,7 +116,12 @@ class Listener:
 def member(state_dir: Path, dcs: MemoryDcs, clock: Clock) -> tuple[Agent, Listener]:
     """Member n1, which has run for a while and has no data."""
     store = StateFile(state_dir)
-    state = State(Settings("n1"), store.load("n1"), started_at=clock.at - 60.0, now=clock.at)
+    state = State(
+        settings=Settings(name="n1"),
+        durable=store.load("n1"),
+        started_at=clock.at - 60.0,
+        now=clock.at,
+    )
     agent = Agent(
         state,
         store=store,
@@ -210,7 +224,7 @@ async def test_a_changed_register_is_read_while_members_keys_have_to_wait(
     dcs = Counting()
     await dcs.put(KEYS.register, encode(REGISTER))
     agent, listener = member(tmp_path, dcs, Clock())
-    agent.state.settings = Settings("n1", suspect_after=3600.0, lease=3600.0)
+    agent.state.settings = Settings(name="n1", suspect_after=3600.0, lease=3600.0)
     agent.state.peer(OTHER.name)
     async with running(agent):
         await listener.knows.wait()

@@ -49,7 +49,9 @@ from tests.waiting import LIMIT_S, eventually
 
 BASE = "/service/demo"
 KEYS = Keys(f"{BASE}/pgregent")
-NEXT_TERM = replace(REGISTER, seq=8, term=4, primary=N2, sync_sets=(SyncSet(N2, 1, (N1,)),))
+NEXT_TERM = replace(
+    REGISTER, seq=8, term=4, primary=N2, sync_sets=(SyncSet(primary=N2, k=1, members=(N1,)),)
+)
 
 
 @dataclass
@@ -187,10 +189,12 @@ async def test_what_a_standby_writes(world: World) -> None:
 
 
 def test_the_quorum_in_the_sync_key() -> None:
-    sync_set = SyncSet(N1, 1, (N2, N3))
+    sync_set = SyncSet(primary=N1, k=1, members=(N2, N3))
     document = documents.sync(node(with_register(primary(), sync_sets=(sync_set,))))
     assert document == {"leader": "n1", "sync_standby": "n2,n3", "quorum": 1}
-    alone = documents.sync(node(with_register(primary(), sync_sets=(SyncSet(N1, 0, ()),))))
+    alone = documents.sync(
+        node(with_register(primary(), sync_sets=(SyncSet(primary=N1, k=0, members=()),)))
+    )
     assert alone == {"leader": "n1", "sync_standby": None, "quorum": 0}
 
 
@@ -229,7 +233,7 @@ async def test_the_leader_key_is_removed_when_the_primary_stops_serving(
     state = primary()
     async with world.member(state):
         await world.until("all keys", complete)
-        state.operations.demotion = Shutdown(0.0, holding=True)
+        state.operations.demotion = Shutdown(since=0.0, holding=True)
         seen = await world.until("it is gone", absent("leader"))
         assert {"initialize", "sync", "status", "history", "members/n1"} <= set(seen)
         state.operations.demotion = None
@@ -238,7 +242,7 @@ async def test_the_leader_key_is_removed_when_the_primary_stops_serving(
 
 async def test_a_stale_leader_key_is_removed_if_it_names_this_member(world: World) -> None:
     state = primary()
-    state.operations.demotion = Shutdown(0.0, holding=True)
+    state.operations.demotion = Shutdown(since=0.0, holding=True)
     await world.put("leader", "n1")
     async with world.member(state):
         await world.until("it is gone", absent("leader"))
@@ -263,7 +267,7 @@ async def test_a_new_primary_takes_the_key_and_keeps_it(world: World) -> None:
             before = (await world.versions())[f"{BASE}/leader"]
             old.postgres = replace(old.postgres, position=Position(4, END))
             await world.until("n1 had a round", lambda s: '"timeline":4' in s.get("members/n1", ""))
-            old.operations.demotion = Shutdown(0.0, holding=True)
+            old.operations.demotion = Shutdown(since=0.0, holding=True)
             old.postgres = replace(old.postgres, state=PgState.STOPPED)
             await world.until(
                 "n1 has updated its key", lambda s: '"state":"running"' not in s["members/n1"]

@@ -29,10 +29,12 @@ def test_all_keys_are_parsed() -> None:
         BASE,
     )
     ended = (
-        EndedTimeline(1, 100, "no recovery target", 1767323045.5, "b"),
-        EndedTimeline(2, 200, "x"),
+        EndedTimeline(
+            timeline=1, at_lsn=100, why="no recovery target", at=1767323045.5, successor="b"
+        ),
+        EndedTimeline(timeline=2, at_lsn=200, why="x"),
     )
-    assert found == PatroniState((), "7", "a", 300, ended)
+    assert found == PatroniState(running=(), system_id="7", primary="a", wal_end=300, history=ended)
     assert (found.timeline, found.last_primary) == (3, "a")
 
 

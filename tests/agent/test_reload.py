@@ -55,7 +55,9 @@ class Member:
 
 async def test_a_reload_during_a_change_does_not_put_the_old_one_back() -> None:
     config, member = a_config(), Member()
-    reload = Reload(config, dynamic(1), lambda: Loaded(config, (), ()), member)
+    reload = Reload(
+        config, dynamic(1), lambda: Loaded(config=config, warnings=(), variables=()), member
+    )
     change = asyncio.create_task(reload.apply_dynamic(dynamic(2)))
     await member.prepared.wait()
     file = asyncio.create_task(reload.reload_file())
@@ -80,7 +82,9 @@ async def test_a_reload_names_what_has_not_taken_effect() -> None:
             "bootstrap": started.bootstrap.model_copy(update={"dcs": dynamic(1)}),
         }
     )
-    reload = Reload(started, dynamic(1), lambda: Loaded(file, (), ()), member)
+    reload = Reload(
+        started, dynamic(1), lambda: Loaded(config=file, warnings=(), variables=()), member
+    )
     parameter = "the parameter shared_buffers"
     lag = "bootstrap.dcs.maximum_lag_on_failover"
     assert await named() == [lag, "namespace", "pgregent.hold_timeout", parameter]

@@ -22,16 +22,25 @@ class Entry:
     def hears(self, name: str, seq: int, *terms: Term, ago: float = 0.0) -> str | None:
         """Return where clients go after a record of the last term's primary."""
         me = terms[-1].primary
-        register = Register(seq, 0, terms[-1].term, me, (SyncSet(me, 0, ()),), False, "1", terms)
+        register = Register(
+            seq=seq,
+            round=0,
+            term=terms[-1].term,
+            primary=me,
+            sync_sets=(SyncSet(primary=me, k=0, members=()),),
+            electing=False,
+            system_id="1",
+            terms=terms,
+        )
         record = Record(me, seq, PgState.PRIMARY, register=register, serving=True, host=name)
         self._feed.on_peer(PeerMessage(name, encode(record), time.monotonic() - ago))
         return (self._routes[-1].primary or (None,))[0]
 
 
-FIRST = Term(1, Incarnation("n1", "a"), 0, 0, at=CREATED)
-SECOND = Term(2, Incarnation("n2", "b"), 1, 9, at=CREATED - DAY)
+FIRST = Term(term=1, primary=Incarnation(name="n1", id="a"), parent=0, start=0, at=CREATED)
+SECOND = Term(term=2, primary=Incarnation(name="n2", id="b"), parent=1, start=9, at=CREATED - DAY)
 """Its primary's clock is wrong."""
-NEW = Term(1, Incarnation("n3", "c"), 0, 0, at=CREATED + DAY)
+NEW = Term(term=1, primary=Incarnation(name="n3", id="c"), parent=0, start=0, at=CREATED + DAY)
 
 
 def test_a_new_cluster_is_followed_and_no_deposed_primary() -> None:

@@ -10,7 +10,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.register import Incarnation
 
-MEMBER = Durable(Incarnation("n1", "abcd"))
+MEMBER = Durable(incarnation=Incarnation(name="n1", id="abcd"))
 
 
 def test_a_member_without_a_file_gets_a_new_incarnation(tmp_path: Path) -> None:

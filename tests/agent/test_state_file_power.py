@@ -12,7 +12,7 @@ from pgregent.agent.state_file import StateFile
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.register import Incarnation
 
-MEMBER = Durable(Incarnation("n1", "abcd"))
+MEMBER = Durable(incarnation=Incarnation(name="n1", id="abcd"))
 TORN = 40
 """So many bytes of a write are on the disk when the power fails in the middle of it."""
 

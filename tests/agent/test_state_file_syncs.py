@@ -10,7 +10,7 @@ from pgregent.agent.state_file import SLOTS, StateFile
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.register import Incarnation
 
-MEMBER = Durable(Incarnation("n1", "abcd"))
+MEMBER = Durable(incarnation=Incarnation(name="n1", id="abcd"))
 
 
 @pytest.fixture

@@ -26,19 +26,19 @@ NOW = 1000.0
 EPOCH = 1_700_000_000.0
 END = 0x5000100
 SYSTEM_ID = "7252327498286490579"
-N1, N2, N3 = (Incarnation(name, f"{name}id") for name in ("n1", "n2", "n3"))
+N1, N2, N3 = (Incarnation(name=name, id=f"{name}id") for name in ("n1", "n2", "n3"))
 
 REGISTER = Register(
     seq=7,
     round=2,
     term=3,
     primary=N1,
-    sync_sets=(SyncSet(N1, 1, (N2,)),),
+    sync_sets=(SyncSet(primary=N1, k=1, members=(N2,)),),
     electing=False,
     system_id=SYSTEM_ID,
     terms=(
-        Term(1, N2, 0, 0, "n2 created the cluster", EPOCH - 2000),
-        Term(3, N1, 1, 0x3000060, "n2 was killed", EPOCH - 1000),
+        Term(term=1, primary=N2, parent=0, start=0, why="n2 created the cluster", at=EPOCH - 2000),
+        Term(term=3, primary=N1, parent=1, start=0x3000060, why="n2 was killed", at=EPOCH - 1000),
     ),
     why="n2 was killed",
 )
@@ -65,7 +65,10 @@ PRIMARY = Postgres(
     PgState.PRIMARY,
     position=Position(3, END),
     replay_lsn=END,
-    walsenders=(Walsender(N2.label, True, END - 256), Walsender("pg_receivewal", False, 0)),
+    walsenders=(
+        Walsender(application_name=N2.label, streaming=True, flush_lsn=END - 256),
+        Walsender(application_name="pg_receivewal", streaming=False, flush_lsn=0),
+    ),
     answered_at=NOW,
     system_id=SYSTEM_ID,
 )
@@ -83,8 +86,10 @@ STANDBY = Postgres(
 def state(me: Incarnation, postgres: Postgres, **settings: Any) -> State:
     """A member that knows of the others."""
     made = State(
-        Settings(me.name, host=LOOPBACK, port=5432, api_url="http://x/patroni", **settings),
-        Durable(me, REGISTER),
+        settings=Settings(
+            name=me.name, host=LOOPBACK, port=5432, api_url="http://x/patroni", **settings
+        ),
+        durable=Durable(incarnation=me, register=REGISTER),
         started_at=0.0,
         now=NOW,
         epoch=EPOCH,
@@ -120,7 +125,7 @@ def with_register(made: State, **changes: Any) -> State:
 
 def node(made: State, *, late: float = 0.0, mode: str = "quorum", **more: Any) -> Node:
     """`late`: seconds since the core's last event."""
-    return Node(made, "demo", lambda: NOW + late, synchronous_mode=mode, **more)
+    return Node(state=made, scope="demo", clock=lambda: NOW + late, synchronous_mode=mode, **more)
 
 
 @contextlib.asynccontextmanager

@@ -199,8 +199,19 @@ STARTED, REPLAYED = EPOCH - 600.5, EPOCH - 7.25
 
 
 def test_timestamps_and_replication_connections() -> None:
-    by_socket = Walsender("by socket", True, END, "backup")
-    senders = (Walsender(N2.label, True, END, "replicator", "10.0.0.2"), by_socket)
+    by_socket = Walsender(
+        application_name="by socket", streaming=True, flush_lsn=END, user="backup"
+    )
+    senders = (
+        Walsender(
+            application_name=N2.label,
+            streaming=True,
+            flush_lsn=END,
+            user="replicator",
+            client_addr="10.0.0.2",
+        ),
+        by_socket,
+    )
     made = node(primary(), server_version=lambda: 150004)
     made.state.postgres = replace(PRIMARY, started_at=STARTED, walsenders=senders)
     reported = patroni_documents.member(made)
@@ -290,7 +301,7 @@ def test_metrics_of_a_standby() -> None:
 
 
 def test_a_lone_primary_has_an_unlimited_lease() -> None:
-    made = with_register(primary(), sync_sets=(SyncSet(N1, 0, ()),))
+    made = with_register(primary(), sync_sets=(SyncSet(primary=N1, k=0, members=()),))
     found = parse_metrics(metrics.render(node(made)))
     assert found["pgregent_authority_seconds"] == float("inf")
 

@@ -14,7 +14,9 @@ def passes(story: Story, path: str) -> list[str]:
         agent = story[name].agent
         if agent is None or story[name].frozen:
             continue
-        node = Node(agent.state, "demo", lambda: story.now, synchronous_mode="quorum")
+        node = Node(
+            state=agent.state, scope="demo", clock=lambda: story.now, synchronous_mode="quorum"
+        )
         if health.passes_check(node, path, {}):
             found.append(name)
     return found
@@ -46,7 +48,7 @@ def test_a_frozen_primary_does_not_pass_when_it_wakes() -> None:
     story = Story(lease=2.0)
     agent = story["n1"].agent
     assert agent is not None
-    woken = Node(agent.state, "demo", lambda: story.now)
+    woken = Node(state=agent.state, scope="demo", clock=lambda: story.now)
     assert woken.serving
     story["n1"].freeze()
     story.primary_is("n2", within=3.0)

@@ -94,7 +94,7 @@ def test_a_standby_that_commits_need_is_not_replaced_without_the_dcs() -> None:
 
 
 def test_commits_continue_without_the_dcs_while_enough_standbys_are_left() -> None:
-    made = with_register(on_hosts(), sync_sets=(SyncSet(N1, 1, (N2, N3)),))
+    made = with_register(on_hosts(), sync_sets=(SyncSet(primary=N1, k=1, members=(N2, N3)),))
     loss = status(made, "n1 n2 -n3")["hosts"]["n2"]
     assert (majority(loss), loss["stops_writes"]) == ("lost", False)
 

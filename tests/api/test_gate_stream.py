@@ -33,9 +33,13 @@ from tests.waiting import eventually
 pytestmark = pytest.mark.slow
 
 NEXT = replace(REGISTER, seq=9, term=4, primary=N2)
-STRANGER = Incarnation("n1", "other")
+STRANGER = Incarnation(name="n1", id="other")
 FOREIGN = replace(
-    REGISTER, seq=99, primary=STRANGER, sync_sets=(), terms=(Term(3, STRANGER, 0, 0, at=EPOCH),)
+    REGISTER,
+    seq=99,
+    primary=STRANGER,
+    sync_sets=(),
+    terms=(Term(term=3, primary=STRANGER, parent=0, start=0, at=EPOCH),),
 )
 
 

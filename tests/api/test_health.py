@@ -46,7 +46,7 @@ IN_QUORUM = UP | {"/replica", "/read-only", "/quorum", "/read-only-quorum", "/re
 IN_SYNC = UP | {"/replica", "/read-only", "/sync", "/synchronous", "/readiness"}
 IN_SYNC |= {"/read-only-sync", "/read-only-synchronous"}
 ASYNC = UP | {"/replica", "/read-only", "/async", "/asynchronous", "/readiness"}
-HOLDING = SwitchingOver(0.0, holding=True, request=Switchover(3))
+HOLDING = SwitchingOver(since=0.0, holding=True, request=Switchover(term=3))
 
 
 def changed(made: State, **changes: Any) -> State:
@@ -135,7 +135,7 @@ SITUATIONS: dict[str, tuple[Callable[[], Node], set[str]]] = {
         IN_QUORUM,
     ),
     "standby has to be rewound": (
-        lambda: node(changed(standby(), rejoining=Rejoining(CannotFollow(3)))),
+        lambda: node(changed(standby(), rejoining=Rejoining(cannot_follow=CannotFollow(3)))),
         UP,
     ),
     "standby of another cluster": (
@@ -148,7 +148,11 @@ SITUATIONS: dict[str, tuple[Callable[[], Node], set[str]]] = {
     ),
     "standby is being cloned": (
         lambda: node(
-            changed(standby(), running_effect=Clone(N1, 3), postgres=Postgres(PgState.ABSENT))
+            changed(
+                standby(),
+                running_effect=Clone(source=N1, term=3),
+                postgres=Postgres(PgState.ABSENT),
+            )
         ),
         {"/liveness"},
     ),

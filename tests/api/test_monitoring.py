@@ -25,7 +25,15 @@ def served() -> set[str]:
     follower.postgres = replace(STANDBY, replayed_at=1.0)
     members = [node(state, server_version=lambda: 150004) for state in (leader, follower)]
     members[0].certificate_expiry = {"restapi.certfile": 1.0}
-    members[0].backups = BackupStatus(1.0, True, 1.0, "", 1.0, 1.0, 1.0)
+    members[0].backups = BackupStatus(
+        at=1.0,
+        uses_pgbackrest=True,
+        last_backup=1.0,
+        error="",
+        last_archived=1.0,
+        last_test=1.0,
+        last_successful_test=1.0,
+    )
     texts = "".join(metrics.render(member) for member in members)
     return {line.split("{")[0] for line in texts.splitlines() if not line.startswith("#")}
 

@@ -18,7 +18,10 @@ from pgregent.web_page.view import view
 from tests.api.members import N2, N3, NOW, PRIMARY, STANDBY, node, primary, record, standby
 from tests.cli.test_list import TARGET
 
-GAP, MISSING = Problem(ARCHIVE_GAP, "a gap"), Problem(SLOT_MISSING, "no copy of cdc")
+GAP, MISSING = (
+    Problem(kind=ARCHIVE_GAP, text="a gap"),
+    Problem(kind=SLOT_MISSING, text="no copy of cdc"),
+)
 
 
 def with_problems() -> State:

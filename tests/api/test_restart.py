@@ -78,7 +78,7 @@ def in_steps(*steps: Reaction, every: float = 0.1) -> Reaction:
 
 
 def begins(state: State) -> None:
-    state.operations.restart = Restarting(0.0)
+    state.operations.restart = Restarting(since=0.0)
 
 
 def starts(state: State) -> None:
@@ -227,7 +227,7 @@ def waits(state: State) -> None:
 
 
 def copies(state: State) -> None:
-    state.operations.reinit, state.running_effect = None, Clone(N1, 3)
+    state.operations.reinit, state.running_effect = None, Clone(source=N1, term=3)
     state.postgres = Postgres()
 
 
@@ -236,7 +236,7 @@ async def test_reinitialize_responds_once_the_clone_has_started() -> None:
         body = {"force": True, "from_leader": True}
         assert await asked.ask("/reinitialize", body) == (200, "reinitialize started")
         assert asked.events == [Reinitialize(from_leader=True)]
-        assert asked.state.running_effect == Clone(N1, 3)
+        assert asked.state.running_effect == Clone(source=N1, term=3)
 
 
 async def test_an_aborted_reinitialize_reports_the_reason() -> None:

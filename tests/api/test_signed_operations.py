@@ -78,7 +78,7 @@ async def agent(state: State) -> AsyncIterator[Agent]:
 
 def with_lost_register(state: State) -> State:
     """Mark the DCS as having lost the register."""
-    state.dcs.loss = RegisterLoss(0, 0)
+    state.dcs.loss = RegisterLoss(seq=0, beat=0)
     return state
 
 
@@ -90,7 +90,11 @@ async def test_accepted_requests_are_posted_to_the_core() -> None:
     async with agent(with_lost_register(primary())) as asked:
         assert await asked.ask(RESTORE_DCS, {"seq": 7}) == (202, "")
         begun += asked.events
-        assert begun == [Switchover(3, "n2"), Switchover(3, ""), RecreateRegister(7)]
+        assert begun == [
+            Switchover(term=3, candidate="n2"),
+            Switchover(term=3, candidate=""),
+            RecreateRegister(7),
+        ]
 
 
 async def test_a_restart_request_cannot_be_replayed() -> None:

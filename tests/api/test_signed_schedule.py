@@ -40,7 +40,7 @@ async def test_each_request_counts_once() -> None:
         assert await ask(body("switchover", leader="n1", scheduled_at=LATER)) == (202, "")
         at = parse_time(LATER)
         assert at is not None
-        assert later.switchover == ScheduledSwitchover(at, "n1", "")
+        assert later.switchover == ScheduledSwitchover(at=at, leader="n1", candidate="")
         past = await ask(body("switchover", leader="n1", scheduled_at=PAST))
         assert past == (409, "time_in_past")
         assert await ask(body("restart")) == (409, "invalid_time")

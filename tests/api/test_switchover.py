@@ -110,7 +110,9 @@ class Agent:
 
 def takes_over(state: State, event: Event) -> None:
     """n2 is elected and accepts writes."""
-    register = replace(REGISTER, term=4, primary=N2, sync_sets=(SyncSet(N2, 1, (N1,)),))
+    register = replace(
+        REGISTER, term=4, primary=N2, sync_sets=(SyncSet(primary=N2, k=1, members=(N1,)),)
+    )
     with_register(state, **{f: getattr(register, f) for f in ("term", "primary", "sync_sets")})
     state.peers["n2"].record = record(N2, STANDBY, serving=True)
     state.operations.switchover = None
@@ -119,7 +121,7 @@ def takes_over(state: State, event: Event) -> None:
 def stalls(state: State, event: Event) -> None:
     """The core starts the switchover, and makes no progress."""
     assert isinstance(event, Switchover)
-    state.operations.switchover = SwitchingOver(0.0, request=event)
+    state.operations.switchover = SwitchingOver(since=0.0, request=event)
 
 
 def aborts(state: State, event: Event) -> None:
@@ -156,14 +158,34 @@ def ready_for_switchover() -> State:
 @pytest.mark.parametrize(
     ("path", "body", "event", "text"),
     [
-        ("/switchover", {"leader": "n1"}, Switchover(3, ""), "Successfully switched over"),
-        ("/switchover", {"leader": "n1", "candidate": "n2"}, Switchover(3, "n2"), "Successfully"),
-        ("/switchover/", {"leader": "n1", "member": "n2"}, Switchover(3, "n2"), "Successfully"),
-        ("/failover", {"candidate": "n2"}, Switchover(3, "n2"), "Successfully failed over"),
+        (
+            "/switchover",
+            {"leader": "n1"},
+            Switchover(term=3, candidate=""),
+            "Successfully switched over",
+        ),
+        (
+            "/switchover",
+            {"leader": "n1", "candidate": "n2"},
+            Switchover(term=3, candidate="n2"),
+            "Successfully",
+        ),
+        (
+            "/switchover/",
+            {"leader": "n1", "member": "n2"},
+            Switchover(term=3, candidate="n2"),
+            "Successfully",
+        ),
+        (
+            "/failover",
+            {"candidate": "n2"},
+            Switchover(term=3, candidate="n2"),
+            "Successfully failed over",
+        ),
         (
             "/failover",
             {"leader": "n1", "candidate": "n2"},
-            Switchover(3, "n2"),
+            Switchover(term=3, candidate="n2"),
             "Successfully switched over",
         ),
     ],
@@ -180,7 +202,9 @@ async def test_switchover_and_failover_succeed(
 
 
 async def test_response_names_a_primary_other_than_the_candidate() -> None:
-    state = with_register(ready_for_switchover(), sync_sets=(SyncSet(N1, 1, (N2, N3)),))
+    state = with_register(
+        ready_for_switchover(), sync_sets=(SyncSet(primary=N1, k=1, members=(N2, N3)),)
+    )
     async with agent(state, takes_over) as asked:
         answer = await asked.ask("/switchover", {"leader": "n1", "candidate": "n3"})
         assert answer == (200, 'Switched over to "n2" instead of "n3"')
@@ -230,7 +254,7 @@ async def test_a_switchover_is_scheduled_and_cancelled() -> None:
         body = {"leader": "n1", "candidate": "n3", "scheduled_at": LATER}
         assert await asked.ask("/switchover", body) == (202, "Switchover scheduled")
         at = datetime.fromisoformat(LATER)
-        assert asked.later.switchover == ScheduledSwitchover(at, "n1", "n3")
+        assert asked.later.switchover == ScheduledSwitchover(at=at, leader="n1", candidate="n3")
         deleted = await asked.ask("/switchover", {}, "DELETE")
         assert deleted == (200, "scheduled switchover deleted")
         none = await asked.ask("/switchover", {}, "DELETE")
@@ -307,7 +331,9 @@ async def test_a_standby_forwards_the_request_to_the_primary() -> None:
 
         async def begin(api_url: str, asked: Switchover) -> None:
             await forward.switchover(api_url, asked)
-            with_register(state, term=4, primary=N2, sync_sets=(SyncSet(N2, 1, (N1,)),))
+            with_register(
+                state, term=4, primary=N2, sync_sets=(SyncSet(primary=N2, k=1, members=(N1,)),)
+            )
             state.postgres = replace(state.postgres, state=PgState.PRIMARY)
             state.server.opened, state.server.closed_to_clients = True, False
 
@@ -316,7 +342,7 @@ async def test_a_standby_forwards_the_request_to_the_primary() -> None:
             assert (code, posted) == (412, [])
             assert "n3 is not a synchronous standby" in text
             answer = await asked.ask("/switchover", {"leader": "n1"})
-            assert posted == [Switchover(3, "")]
+            assert posted == [Switchover(term=3, candidate="")]
             assert answer == (200, 'Successfully switched over to "n2"')
 
 
@@ -354,12 +380,12 @@ async def test_forwarding_fails_if_the_agent_is_down_or_has_another_key() -> Non
         silent.bind((LOOPBACK, 0))
         url = f"http://{LOOPBACK}:{silent.getsockname()[1]}/patroni"
         with pytest.raises(Unavailable, match="no response"):
-            await SignedClient(KEY, None).switchover(url, Switchover(3))
+            await SignedClient(KEY, None).switchover(url, Switchover(term=3))
     leader = ready_for_switchover()
     async with served(node(leader), operations(node(leader), lambda _: None).routes()) as port:
         url = f"http://{LOOPBACK}:{port}/patroni"
         with pytest.raises(Unavailable, match="401"):
-            await SignedClient(b"another", None).switchover(url, Switchover(3))
+            await SignedClient(b"another", None).switchover(url, Switchover(term=3))
 
 
 async def test_a_reload() -> None:

@@ -23,7 +23,9 @@ def survivor() -> State:
 
 
 def blocked() -> State:
-    return with_register(primary(minimum_k=1), sync_sets=(SyncSet(N1, 0, (), strict=True),))
+    return with_register(
+        primary(minimum_k=1), sync_sets=(SyncSet(primary=N1, k=0, members=(), strict=True),)
+    )
 
 
 @pytest.mark.parametrize("is_older", [False, True])
@@ -55,6 +57,8 @@ def test_why_begins_with_the_time_the_reason_and_the_remedy() -> None:
 
 
 def test_a_forecast_does_not_count_on_a_dead_standby() -> None:
-    made = with_register(primary(minimum_k=1), sync_sets=(SyncSet(N1, 1, (N2, N3)),))
+    made = with_register(
+        primary(minimum_k=1), sync_sets=(SyncSet(primary=N1, k=1, members=(N2, N3)),)
+    )
     made.peers["n3"].heard_at = NOW - 5
     assert "synchronous_mode_strict" in status(node(made), dict)["if_dies"]["n2"]

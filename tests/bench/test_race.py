@@ -84,7 +84,10 @@ def test_the_table_says_who_wins_by_not_fencing() -> None:
 
 def test_late_commits_are_those_after_the_new_primarys_first() -> None:
     nodes = ["n1", "n1", "n2", "n1", "n2"]
-    history = [Attempt(i, node, 0.0, float(i), "ok") for i, node in enumerate(nodes)]
+    history = [
+        Attempt(key=i, path=node, start=0.0, end=float(i), outcome="ok")
+        for i, node in enumerate(nodes)
+    ]
     assert (count_late(history, "n1"), count_late(history[:2], "n1")) == (1, 0)
 
 

@@ -27,10 +27,14 @@ def cluster(place: Path) -> ClusterDir:
     return ClusterDir(
         path=place / "cluster",
         scope="demo",
-        nodes=tuple(Node(f"n{i + 1}", ports[i], ports[3 + i]) for i in range(3)),
+        nodes=tuple(
+            Node(name=f"n{i + 1}", port=ports[i], rest_port=ports[3 + i]) for i in range(3)
+        ),
         entry_port=ports[6],
         entry_ro_port=ports[7],
-        server=Server("system", "/opt/pg/bin", "15.20", "/opt/pg/bin"),
+        server=Server(
+            source="system", bin_dir="/opt/pg/bin", version="15.20", run_dir="/opt/pg/bin"
+        ),
         hold_timeout=15.0,
         created=1700000000.0,
     )

@@ -25,7 +25,10 @@ async def test_settings_in_the_environment_are_not_inherited(
     log = tmp_path / "log"
     argv = (sys.executable, "-c", PRINT_ENVIRONMENT)
     events: list[Event] = []
-    process = Supervised(ProcessSpec("agent n1", argv, log, tmp_path / "lock"), events.append)
+    process = Supervised(
+        spec=ProcessSpec(name="agent n1", argv=argv, log=log, lock=tmp_path / "lock"),
+        emit=events.append,
+    )
     await process.run()
     inherited = json.loads(log.read_text())
     assert inherited["LANG_OF_THE_USER"] == "kept"

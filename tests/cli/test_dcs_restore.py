@@ -15,17 +15,26 @@ from pgregent.core.codec import plain
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.register import Incarnation, Register, SyncSet
 
-N1, N2, N3 = (Incarnation(name, f"id-{name}") for name in ("n1", "n2", "n3"))
-ALONE = SyncSet(N1, 0, ())
-ANY_1 = SyncSet(N1, 1, (N2, N3))
-ASYNCHRONOUS = SyncSet(N1, 0, (N2, N3), lease=20.0)
+N1, N2, N3 = (Incarnation(name=name, id=f"id-{name}") for name in ("n1", "n2", "n3"))
+ALONE = SyncSet(primary=N1, k=0, members=())
+ANY_1 = SyncSet(primary=N1, k=1, members=(N2, N3))
+ASYNCHRONOUS = SyncSet(primary=N1, k=0, members=(N2, N3), lease=20.0)
 LAG = "failover is blocked: the standbys lack 9 bytes; run `pgregent failover --accept-loss`"
 PROMOTE_N2 = "`pgregent failover --candidate n2 --accept-loss`"
 
 
 def status(me: Incarnation, sync_set: SyncSet, **changed: Any) -> dict[str, Any]:
     """The status of a standby whose primary n1 is missing; `changed` replaces fields anywhere."""
-    register = Register(7, 7, 1, N1, (sync_set,), False, "1", ())
+    register = Register(
+        seq=7,
+        round=7,
+        term=1,
+        primary=N1,
+        sync_sets=(sync_set,),
+        electing=False,
+        system_id="1",
+        terms=(),
+    )
     own = {"name": me.name, "incarnation": me.id, "state": "running", "serving": False, "why": ""}
     loss = {"refusal": "", "under_way": False, "given_up": "", "timeline": 1, "lsn": "0/9"}
     loss = {**loss, "missing": [{"name": "n1"}]}
@@ -66,7 +75,9 @@ class Agents:
     def failure(self, *statuses: Mapping[str, Any], given_up: tuple[str, ...] = ("n1",)) -> str:
         self.statuses = {s["name"]: s for s in statuses}
         with pytest.raises(Unavailable) as caught:
-            PrimarySearch(Target("demo", "test", {}, str), given_up, Steps()).run()
+            PrimarySearch(
+                Target(scope="demo", origin="test", agents={}, secret=str), given_up, Steps()
+            ).run()
         return str(caught.value)
 
 

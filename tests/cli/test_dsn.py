@@ -14,14 +14,16 @@ from pgregent.up.cluster_dir import ClusterDir, save_cluster, write_file
 @pytest.mark.parametrize("driver", DRIVERS)
 @pytest.mark.parametrize("odd", ["a b'&+%/@\\#?=é", "a\tb"])
 def test_ipv6_and_special_characters_are_read_back(driver: str, odd: str) -> None:
-    text = connection_string(driver, Destination((("::1", 5435),), password=odd, sslrootcert=odd))
+    text = connection_string(
+        driver, Destination(addresses=(("::1", 5435),), password=odd, sslrootcert=odd)
+    )
     host = "0:0:0:0:0:0:0:1" if driver == "jdbc" else "::1"
     expected = {"host": host, "port": "5435", "password": odd, "sslrootcert": odd}
     assert conninfo_to_dict(text.removeprefix("jdbc:")) == expected
 
 
 def test_asyncpg_tries_every_host_for_a_standby_first() -> None:
-    to = Destination((("a", 1), ("b", 1)), target_session_attrs="prefer-standby")
+    to = Destination(addresses=(("a", 1), ("b", 1)), target_session_attrs="prefer-standby")
     urls = map(urlsplit, connection_string("asyncpg", to).splitlines())
     tried = [(url.hostname, *parse_qs(url.query)["target_session_attrs"]) for url in urls]
     assert tried == [("a", "standby"), ("b", "standby"), ("a", "primary"), ("b", "primary")]

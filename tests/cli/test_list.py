@@ -26,7 +26,12 @@ N1: dict[str, Any] = {
     "pending_restart": {"max_connections": ["200", "201"], "wal_level": ["replica", "logical"]},
 }
 ALWAYS = 12
-TARGET = Target("demo", Path("/a.yml"), {"n1": ("pg1", 8008), "n2": ("pg2", 8008)}, lambda: "")
+TARGET = Target(
+    scope="demo",
+    origin=Path("/a.yml"),
+    agents={"n1": ("pg1", 8008), "n2": ("pg2", 8008)},
+    secret=lambda: "",
+)
 
 
 def test_optional_columns_are_shown_if_a_member_has_a_value():

@@ -15,7 +15,7 @@ from pgregent.up.cluster_dir import ClusterDir, Server, open_cluster, save_clust
 from pgregent.up.plan import UpOptions
 from tests.cli.refusals import refused
 
-SERVER = Server("system", "/opt/pg/bin", "15.20", "/opt/pg/bin")
+SERVER = Server(source="system", bin_dir="/opt/pg/bin", version="15.20", run_dir="/opt/pg/bin")
 
 
 @pytest.mark.parametrize("nodes", [-1, 0, 8])

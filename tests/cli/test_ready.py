@@ -86,7 +86,9 @@ def starting(bin_dir: Path) -> Iterator[Callable[..., Starting]]:
         def make(nodes: int, sites: str | None = None) -> Starting:
             cluster = Cluster(bin_dir, nodes)
             clusters.callback(cluster.close)
-            options = UpOptions(nodes, bin_dir, entry_port=0, port_base=0, sites=sites)
+            options = UpOptions(
+                nodes=nodes, bin_dir=bin_dir, entry_port=0, port_base=0, sites=sites
+            )
             return Starting(cluster, pool, options)
 
         yield make

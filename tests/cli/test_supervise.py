@@ -31,13 +31,13 @@ def spec(folder: Path, source: str) -> ProcessSpec:
     script = folder / "script.py"
     script.write_text(textwrap.dedent(source))
     argv = (sys.executable, str(script), str(folder / "lock"))
-    return ProcessSpec("agent n1", argv, folder / "agent.log", folder / "lock")
+    return ProcessSpec(name="agent n1", argv=argv, log=folder / "agent.log", lock=folder / "lock")
 
 
 @asynccontextmanager
 async def supervised(one: ProcessSpec) -> AsyncIterator[tuple[Supervised, list[Event]]]:
     events: list[Event] = []
-    process = Supervised(one, events.append)
+    process = Supervised(spec=one, emit=events.append)
     task = asyncio.create_task(process.run())
     try:
         yield process, events
@@ -120,7 +120,7 @@ async def test_a_stray_starting_process_cannot_take_the_lock(tmp_path: Path) -> 
 async def test_exit_code_2_is_final_and_its_error_is_kept(tmp_path: Path) -> None:
     source = 'import sys; sys.exit(print("pgregent: error: bad\\nworse", file=sys.stderr) or 2)'
     events: list[Event] = []
-    process = Supervised(spec(tmp_path, source), events.append)
+    process = Supervised(spec=spec(tmp_path, source), emit=events.append)
     (tmp_path / "agent.log").write_text("pgregent: error: of yesterday\n")
     async with asyncio.timeout(LIMIT_S):
         await process.run()
@@ -147,7 +147,7 @@ async def test_restarts_back_off(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 async def test_stop_ends_it_and_nothing_starts_again(tmp_path: Path) -> None:
     one = spec(tmp_path, HOLD)
     events: list[Event] = []
-    process = Supervised(one, events.append)
+    process = Supervised(spec=one, emit=events.append)
     task = asyncio.create_task(process.run())
     await eventually("it runs", lambda: lock_holder(one.lock))
     process.stop(signal.SIGTERM)
@@ -158,7 +158,9 @@ async def test_stop_ends_it_and_nothing_starts_again(tmp_path: Path) -> None:
 
 
 async def test_a_failed_start_is_reported_and_retried(tmp_path: Path) -> None:
-    one = ProcessSpec("gate", ("/nonexistent/program",), tmp_path / "log", tmp_path / "lock")
+    one = ProcessSpec(
+        name="gate", argv=("/nonexistent/program",), log=tmp_path / "log", lock=tmp_path / "lock"
+    )
     async with supervised(one) as (_, events):
         await eventually("two attempts", lambda: len(events) >= 2)
         assert events[0]["event"] == "exited" and one.argv[0] in events[0]["why"]

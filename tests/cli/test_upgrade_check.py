@@ -37,7 +37,12 @@ def test_a_lost_response_does_not_end_the_check() -> None:
     with HTTPServer(("127.0.0.1", 0), LosesOneResponse) as agent:
         threading.Thread(target=agent.serve_forever, args=(0.01,)).start()
         try:
-            target = Target("demo", "file", {"a": ("127.0.0.1", agent.server_port)}, lambda: "key")
+            target = Target(
+                scope="demo",
+                origin="file",
+                agents={"a": ("127.0.0.1", agent.server_port)},
+                secret=lambda: "key",
+            )
             assert check_members(target, "/bin").version == "18.1"
         finally:
             agent.shutdown()

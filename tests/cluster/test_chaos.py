@@ -263,7 +263,7 @@ def test_a_soak_that_is_too_short_fails() -> None:
 
 
 def ack(end: float, path: str = "entry") -> Attempt:
-    return Attempt(1, path, end - 0.01, end, "ok", 1)
+    return Attempt(key=1, path=path, start=end - 0.01, end=end, outcome="ok", timeline=1)
 
 
 def test_the_longest_silence_is_the_one_after_the_fault() -> None:
@@ -272,9 +272,18 @@ def test_the_longest_silence_is_the_one_after_the_fault() -> None:
     assert longest_silence(history, "gate", since=5.2) == 0.0
 
 
-ONE, TWO = Incarnation("n1", "1"), Incarnation("n2", "2")
-SYNC_SET, WIDER = SyncSet(ONE, 0, ()), SyncSet(ONE, 1, (TWO,))
-REGISTER = Register(7, 3, 1, ONE, (SYNC_SET,), False, "42", (Term(1, ONE, 0, 0),))
+ONE, TWO = Incarnation(name="n1", id="1"), Incarnation(name="n2", id="2")
+SYNC_SET, WIDER = SyncSet(primary=ONE, k=0, members=()), SyncSet(primary=ONE, k=1, members=(TWO,))
+REGISTER = Register(
+    seq=7,
+    round=3,
+    term=1,
+    primary=ONE,
+    sync_sets=(SYNC_SET,),
+    electing=False,
+    system_id="42",
+    terms=(Term(term=1, primary=ONE, parent=0, start=0),),
+)
 
 
 @pytest.mark.parametrize(

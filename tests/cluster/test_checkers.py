@@ -20,7 +20,9 @@ def attempt(
     key: int, outcome: Outcome = "ok", start: float = 0.0, term: int = 1, path: str = "entry"
 ) -> Attempt:
     timeline = term if outcome == "ok" else None
-    return Attempt(key, path, start, start + 0.01, outcome, timeline)
+    return Attempt(
+        key=key, path=path, start=start, end=start + 0.01, outcome=outcome, timeline=timeline
+    )
 
 
 HISTORY = [attempt(1), attempt(2, "unknown"), attempt(3, "fail"), attempt(4)]
@@ -54,7 +56,7 @@ def test_an_old_term_acknowledges_after_the_new_one_began() -> None:
 
 
 def test_a_reply_under_way_when_the_new_term_began_is_lawful() -> None:
-    frozen = Attempt(1, "n1", start=1.0, end=9.0, outcome="ok", timeline=1)
+    frozen = Attempt(key=1, path="n1", start=1.0, end=9.0, outcome="ok", timeline=1)
     assert late_acknowledgements([frozen, attempt(2, start=2.0, term=2)]) == []
 
 
@@ -74,11 +76,13 @@ def test_one_writer_in_each_term() -> None:
 
 
 def by(node: str, key: int, start: float, term: int) -> Attempt:
-    return Attempt(key, "entry", start, start + 0.01, "ok", term, node=node)
+    return Attempt(
+        key=key, path="entry", start=start, end=start + 0.01, outcome="ok", timeline=term, node=node
+    )
 
 
 def test_terms_that_follow_each_other() -> None:
-    late = Attempt(3, "n1", start=1.0, end=9.0, outcome="ok", timeline=1, node="n1")
+    late = Attempt(key=3, path="n1", start=1.0, end=9.0, outcome="ok", timeline=1, node="n1")
     assert terms([by("n1", 1, 0.0, 1), late, by("n2", 2, 2.0, 2), by("n1", 4, 10.0, 5)]) == []
 
 

@@ -42,7 +42,10 @@ def test_planned_changes_fail_no_transaction(cluster: Cluster) -> None:
     with psycopg.connect(cluster.superuser(cluster.wait_healthy()), autocommit=True) as conn:
         conn.execute("CREATE ROLE other LOGIN PASSWORD 'looked up' IN ROLE app")
     other = cluster.with_password(user="other", password="looked up")
-    clients = [Client(n, dsn, pace=PACE) for n, dsn in enumerate([cluster.dsn, other] * 2, 1)]
+    clients = [
+        Client(number=n, conninfo=dsn, pace=PACE)
+        for n, dsn in enumerate([cluster.dsn, other] * 2, 1)
+    ]
     with Writers("pooled", clients) as writers:
         for words in (["switchover"], ["restart", "--role", "primary"]):
             wait_write(writers)
@@ -61,7 +64,7 @@ def test_a_switchover_by_rest_fails_no_transaction(cluster: Cluster, scheduled: 
     primary = cluster.wait_healthy()
     password = (cluster.dir / "secrets" / "restapi").read_text().strip()
     login = base64.b64encode(f"{REST_USER}:{password}".encode()).decode()
-    clients = [Client(n, cluster.dsn, pace=PACE) for n in (1, 2)]
+    clients = [Client(number=n, conninfo=cluster.dsn, pace=PACE) for n in (1, 2)]
     with Writers("pooled", clients) as writers:
         wait_write(writers)
         body = {"leader": primary}
@@ -81,7 +84,7 @@ def test_a_long_transaction_is_named_and_ended_only_on_request(cluster: Cluster)
     primary = cluster.wait_healthy()
     conn = psycopg.connect(cluster.dsn, application_name="report")
     ((pid,),) = conn.execute("SELECT pg_backend_pid()").fetchall()
-    with Writers("pooled", [Client(1, cluster.dsn, pace=PACE)]) as writers:
+    with Writers("pooled", [Client(number=1, conninfo=cluster.dsn, pace=PACE)]) as writers:
         done = cluster.cli("restart", primary, "--force")
         assert done.code == 1
         assert f"process {pid} (user 'app', database 'app', application 'report'" in done.message
@@ -99,7 +102,7 @@ def test_no_connection_to_a_frozen_primary_remains(cluster: Cluster) -> None:
     conn = psycopg.connect(cluster.dsn)
     conn.execute("SELECT 1")
     frozen = faults.frozen(sorted(cluster.all_processes_of(primary)))
-    with Writers("pooled", [Client(1, cluster.dsn, pace=PACE)]) as writers, frozen:
+    with Writers("pooled", [Client(number=1, conninfo=cluster.dsn, pace=PACE)]) as writers, frozen:
         wait_write(writers)
         with pytest.raises(psycopg.OperationalError):
             conn.execute("SELECT 1")

@@ -42,10 +42,18 @@ def _run(server: PlainServer, *statements: str) -> list[tuple[object, ...]]:
 
 
 def _config(server: PlainServer) -> ServerConfig:
-    login = sql.Credentials(SUPERUSER, server.password)
+    login = sql.Credentials(user=SUPERUSER, password=server.password)
     config = ServerConfig(
-        *(server.name, server.data_dir, server.bin_dir, server.root / "log"),
-        *("127.0.0.1", server.port, login, login, service_owner(), None),
+        name=server.name,
+        data_dir=server.data_dir,
+        bin_dir=server.bin_dir,
+        log_file=server.root / "log",
+        listen_host="127.0.0.1",
+        port=server.port,
+        superuser=login,
+        replication=login,
+        owner=service_owner(),
+        user=None,
         pg_hba=DEFAULT_HBA,
     )
     config.state_dir.mkdir(exist_ok=True)
@@ -69,10 +77,10 @@ async def test_a_minor_update_is_checked_with_the_settings_of_roles_and_database
             "ALTER ROLE app SET session_preload_libraries = not_installed",
         )
         slots = {
-            "by_database": LogicalSlotConfig("postgres", THIRD_PARTY),
-            "by_role": LogicalSlotConfig("shop", THIRD_PARTY),
-            "by_default": LogicalSlotConfig("template1", "pgoutput"),
-            "forbidden": LogicalSlotConfig("template1", THIRD_PARTY),
+            "by_database": LogicalSlotConfig(database="postgres", plugin=THIRD_PARTY),
+            "by_role": LogicalSlotConfig(database="shop", plugin=THIRD_PARTY),
+            "by_default": LogicalSlotConfig(database="template1", plugin="pgoutput"),
+            "forbidden": LogicalSlotConfig(database="template1", plugin=THIRD_PARTY),
         }
         report = await _check(replace(_config(server), logical_slots=slots), 18)
 

@@ -65,7 +65,11 @@ def test_the_address_outlives_its_host(tmp_path: Path) -> None:
         demo = Demo(hosts, admin, manual(), ("db1", "db2"))
         try:
             install(demo)
-            with Writers(dsn(demo), through_entry=1, pace=Pace(20.0, 20.0, 30.0)) as writers:
+            with Writers(
+                dsn(demo),
+                through_entry=1,
+                pace=Pace(rate=20.0, connect_timeout=20.0, query_timeout=30.0),
+            ) as writers:
                 move_the_address(demo, writers)
             with psycopg.connect(dsn(demo, port=6432)) as conn:
                 keys = [key for (key,) in conn.execute(f"SELECT key FROM {TABLE}")]

@@ -15,7 +15,11 @@ _DIRECT_PACE = Pace(rate=10.0, connect_timeout=1.0, query_timeout=2.0, pause_whe
 def patient_pace(rate: float = 20.0) -> Pace:
     """Return a pace with timeouts that are as patient as the test."""
     usual = Pace()
-    return Pace(rate, time_limit(usual.connect_timeout), time_limit(usual.query_timeout))
+    return Pace(
+        rate=rate,
+        connect_timeout=time_limit(usual.connect_timeout),
+        query_timeout=time_limit(usual.query_timeout),
+    )
 
 
 class Writers(writers.Writers):
@@ -38,7 +42,7 @@ class Writers(writers.Writers):
             paths += [(name, dsn, pace)] * through_entry
         paths += [(name, dsn, _DIRECT_PACE) for name, dsn in (nodes or {}).items()]
         clients = [
-            Client(number, dsn, path, pace)
+            Client(number=number, conninfo=dsn, path=path, pace=pace)
             for number, (path, dsn, pace) in enumerate(paths, first_number)
         ]
         super().__init__(TABLE, clients)

@@ -52,9 +52,27 @@ def test_a_bad_schedule_is_rejected(bad: object) -> None:
     ],
 )
 def test_a_missed_backup_is_made_up_once(taken: dict[str, str], due: str | None) -> None:
-    before_upgrade = StoredBackup("", "full", "1", 1, 0, THURSDAY, 0)
-    own = (StoredBackup("", kind, "2", 1, 0, at(time), 0) for kind, time in taken.items())
-    assert Stanza("main", "2", (before_upgrade, *own)).due_backup(WEEKLY.due_times(THURSDAY)) == due
+    before_upgrade = StoredBackup(
+        label="", type="full", system_id="1", timeline=1, started_at=0, finished_at=THURSDAY, size=0
+    )
+    own = (
+        StoredBackup(
+            label="",
+            type=kind,
+            system_id="2",
+            timeline=1,
+            started_at=0,
+            finished_at=at(time),
+            size=0,
+        )
+        for kind, time in taken.items()
+    )
+    assert (
+        Stanza(name="main", system_id="2", backups=(before_upgrade, *own)).due_backup(
+            WEEKLY.due_times(THURSDAY)
+        )
+        == due
+    )
 
 
 @pytest.mark.slow

@@ -117,17 +117,22 @@ def test_members_own_keys_may_stand_in_the_dynamic_configuration() -> None:
 )
 def test_pg_basebackup_as_a_replica_method(methods: str) -> None:
     config, warnings = read(MINIMAL + f"  create_replica_methods: {methods}\n")
-    assert config.postgresql.create_replica_methods == (ReplicaMethod("basebackup"),)
+    assert config.postgresql.create_replica_methods == (ReplicaMethod(name="basebackup"),)
     assert warnings == []
 
 
 def test_a_replica_method_is_a_section_with_a_command() -> None:
     own = "  create_replica_methods: [a, /b/c]\n  a: {command: x 'y z', no_params: 1, k: v}\n"
-    expected = (ReplicaMethod("a", ("x", "y z", "--k=v"), False), ReplicaMethod("/b/c", ("/b/c",)))
+    expected = (
+        ReplicaMethod(name="a", command=("x", "y z", "--k=v"), gets_parameters=False),
+        ReplicaMethod(name="/b/c", command=("/b/c",)),
+    )
     assert read(MINIMAL + own)[0].postgresql.create_replica_methods == expected
     shared = "bootstrap: {dcs: {postgresql: {create_replica_method: [a], a: {command: x, k: v}}}}\n"
     config, _ = read(MINIMAL + shared)
-    assert config.postgresql.create_replica_methods == (ReplicaMethod("a", ("x", "--k=v")),)
+    assert config.postgresql.create_replica_methods == (
+        ReplicaMethod(name="a", command=("x", "--k=v")),
+    )
     for wrong in ("7", "[7]", "[a]\n  a: 7", '[a]\n  a: {command: "\'"}', "[a]\n  a: {command: 7}"):
         config, found = check_config(MINIMAL + f"  create_replica_methods: {wrong}\n")
         assert config is None, wrong

@@ -13,10 +13,10 @@ def test_a_label_fits_however_long_the_name_is() -> None:
     """PostgreSQL cuts an application_name at 63 bytes, and would then match nobody."""
     name = "postgres-prod-02.europe-west1-b.c.acme-production-eu.internal-x"
     assert len(name) == 63
-    labels = [Incarnation(name, f"2fb03ede{end}").label for end in ("", ".1", ".12")]
+    labels = [Incarnation(name=name, id=f"2fb03ede{end}").label for end in ("", ".1", ".12")]
     assert [len(label) for label in labels] == [63, 63, 63]
     assert len(set(labels)) == 3
-    assert Incarnation("n1", "2fb03ede.1").label == "n1@2fb03ede.1"
+    assert Incarnation(name="n1", id="2fb03ede.1").label == "n1@2fb03ede.1"
 
 
 def test_addresses_in_a_list_lose_their_brackets() -> None:

@@ -101,7 +101,7 @@ class Members:
 
 
 def upstream(of: LocalServer) -> Upstream:
-    return Upstream(of.config.name, "127.0.0.1", of.config.port)
+    return Upstream(name=of.config.name, host="127.0.0.1", port=of.config.port)
 
 
 async def streams(server: LocalServer) -> None:

@@ -28,7 +28,7 @@ from tests.ports import free_port
 _libc = ctypes.CDLL(None)
 SUPERUSER = "admin"
 PASSWORD = "p'a\\s:s w%rd"
-ADMIN = sql.Credentials(SUPERUSER, PASSWORD)
+ADMIN = sql.Credentials(user=SUPERUSER, password=PASSWORD)
 SMALL: Mapping[str, conf_format.Value] = {
     "shared_buffers": "16MB",
     "max_wal_size": "256MB",
@@ -119,9 +119,15 @@ class Pg:
 
     def upstream(self, other: "Pg") -> conf_format.Upstream:
         """How this server reaches `other`, with a password file of its own."""
-        entry = conf_format.PassEntry("127.0.0.1", "*", SUPERUSER, PASSWORD)
+        entry = conf_format.PassEntry(host="127.0.0.1", port="*", user=SUPERUSER, password=PASSWORD)
         write_file(self.passfile, conf_format.pass_file([entry]), self.owner)
-        return conf_format.Upstream("127.0.0.1", other.port, SUPERUSER, self.passfile, self.name)
+        return conf_format.Upstream(
+            host="127.0.0.1",
+            port=other.port,
+            user=SUPERUSER,
+            passfile=self.passfile,
+            application_name=self.name,
+        )
 
     def configure(self, **parameters: conf_format.Value) -> None:
         conf_format.ensure_base_conf(self.data_dir, self.data_dir, self.owner)

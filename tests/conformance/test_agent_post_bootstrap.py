@@ -67,7 +67,9 @@ async def test_post_bootstrap_runs_once_and_its_failure_creates_no_cluster(
     assert PASSWORD not in environ.read_text()
     server = sql.Server("127.0.0.1", port)
     await sql.close(
-        await sql.connect(server, sql.Credentials("postgres", PASSWORD), dbname="app", timeout=5)
+        await sql.connect(
+            server, sql.Credentials(user="postgres", password=PASSWORD), dbname="app", timeout=5
+        )
     )
     assert not list(data.glob("post_bootstrap.*"))
     assert not (output.parent / "post_bootstrap.pgpass").exists()

@@ -191,7 +191,12 @@ async def test_a_walsender_sees_a_segment_that_comes_from_the_archive(trio: Real
     system_id = controldata(config.bin_dir, config.data_dir).system_identifier
     with segment.open("rb") as walsenders:
         restore_command.install(
-            config, fetched, name, restore_command.Lineage(system_id, 1, b"", SEGMENT_SIZE)
+            config,
+            fetched,
+            name,
+            restore_command.Lineage(
+                system_id=system_id, timeline=1, history=b"", segment_size=SEGMENT_SIZE
+            ),
         )
         assert walsenders.read() == content
 
@@ -230,7 +235,7 @@ async def test_a_stub_does_not_replace_a_history_file_that_cannot_be_read_for_a_
     lost = b"1\t0/9000000\ta primary that no member has heard of\n"
     (archive / "00000002.history").write_bytes(lost)
     n2 = member(trio, "n2")
-    monkeypatch.setattr(old_timelines, "HISTORY_PAUSES", Backoff(2.0, 2.0))
+    monkeypatch.setattr(old_timelines, "HISTORY_PAUSES", Backoff(first=2.0, limit=2.0))
     with monkeypatch.context() as patch:
         patch.setattr(lookup, "derive_restore_command", lambda _: "false")
         await n2.seal(1, NOBODY)
@@ -273,7 +278,7 @@ async def test_a_standby_reports_an_unknown_upstream_archive_status(
 async def test_a_gap_and_a_failing_archive_are_reported(
     trio: RealTrio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(completeness, "WAKE_PAUSES", Backoff(0.2, 0.2))
+    monkeypatch.setattr(completeness, "WAKE_PAUSES", Backoff(first=0.2, limit=0.2))
     archive, (gone, kept) = await kill_with_backlog(trio, COPY, 2)
     n2 = member(trio, "n2")
     (n2.config.data_dir / "pg_wal" / gone).unlink()

@@ -12,7 +12,7 @@ from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.wal.divergence import diverged_at
 from pgregent.ports.postgres import Upstream
 
-UPSTREAM = Upstream("the upstream cluster", "db1", 5432)
+UPSTREAM = Upstream(name="the upstream cluster", host="db1", port=5432)
 
 
 class Config:
@@ -34,7 +34,7 @@ async def test_a_standby_that_seems_to_stream_is_compared_too(
     a timeline that the upstream cluster has left."""
 
     async def compare(*_: object) -> divergence.Comparison:
-        return divergence.Comparison(4711)
+        return divergence.Comparison(diverged_at=4711)
 
     monkeypatch.setattr(divergence, "compare", compare)
     monkeypatch.setattr(background, "COMPARE_AFTER", 0.0)
@@ -53,7 +53,7 @@ async def test_single_comparison_does_not_trigger_reclone(monkeypatch: pytest.Mo
     answers = iter([-1, 0, 4711, 0])
 
     async def compare(*_: object) -> divergence.Comparison:
-        return divergence.Comparison(next(answers, 0))
+        return divergence.Comparison(diverged_at=next(answers, 0))
 
     monkeypatch.setattr(divergence, "compare", compare)
     monkeypatch.setattr(background, "COMPARE_AFTER", 0.0)

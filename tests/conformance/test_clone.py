@@ -233,7 +233,13 @@ async def test_cloning_leaves_the_old_tablespace_intact(
 
     passfile, owner = n2.config.state_dir / "by-hand.pgpass", n2.config.owner
     write_file(passfile, f"*:*:*:*:{conf_format._pass_field(pg.PASSWORD)}\n", owner)
-    source = conf_format.Upstream("127.0.0.1", n1.config.port, pg.SUPERUSER, passfile, "x")
+    source = conf_format.Upstream(
+        host="127.0.0.1",
+        port=n1.config.port,
+        user=pg.SUPERUSER,
+        passfile=passfile,
+        application_name="x",
+    )
     by_hand = (f"--tablespace-mapping={there}={here}",)
     n2.config.data_dir.parent.chmod(0o755)
     data = n2.config.data_dir

@@ -89,7 +89,9 @@ async def consul_store(tmp_path: Path) -> AsyncGenerator[Connect]:
         """Each client has another server, so most of them talk to a follower."""
         number = next(numbers)
         section = servers[number % len(servers)].section()
-        return await ConsulDcs(consul_options(section), "/service/demo", f"node{number}").open()
+        return await ConsulDcs(
+            options=consul_options(section), base="/service/demo", client=f"node{number}"
+        ).open()
 
     yield connect
 
@@ -101,7 +103,7 @@ async def kubernetes_store(tmp_path: Path) -> AsyncGenerator[Connect]:
 
     async def connect() -> Dcs:
         return await KubernetesDcs(
-            kubernetes_options(section), "demo", f"node{next(numbers)}"
+            options=kubernetes_options(section), scope="demo", client=f"node{next(numbers)}"
         ).open()
 
     yield connect

@@ -41,7 +41,11 @@ async def connect() -> AsyncIterator[Connect]:
 
     async def connect_to(host: str, **settings: object) -> ConsulDcs:
         section = Consul.model_validate({"host": host, **settings})
-        clients.append(await ConsulDcs(consul_options(section), "/service/demo", "n1").open())
+        clients.append(
+            await ConsulDcs(
+                options=consul_options(section), base="/service/demo", client="n1"
+            ).open()
+        )
         return clients[-1]
 
     yield connect_to
@@ -265,9 +269,11 @@ async def test_the_service(
             one["Service"]["Tags"] for one in server.ask("GET", f"health/service/my-db?{query}")
         ]
 
-    await entry.register(Offer("standby_leader", "127.0.0.1", 5432, api_url))
+    await entry.register(Offer(role="standby_leader", host="127.0.0.1", port=5432, api_url=api_url))
     assert tags() == [["a", "standby-leader"]]
-    sent = entry._definition(offer := Offer("primary", "127.0.0.1", 5432, api_url))["Check"]
+    sent = entry._definition(
+        offer := Offer(role="primary", host="127.0.0.1", port=5432, api_url=api_url)
+    )["Check"]
     assert (sent["HTTP"], sent["Interval"]) == (f"{server.url}/primary", "90s")
     await entry.register(offer)
     assert tags() == [["a", "primary", "master"]]

@@ -56,7 +56,11 @@ async def connect(namespace: Namespace) -> AsyncIterator[Connect]:
 
     async def connect_with(scope: str = "demo", **settings: object) -> KubernetesDcs:
         section = Kubernetes.model_validate({**namespace.settings, **settings})
-        clients.append(await KubernetesDcs(kubernetes_options(section), scope, "n1").open())
+        clients.append(
+            await KubernetesDcs(
+                options=kubernetes_options(section), scope=scope, client="n1"
+            ).open()
+        )
         return clients[-1]
 
     yield connect_with

@@ -31,7 +31,7 @@ from tests.api.members import node, primary, served
 from tests.waiting import LIMIT_S, eventually
 
 KEY = b"k" * 32
-USER = sql.Credentials("postgres", "")
+USER = sql.Credentials(user="postgres", password="")
 
 
 class NameService:

@@ -28,7 +28,10 @@ class Hosts:
         self.folder = folder
         self.port, peer_port = free_ports(2)
         self.urls = {n: f"http://127.0.0.{n}:{peer_port}" for n in (1, 2)}
-        self.servers = [other_hosts.Server("etcd", f"127.0.0.{n}", self.port) for n in (1, 2)]
+        self.servers = [
+            other_hosts.Server(service="etcd", address=f"127.0.0.{n}", port=self.port)
+            for n in (1, 2)
+        ]
         self.processes: list[subprocess.Popen[bytes]] = []
 
     def env(self, n: int) -> str:

@@ -20,7 +20,7 @@ from tests.conformance.test_wal_archive import write_program
 from tests.conformance.trio import _kill as kill
 from tests.ports import free_port
 
-ROOT = sql.Credentials("root of all", "an'other \\ one")
+ROOT = sql.Credentials(user="root of all", password="an'other \\ one")
 """Seconds for several starts of agents and servers on a busy machine."""
 PAGE = Path(__file__).parents[2] / "docs" / "backup.md"
 ROWS: LiteralString = "SELECT t FROM public.t ORDER BY t"
@@ -50,9 +50,15 @@ async def backup(servers: pg.Servers) -> AsyncIterator[Backup]:
     # These would win over what the new cluster is told, and keep it from its moment.
     await source.execute("ALTER SYSTEM SET recovery_target_name = 'nowhere'")
     passfile = servers.root / "backup.pgpass"
-    entry = conf_format.PassEntry("*", "*", pg.SUPERUSER, pg.PASSWORD)
+    entry = conf_format.PassEntry(host="*", port="*", user=pg.SUPERUSER, password=pg.PASSWORD)
     write_file(passfile, conf_format.pass_file([entry]), servers.owner)
-    login = conf_format.Upstream("127.0.0.1", source.port, pg.SUPERUSER, passfile, "backup")
+    login = conf_format.Upstream(
+        host="127.0.0.1",
+        port=source.port,
+        user=pg.SUPERUSER,
+        passfile=passfile,
+        application_name="backup",
+    )
     await tools.basebackup(servers.bin_dir, made.base, login, owner=servers.owner)
     await source.execute("INSERT INTO public.t VALUES (2)")
     ((at,),) = await source.execute("SELECT clock_timestamp()")

@@ -318,7 +318,7 @@ async def connect(postgres: Postgres, address: Address, **more: str) -> Connecti
 async def test_routes_to_the_primary_and_to_the_least_loaded_standby(stage: Staging) -> None:
     s = await stage()
     primary, one, two = [await s.fake(name) for name in ("primary", "one", "two")]
-    s.gate.set_routes(Routes(primary.address, 1, (one.address, two.address)))
+    s.gate.set_routes(Routes(primary=primary.address, term=1, standbys=(one.address, two.address)))
     assert await (await s.raw()).welcome() == "primary"
     names = [await (client := await s.raw(ro=True)).welcome() for _ in range(4)]
     assert sorted(names) == ["one", "one", "two", "two"]
@@ -331,22 +331,22 @@ async def test_routes_to_the_primary_and_to_the_least_loaded_standby(stage: Stag
 async def test_read_only_falls_back_to_the_primary(stage: Staging) -> None:
     s = await stage()
     primary = await s.fake("primary")
-    s.gate.set_routes(Routes(primary.address, 1))
+    s.gate.set_routes(Routes(primary=primary.address, term=1))
     assert await (await s.raw(ro=True)).welcome() == "primary"
-    s.gate.set_routes(Routes(primary.address, 1, ((LOOPBACK, free_port()),)))
+    s.gate.set_routes(Routes(primary=primary.address, term=1, standbys=((LOOPBACK, free_port()),)))
     assert await (await s.raw(ro=True)).welcome() == "primary", "the standby refuses"
 
 
 async def test_a_host_name_is_resolved(stage: Staging) -> None:
     s = await stage()
     primary = await s.fake("primary")
-    s.gate.set_routes(Routes(("localhost", primary.address[1]), 1))
+    s.gate.set_routes(Routes(primary=("localhost", primary.address[1]), term=1))
     assert await (await s.raw()).welcome() == "primary"
 
 
 async def test_postgres_through_the_gate(stage: Staging, postgres: Postgres) -> None:
     s = await stage()
-    s.gate.set_routes(Routes(postgres.address, 1))
+    s.gate.set_routes(Routes(primary=postgres.address, term=1))
     async with await connect(postgres, s.gate.rw_address) as connection:
         cursor = await connection.execute("SELECT inet_server_port()")
         assert await cursor.fetchone() == (postgres.address[1],)
@@ -359,7 +359,7 @@ async def test_postgres_through_the_gate(stage: Staging, postgres: Postgres) -> 
 async def test_an_error_arrives_though_the_server_hangs_up_behind_it(stage: Staging) -> None:
     s = await stage()
     primary = await s.fake("primary", "rejects")
-    s.gate.set_routes(Routes(primary.address, 1))
+    s.gate.set_routes(Routes(primary=primary.address, term=1))
     for _ in range(50):
         assert b"C28P01" in await within((await s.raw()).reader.read())
     await eventually("no session is left", lambda: s.gate.sessions == 0)
@@ -377,10 +377,10 @@ async def test_a_taken_port_is_refused() -> None:
 
 async def test_holds_until_a_primary_comes(stage: Staging, postgres: Postgres) -> None:
     s = await stage()
-    s.gate.set_routes(Routes(None, 1, reason="An election runs."))
+    s.gate.set_routes(Routes(primary=None, term=1, reason="An election runs."))
     work = asyncio.ensure_future(connect(postgres, s.gate.rw_address))
     await eventually("the client is held", lambda: s.gate.held == 1)
-    s.gate.set_routes(Routes(postgres.address, 2))
+    s.gate.set_routes(Routes(primary=postgres.address, term=2))
     async with await within(work):
         assert s.gate.held == 0
 
@@ -388,7 +388,7 @@ async def test_holds_until_a_primary_comes(stage: Staging, postgres: Postgres) -
 async def test_holds_while_the_primary_refuses(stage: Staging) -> None:
     s = await stage()
     port = free_port()
-    s.gate.set_routes(Routes((LOOPBACK, port), 1))
+    s.gate.set_routes(Routes(primary=(LOOPBACK, port), term=1))
     clients = [await s.raw() for _ in range(20)]
     await eventually("all are held", lambda: s.gate.held == 20)
     await s.fake("late", port=port)
@@ -399,7 +399,7 @@ async def test_holds_while_the_primary_refuses(stage: Staging) -> None:
 async def test_many_held_clients_retry_one_at_a_time(stage: Staging, behaviour: str) -> None:
     s = await stage()
     primary = await s.fake("primary", behaviour)
-    s.gate.set_routes(Routes(primary.address, 1))
+    s.gate.set_routes(Routes(primary=primary.address, term=1))
     clients = [await s.raw() for _ in range(100)]
     await eventually("all are held", lambda: s.gate.held == 100)
     before, began = primary.connections, time.monotonic()
@@ -412,13 +412,13 @@ async def test_many_held_clients_retry_one_at_a_time(stage: Staging, behaviour: 
 async def test_a_held_client_leaves_a_silent_primary_for_the_next(stage: Staging) -> None:
     s = await stage()
     frozen, other = await s.fake("frozen", "silent"), await s.fake("other")
-    s.gate.set_routes(Routes(frozen.address, 1))
+    s.gate.set_routes(Routes(primary=frozen.address, term=1))
     client = await s.raw()
     await eventually("the attempt arrives", lambda: frozen.received)
-    s.gate.set_routes(Routes(None, 1))
+    s.gate.set_routes(Routes(primary=None, term=1))
     await eventually("the attempt is called back", lambda: not frozen.writers)
     assert s.gate.held == 1
-    s.gate.set_routes(Routes(other.address, 2))
+    s.gate.set_routes(Routes(primary=other.address, term=2))
     assert await client.welcome() == "other"
 
 
@@ -436,7 +436,7 @@ async def test_hold_timeout_as_a_client_sees_it(
     stage: Staging, postgres: Postgres, sslmode: str
 ) -> None:
     s = await stage(hold_timeout=0.3)
-    s.gate.set_routes(Routes(None, 1, reason="Node b is not reachable."))
+    s.gate.set_routes(Routes(primary=None, term=1, reason="Node b is not reachable."))
     with pytest.raises(psycopg.OperationalError, match=r"FATAL.*Node b is not reachable") as caught:
         await connect(postgres, s.gate.rw_address, sslmode=sslmode)
     assert "held for 0.3 s" in str(caught.value)
@@ -445,14 +445,14 @@ async def test_hold_timeout_as_a_client_sees_it(
 
 async def test_without_a_hold_a_healthy_primary_is_reached(stage: Staging, postgres) -> None:
     s = await stage(hold_timeout=0, connect_timeout=30)
-    s.gate.set_routes(Routes(postgres.address, 1))
+    s.gate.set_routes(Routes(primary=postgres.address, term=1))
     async with await connect(postgres, s.gate.rw_address) as connection:
         assert await (await connection.execute("SELECT 1")).fetchall() == [(1,)]
 
 
 async def test_hold_timeout_carries_57p03(stage: Staging) -> None:
     s = await stage(hold_timeout=0.2)
-    s.gate.set_routes(Routes((LOOPBACK, free_port()), 1))
+    s.gate.set_routes(Routes(primary=(LOOPBACK, free_port()), term=1))
     for opening in (startup(), SSL_REQUEST):
         client = await s.raw(opening)
         if opening is SSL_REQUEST:
@@ -478,36 +478,36 @@ async def test_libpq_tries_its_next_host_after_57p03(stage: Staging, postgres: P
 async def test_another_term_cuts_and_no_primary_does_not(stage: Staging) -> None:
     s = await stage()
     old, new = await s.fake("old"), await s.fake("new")
-    s.gate.set_routes(Routes(old.address, 1))
+    s.gate.set_routes(Routes(primary=old.address, term=1))
     client = await s.raw()
     await client.welcome()
-    s.gate.set_routes(Routes(None, 1, reason="An election runs."))
+    s.gate.set_routes(Routes(primary=None, term=1, reason="An election runs."))
     client.writer.write(b"still here")
     assert await client.until(b"here")
-    s.gate.set_routes(Routes(old.address, 1))
+    s.gate.set_routes(Routes(primary=old.address, term=1))
     client.writer.write(b"still here")
     assert await client.until(b"here"), "it resumed in the same term"
-    s.gate.set_routes(Routes(new.address, 2))
+    s.gate.set_routes(Routes(primary=new.address, term=2))
     assert await client.closed()
     await eventually("the sessions are closed", lambda: not old.writers and s.gate.sessions == 0)
     again = await s.raw()
     assert await again.welcome() == "new"
-    s.gate.set_routes(Routes(new.address, 3))
+    s.gate.set_routes(Routes(primary=new.address, term=3))
     assert await again.closed(), "the same server in another term"
 
 
 async def test_read_only_sessions_end_with_their_standby(stage: Staging) -> None:
     s = await stage()
     primary, one, two = [await s.fake(name) for name in ("primary", "one", "two")]
-    s.gate.set_routes(Routes(primary.address, 1, (one.address,)))
+    s.gate.set_routes(Routes(primary=primary.address, term=1, standbys=(one.address,)))
     on_one = await s.raw(ro=True)
     assert await on_one.welcome() == "one"
-    s.gate.set_routes(Routes(primary.address, 1, lagging=(one.address,)))
+    s.gate.set_routes(Routes(primary=primary.address, term=1, lagging=(one.address,)))
     assert await (await s.raw(ro=True)).welcome() == "primary"
-    s.gate.set_routes(Routes(one.address, 2, (two.address,)))
+    s.gate.set_routes(Routes(primary=one.address, term=2, standbys=(two.address,)))
     on_one.writer.write(b"promoted")
     assert await on_one.until(b"promoted")
-    s.gate.set_routes(Routes(two.address, 3))
+    s.gate.set_routes(Routes(primary=two.address, term=3))
     assert await on_one.closed()
 
 
@@ -515,11 +515,11 @@ async def test_psycopg_session_is_cut_in_the_middle_of_a_query(
     stage: Staging, postgres: Postgres
 ) -> None:
     s = await stage()
-    s.gate.set_routes(Routes(postgres.address, 1))
+    s.gate.set_routes(Routes(primary=postgres.address, term=1))
     connection = await connect(postgres, s.gate.rw_address)
     work = asyncio.ensure_future(connection.execute("SELECT pg_sleep(60)"))
     await eventually("the query runs", lambda: postgres.sql(SLEEPERS) == [(1,)])
-    s.gate.set_routes(Routes((LOOPBACK, free_port()), 2))
+    s.gate.set_routes(Routes(primary=(LOOPBACK, free_port()), term=2))
     with pytest.raises(psycopg.OperationalError):
         await within(work)
     await connection.close()
@@ -534,7 +534,7 @@ SLEEPERS = "SELECT count(*)::int FROM pg_stat_activity WHERE query = 'SELECT pg_
 async def test_a_server_that_dies_closes_its_clients(stage: Staging) -> None:
     s = await stage()
     primary = await s.fake()
-    s.gate.set_routes(Routes(primary.address, 1))
+    s.gate.set_routes(Routes(primary=primary.address, term=1))
     client = await s.raw()
     await client.welcome()
     await primary.stop()
@@ -580,13 +580,13 @@ async def psql_sleeping(
 
 async def test_cancel_on_the_read_write_port(stage: Staging, postgres: Postgres) -> None:
     s = await stage()
-    s.gate.set_routes(Routes(postgres.address, 1))
+    s.gate.set_routes(Routes(primary=postgres.address, term=1))
     async with await connect(postgres, s.gate.rw_address) as connection:
         await cancelled(postgres, connection)
     async with psql_sleeping(postgres, s.gate.rw_address):
         pass
     async with psql_sleeping(postgres, s.gate.rw_address):
-        s.gate.set_routes(Routes(None, 1))
+        s.gate.set_routes(Routes(primary=None, term=1))
 
 
 @pytest.mark.parametrize("sslmode", ["disable", "prefer"])
@@ -595,13 +595,13 @@ async def test_cancel_on_the_read_only_port_finds_its_standby(
 ) -> None:
     s = await stage()
     other = await s.fake("other", "refuses TLS")
-    s.gate.set_routes(Routes(None, 1, (postgres.address,)))
+    s.gate.set_routes(Routes(primary=None, term=1, standbys=(postgres.address,)))
     async with await connect(postgres, s.gate.ro_address, sslmode=sslmode) as connection:
-        s.gate.set_routes(Routes(None, 1, (other.address, postgres.address)))
+        s.gate.set_routes(Routes(primary=None, term=1, standbys=(other.address, postgres.address)))
         await cancelled(postgres, connection)
-    s.gate.set_routes(Routes(None, 1, (postgres.address,)))
+    s.gate.set_routes(Routes(primary=None, term=1, standbys=(postgres.address,)))
     async with psql_sleeping(postgres, s.gate.ro_address, sslmode):
-        s.gate.set_routes(Routes(None, 1, (other.address, postgres.address)))
+        s.gate.set_routes(Routes(primary=None, term=1, standbys=(other.address, postgres.address)))
     assert {kind(packet) for packet in other.received} <= {protocol.Kind.NEGOTIATION}
     assert len(other.received) == (sslmode == "prefer")
 
@@ -609,7 +609,7 @@ async def test_cancel_on_the_read_only_port_finds_its_standby(
 async def test_cancel_finds_a_long_key_that_comes_in_pieces(stage: Staging) -> None:
     s = await stage()
     one, two = await s.fake("one"), await s.fake("two")
-    s.gate.set_routes(Routes(None, 1, (one.address, two.address)))
+    s.gate.set_routes(Routes(primary=None, term=1, standbys=(one.address, two.address)))
     names = {await (await s.raw(ro=True)).welcome() for _ in range(2)}
     assert names == {"one", "two"}
     request = struct.pack("!II", 8 + len(two.key), 80877102) + two.key
@@ -628,14 +628,18 @@ async def test_cancel_of_a_tls_session_reaches_its_standby(
     s = await stage()
     other = await s.fake("other")
     with postgres.with_ssl():
-        s.gate.set_routes(Routes(None, 1, (postgres.address,)))
+        s.gate.set_routes(Routes(primary=None, term=1, standbys=(postgres.address,)))
         async with psql_sleeping(postgres, s.gate.ro_address, "require"):
-            s.gate.set_routes(Routes(None, 1, (other.address, postgres.address)))
+            s.gate.set_routes(
+                Routes(primary=None, term=1, standbys=(other.address, postgres.address))
+            )
         # As libpq 17 and later do it: the request is under TLS, too.
-        s.gate.set_routes(Routes(None, 1, (postgres.address,)))
+        s.gate.set_routes(Routes(primary=None, term=1, standbys=(postgres.address,)))
         ro = s.gate.ro_address
         async with await connect(postgres, ro, sslmode="require") as connection:
-            s.gate.set_routes(Routes(None, 1, (other.address, postgres.address)))
+            s.gate.set_routes(
+                Routes(primary=None, term=1, standbys=(other.address, postgres.address))
+            )
             await cancelled(postgres, connection)
     assert other.connections == 1
 
@@ -644,12 +648,12 @@ async def test_tls_clients_go_to_the_standby_with_tls_sessions(stage: Staging) -
     """It may be a cancel request, and nobody on the way can read whose it is."""
     s = await stage()
     one, two = [await s.fake(name, "takes TLS") for name in ("one", "two")]
-    both = Routes(None, 1, (one.address, two.address))
+    both = Routes(primary=None, term=1, standbys=(one.address, two.address))
     s.gate.set_routes(both)
     clients = [await s.raw(SSL_REQUEST, ro=True) for _ in range(10)]
     assert {await client.until(b"S") for client in clients} == {b"S"}
     assert (one.connections, two.connections) == (10, 0)
-    s.gate.set_routes(Routes(None, 1, (two.address,)))
+    s.gate.set_routes(Routes(primary=None, term=1, standbys=(two.address,)))
     assert all([await client.closed() for client in clients])
     moved = [await s.raw(SSL_REQUEST, ro=True) for _ in range(3)]
     assert {await client.until(b"S") for client in moved} == {b"S"}
@@ -661,7 +665,7 @@ async def test_tls_clients_go_to_the_standby_with_tls_sessions(stage: Staging) -
 async def test_standbys_without_tls_share_the_clients_that_ask_for_it(stage: Staging) -> None:
     s = await stage()
     one, two = [await s.fake(name, "has no TLS") for name in ("one", "two")]
-    s.gate.set_routes(Routes(None, 1, (one.address, two.address)))
+    s.gate.set_routes(Routes(primary=None, term=1, standbys=(one.address, two.address)))
     names: list[str] = []
     for _ in range(8):
         client = await s.raw(SSL_REQUEST, ro=True)
@@ -678,7 +682,7 @@ async def test_standbys_without_tls_share_the_clients_that_ask_for_it(stage: Sta
 @pytest.mark.postgresql(15)  # The embedded one has no TLS.
 async def test_ssl_request_passes_through(stage: Staging, postgres: Postgres) -> None:
     s = await stage()
-    s.gate.set_routes(Routes(postgres.address, 1))
+    s.gate.set_routes(Routes(primary=postgres.address, term=1))
     with pytest.raises(psycopg.OperationalError, match="server does not support SSL"):
         await connect(postgres, s.gate.rw_address, sslmode="require")
     async with await connect(postgres, s.gate.rw_address, sslmode="prefer") as connection:
@@ -703,7 +707,7 @@ def memory_bytes(field: str) -> int:
 
 async def test_copy_out_with_a_slow_reader(stage: Staging, postgres: Postgres) -> None:
     s = await stage()
-    s.gate.set_routes(Routes(postgres.address, 1))
+    s.gate.set_routes(Routes(primary=postgres.address, term=1))
     rows = BULK_BYTES // 1000
     query = f"COPY (SELECT repeat('x', 999) FROM generate_series(1, {rows})) TO STDOUT"
     stalled = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'ClientWrite'"
@@ -721,7 +725,7 @@ async def test_copy_out_with_a_slow_reader(stage: Staging, postgres: Postgres) -
 
 async def test_copy_in(stage: Staging, postgres: Postgres) -> None:
     s = await stage()
-    s.gate.set_routes(Routes(postgres.address, 1))
+    s.gate.set_routes(Routes(primary=postgres.address, term=1))
     postgres.sql("DROP TABLE IF EXISTS bulk", "CREATE UNLOGGED TABLE bulk (line text)")
     block = (b"x" * 999 + b"\n") * 100
     async with await connect(postgres, s.gate.rw_address) as connection:
@@ -739,7 +743,7 @@ async def test_copy_in(stage: Staging, postgres: Postgres) -> None:
 async def test_a_server_that_does_not_read_stops_its_client_only(stage: Staging) -> None:
     s = await stage()
     deaf = await s.fake("deaf", "deaf")
-    s.gate.set_routes(Routes(deaf.address, 1))
+    s.gate.set_routes(Routes(primary=deaf.address, term=1))
     client = await s.raw()
     await client.welcome()
     sent = 0
@@ -756,7 +760,7 @@ async def test_a_server_that_does_not_read_stops_its_client_only(stage: Staging)
 async def test_half_close_lets_the_answer_through(stage: Staging) -> None:
     s = await stage()
     primary = await s.fake()
-    s.gate.set_routes(Routes(primary.address, 1))
+    s.gate.set_routes(Routes(primary=primary.address, term=1))
     client = await s.raw()
     await client.welcome()
     client.writer.write(b"last words")
@@ -768,7 +772,7 @@ async def test_half_close_lets_the_answer_through(stage: Staging) -> None:
 async def test_a_packet_that_trickles_in(stage: Staging) -> None:
     s = await stage()
     primary = await s.fake("primary")
-    s.gate.set_routes(Routes(primary.address, 1))
+    s.gate.set_routes(Routes(primary=primary.address, term=1))
     slow = await s.raw(startup()[:5])
     assert await (await s.raw()).welcome() == "primary"
     for byte in startup()[5:]:
@@ -780,7 +784,7 @@ async def test_a_packet_that_trickles_in(stage: Staging) -> None:
 async def test_a_client_hello_that_comes_in_two_segments(stage: Staging) -> None:
     s = await stage()
     primary = await s.fake("primary", "takes TLS")
-    s.gate.set_routes(Routes(primary.address, 1))
+    s.gate.set_routes(Routes(primary=primary.address, term=1))
     for size in (1, 4, 5, 1448):
         client = await s.raw(TLS_RECORD[:size])
         await asyncio.sleep(0.05)  # the second segment was lost, and is sent again
@@ -801,13 +805,13 @@ async def test_a_thousand_idle_sessions(stage: Staging) -> None:
     s = await stage()
     assert len(set(resource.getrlimit(resource.RLIMIT_NOFILE))) == 1, "raised to the hard limit"
     primary = await s.fake("primary")
-    s.gate.set_routes(Routes(primary.address, 1))
+    s.gate.set_routes(Routes(primary=primary.address, term=1))
     clients = [await s.raw() for _ in range(1000)]
     await asyncio.gather(*(client.welcome() for client in clients))
     assert s.gate.sessions == 1000
     clients[500].writer.write(b"awake")
     assert await clients[500].until(b"awake")
-    s.gate.set_routes(Routes(None, 2))
+    s.gate.set_routes(Routes(primary=None, term=2))
     assert all(await asyncio.gather(*(client.closed() for client in clients)))
     await eventually(
         "the sessions are closed", lambda: s.gate.sessions == 0 and not primary.writers
@@ -817,7 +821,7 @@ async def test_a_thousand_idle_sessions(stage: Staging) -> None:
 async def test_accept_pauses_when_there_is_no_room(stage: Staging) -> None:
     s = await stage(max_sessions=2)
     primary = await s.fake("primary")
-    s.gate.set_routes(Routes(primary.address, 1))
+    s.gate.set_routes(Routes(primary=primary.address, term=1))
     first, second = await s.raw(), await s.raw()
     await first.welcome()
     await second.welcome()
@@ -835,7 +839,7 @@ async def test_accept_pauses_when_there_is_no_room(stage: Staging) -> None:
 async def test_accept_survives_running_out_of_descriptors(stage: Staging) -> None:
     s = await stage()
     primary = await s.fake("primary")
-    s.gate.set_routes(Routes(primary.address, 1))
+    s.gate.set_routes(Routes(primary=primary.address, term=1))
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     client = socket.socket()
     spare = os.dup(0)
@@ -866,7 +870,7 @@ def drop_incoming_packets(sock: socket.socket) -> None:
 async def test_a_vanished_client_is_noticed_and_a_slow_one_left_alone(stage: Staging) -> None:
     s = await stage(dead_after=1.0)
     primary = await s.fake("primary")
-    s.gate.set_routes(Routes(primary.address, 1))
+    s.gate.set_routes(Routes(primary=primary.address, term=1))
     slow, vanished = await s.raw(), await s.raw()
     for client in (slow, vanished):
         await client.welcome()

@@ -229,7 +229,9 @@ async def test_killed_postmaster_takes_its_backends_along(site: Site) -> None:
     backend = writer.info.backend_pid
     os.kill(started.pid, signal.SIGKILL)
     await eventually("no process is left", site.empty, timeout=SIGNAL_S)
-    assert site.ended() == ExitStatus(started.start, None, signal.SIGKILL, None)
+    assert site.ended() == ExitStatus(
+        start=started.start, code=None, signal=signal.SIGKILL, cause=None
+    )
     assert site.server.processes() == set()
     assert state_of(backend) is None
     assert state_of(started.pid) is None, "a zombie postmaster blocks the next start"
@@ -317,7 +319,7 @@ async def test_kill_reaches_frozen_processes_and_orphans(site: Site) -> None:
     assert (await guard.status()).descendants >= len(site.server.processes())
     ended = await guard.kill()
     assert site.server.processes() == set()
-    assert ended == ExitStatus(started.start, None, signal.SIGKILL, "kill")
+    assert ended == ExitStatus(start=started.start, code=None, signal=signal.SIGKILL, cause="kill")
     await guard.close()
 
 
@@ -345,7 +347,9 @@ async def test_stop_that_hangs_becomes_a_kill(site: Site) -> None:
     started = await site.server.start(guard)
     os.kill(started.pid, signal.SIGSTOP)
     ended = await guard.stop("fast", 0.2)
-    assert ended == ExitStatus(started.start, None, signal.SIGKILL, "stop timeout")
+    assert ended == ExitStatus(
+        start=started.start, code=None, signal=signal.SIGKILL, cause="stop timeout"
+    )
     assert site.server.processes() == set()
     await guard.close()
 

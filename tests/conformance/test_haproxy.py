@@ -73,7 +73,7 @@ class Member:
         self.answers = {"primary": 503, "replica": 503, "liveness": 200}
         self.sessions: set[asyncio.StreamWriter] = set()
         self.greeted = 0
-        self.me = Incarnation(name, "1")
+        self.me = Incarnation(name=name, id="1")
         self.record = Record(self.me, 1, PgState.STANDBY, host=LOOPBACK, port=port)
         self._beat = int(start * 1000)
         self._pulse: asyncio.Task[None] | None = None
@@ -152,7 +152,10 @@ class Cluster:
 
     @property
     def nodes(self) -> list[Node]:
-        return [Node(m.name, LOOPBACK, m.port, LOOPBACK, m.api_port) for m in (self.one, self.two)]
+        return [
+            Node(name=m.name, host=LOOPBACK, port=m.port, api_host=LOOPBACK, api_port=m.api_port)
+            for m in (self.one, self.two)
+        ]
 
     def log(self) -> str:
         return (self.folder / "log").read_text()
@@ -178,8 +181,17 @@ class Cluster:
     def register(self, term: int, primary: Member, *, electing: bool = False) -> Register:
         """The next register."""
         self.seq += 1
-        sync_set = SyncSet(primary.me, 1, (self.one.me, self.two.me))
-        return Register(self.seq, term, term, primary.me, (sync_set,), electing, "1", ())
+        sync_set = SyncSet(primary=primary.me, k=1, members=(self.one.me, self.two.me))
+        return Register(
+            seq=self.seq,
+            round=term,
+            term=term,
+            primary=primary.me,
+            sync_sets=(sync_set,),
+            electing=electing,
+            system_id="1",
+            terms=(),
+        )
 
     def begin(self) -> None:
         """Member one is the serving primary of term 1, in its record and in its health check."""
@@ -203,7 +215,7 @@ class Cluster:
         """Wait until the operational states of the listener's servers, by name, are as wanted."""
 
         async def check() -> bool:
-            lines = await Runtime(self.entry.socket).run([f"show servers state {listener}"])
+            lines = await Runtime(socket=self.entry.socket).run([f"show servers state {listener}"])
             return holds({line.split()[3]: line.split()[5] for line in lines[2:]})
 
         try:
@@ -228,7 +240,9 @@ class Cluster:
         """New sessions reach `name`, and the watcher, if running, has filled its table."""
 
         async def has_table() -> bool:
-            return (len(await Runtime(self.entry.socket).run(["show table watch"])) > 1) is watched
+            return (
+                len(await Runtime(socket=self.entry.socket).run(["show table watch"])) > 1
+            ) is watched
 
         await eventually(f"HAProxy is watched: {watched}", has_table, ignoring=Unavailable)
         await self.servers_up(listener, {name})
@@ -258,7 +272,13 @@ def folder() -> Iterator[Path]:
 async def cluster(folder: Path) -> AsyncIterator[Cluster]:
     ports = free_ports(9)
     one, two = (Member(f"n{i + 1}", ports[i], ports[2 + i], time.time()) for i in range(2))
-    entry = Entry(ports[4], ports[5], (ports[6], ports[7]), ports[8], str(folder / "admin.sock"))
+    entry = Entry(
+        port=ports[4],
+        ro_port=ports[5],
+        stats_ports=(ports[6], ports[7]),
+        check_port=ports[8],
+        socket=str(folder / "admin.sock"),
+    )
     made = Cluster(one, two, replace(entry, hold=LIMIT_S), folder)
     try:
         await one.start()
@@ -676,10 +696,10 @@ async def test_a_file_of_the_first_release_works_with_this_watcher(cluster):
 
 def test_haproxy_accepts_every_form(folder: Path):
     nodes = [
-        Node("a.b-c_1", "::1", 5432, "::1", 8008),
-        Node("pg-slave", "pg-slave", 5432, "pg-slave", 8008),
-        Node("hold", "10.0.0.1", 5432, "10.0.0.1", 8008),
-        Node("here", "localhost", 5432, "localhost", 8008),
+        Node(name="a.b-c_1", host="::1", port=5432, api_host="::1", api_port=8008),
+        Node(name="pg-slave", host="pg-slave", port=5432, api_host="pg-slave", api_port=8008),
+        Node(name="hold", host="10.0.0.1", port=5432, api_host="10.0.0.1", api_port=8008),
+        Node(name="here", host="localhost", port=5432, api_host="localhost", api_port=8008),
     ]
     entry = Entry(stats_ports=(7000, 6000), socket="127.0.0.1:9999", hold=0)
     config = folder / "haproxy.cfg"
@@ -701,11 +721,31 @@ def test_haproxy_accepts_every_form(folder: Path):
     ("nodes", "entry", "why"),
     [
         ([], Entry(), "no members given"),
-        ([Node("a", "h", 1, "h", 2)], Entry(ro_port=5432), "port 5432 is already used by --port"),
-        ([Node("a", "h", 1, "h", 2)], Entry(hold=700), "found 700, expected 0 to 600"),
-        ([Node("a", "h", 1, "h", 2)], Entry(socket="x.sock"), "found 'x.sock'"),
-        ([Node("a", "h", 1, "h", 2)], Entry(socket="/a b"), "without spaces"),
-        ([Node("a", "h,i", 1, "h", 2)], Entry(), "a: found the address 'h,i'"),
+        (
+            [Node(name="a", host="h", port=1, api_host="h", api_port=2)],
+            Entry(ro_port=5432),
+            "port 5432 is already used by --port",
+        ),
+        (
+            [Node(name="a", host="h", port=1, api_host="h", api_port=2)],
+            Entry(hold=700),
+            "found 700, expected 0 to 600",
+        ),
+        (
+            [Node(name="a", host="h", port=1, api_host="h", api_port=2)],
+            Entry(socket="x.sock"),
+            "found 'x.sock'",
+        ),
+        (
+            [Node(name="a", host="h", port=1, api_host="h", api_port=2)],
+            Entry(socket="/a b"),
+            "without spaces",
+        ),
+        (
+            [Node(name="a", host="h,i", port=1, api_host="h", api_port=2)],
+            Entry(),
+            "a: found the address 'h,i'",
+        ),
     ],
 )
 def test_what_haproxy_would_not_start_with(nodes, entry, why):

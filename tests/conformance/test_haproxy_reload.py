@@ -27,7 +27,7 @@ async def running(cluster: Cluster) -> AsyncIterator[Cluster]:
 
 async def reload(cluster: Cluster) -> None:
     """Reload HAProxy, and wait until the previous worker accepts no more clients."""
-    master = Runtime(f"{cluster.folder}/master.sock")
+    master = Runtime(socket=f"{cluster.folder}/master.sock")
     before = cluster.log().count("Proxy replica stopped")
     assert cluster.haproxy is not None
     await eventually(
@@ -103,7 +103,7 @@ async def test_the_watcher_of_another_haproxy_closes_nothing(running, caplog):
     config.write_text(f"global\n stats socket {runtime}\nlisten x\n bind {runtime}.x\n")
     other = spawn(["haproxy", "-db", "-f", str(config)], running.folder / "other.log")
     await eventually("the other HAProxy runs", runtime.exists)
-    workers = OldWorkers(f"{running.folder}/master.sock", str(runtime))
+    workers = OldWorkers(socket=f"{running.folder}/master.sock", runtime=str(runtime))
     workers.set_states({"primary/other": ServerState.UP})
     task = asyncio.create_task(workers.run())
     try:

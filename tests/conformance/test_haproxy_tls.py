@@ -107,7 +107,13 @@ async def running(place: Path, restapi: dict[str, str], **more: Any) -> AsyncIte
     ports = free_ports(9)
     one, two = (Member(f"n{i + 1}", ports[i], ports[2 + i], time.time()) for i in range(2))
     one.tls = two.tls = server_context(RestSecurity.model_validate(restapi))
-    entry = Entry(ports[4], ports[5], (ports[6],), ports[8], str(place / "admin.sock"))
+    entry = Entry(
+        port=ports[4],
+        ro_port=ports[5],
+        stats_ports=(ports[6],),
+        check_port=ports[8],
+        socket=str(place / "admin.sock"),
+    )
     made = TlsCluster(one, two, entry, place, restapi=restapi, **more)
     try:
         await one.start()

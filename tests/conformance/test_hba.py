@@ -84,11 +84,14 @@ def test_before_16_a_group_applies_to_roles_without_another_record(tmp_path: Pat
     ],
 )
 def test_login_is_rejected_only_if_no_record_can_match(lines: list[str], gets_in: bool) -> None:
-    assert hba.may_log_in(lines, Login("boss", "postgres", "127.0.0.1")) is gets_in
+    assert (
+        hba.may_log_in(lines, Login(user="boss", database="postgres", address="127.0.0.1"))
+        is gets_in
+    )
 
 
 def test_another_member_may_come_from_any_network_that_is_named() -> None:
-    standby = Login("repl", "replication", None)
+    standby = Login(user="repl", database="replication", address=None)
     assert hba.may_log_in(["host replication repl 10.0.0.0/8 md5"], standby)
     assert not hba.may_log_in(["host all all 0.0.0.0/0 md5"], standby)
     assert not hba.may_log_in(["local replication repl md5"], standby)
@@ -126,8 +129,10 @@ async def test_a_closed_server_rejects_all_other_roles(servers: pg.Servers) -> N
             server.stop()
             await server.start()
             assert await can_connect(server, pg.ADMIN), given
-            assert await can_connect(server, sql.Credentials("re.winder", "a")), given
-            assert await can_connect(server, sql.Credentials("app", "a")) is not closes, given
+            assert await can_connect(server, sql.Credentials(user="re.winder", password="a")), given
+            assert (
+                await can_connect(server, sql.Credentials(user="app", password="a")) is not closes
+            ), given
 
 
 async def can_connect(server: pg.Pg, who: sql.Credentials) -> bool:

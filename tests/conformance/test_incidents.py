@@ -10,7 +10,7 @@ from pgregent.core.types.problem_kinds import SLOT_LOST
 
 
 def test_incidents_that_threads_add_at_once_are_all_kept(tmp_path: Path) -> None:
-    problems = {Problem(SLOT_LOST, f"slot {n}") for n in range(incidents.INCIDENTS_MAX)}
+    problems = {Problem(kind=SLOT_LOST, text=f"slot {n}") for n in range(incidents.INCIDENTS_MAX)}
     with ThreadPoolExecutor(len(problems)) as pool:
         list(pool.map(partial(incidents.add, tmp_path), problems))
     assert set(incidents.current(tmp_path)) == problems

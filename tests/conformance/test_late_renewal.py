@@ -25,13 +25,17 @@ async def test_only_a_running_server_is_worth_a_warning(
 ) -> None:
     n1, clock, confirmed = member(trio, "n1"), BoottimeClock(), list[Event]()
     await trio.make_primary("n1")
-    state = State(Settings("n1"), Durable(Incarnation("n1", "a")), started_at=0.0)
+    state = State(
+        settings=Settings(name="n1"),
+        durable=Durable(incarnation=Incarnation(name="n1", id="a")),
+        started_at=0.0,
+    )
     executor = Executor(n1, clock, confirmed.append, dict, state)
 
     async def count_warnings(at: float) -> int:
         caplog.clear()
         before = asyncio.all_tasks()
-        executor.start(Deadline(at))
+        executor.start(Deadline(at=at))
         executor.start(Suspend(at, 1))
         await asyncio.wait(asyncio.all_tasks() - before)
         return sum(record.module == "execute" for record in caplog.records)

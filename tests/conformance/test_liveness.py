@@ -85,14 +85,14 @@ async def test_reload_applies_new_superuser_password(members: Members) -> None:
     server = await primary(members)
     await run(server, "ALTER ROLE admin PASSWORD 'of this quarter'")
     await stays_alive(server, "password authentication failed")
-    new = sql.Credentials("admin", "of this quarter")
+    new = sql.Credentials(user="admin", password="of this quarter")
     await server.reconfigure(replace(server.config, superuser=new, rewind=new))
     assert (await server.observe()).login_error == ""
 
 
 async def test_a_password_may_be_in_the_file_before_the_role_has_it(members: Members) -> None:
     server = await primary(members)
-    new = sql.Credentials("admin", "of this quarter")
+    new = sql.Credentials(user="admin", password="of this quarter")
     await server.reconfigure(replace(server.config, superuser=new, rewind=new))
     await server.checkpoint()
     await run(server, "ALTER ROLE admin PASSWORD 'of this quarter'")
@@ -110,7 +110,7 @@ async def test_a_standby_streams_again_with_a_new_replication_password(
     await server.keep_slots(("n2",))
     standby = await members.add("n2")
     await members.start_standby(standby, server)
-    new = replace(standby.config, replication=sql.Credentials("replicator", "new"))
+    new = replace(standby.config, replication=sql.Credentials(user="replicator", password="new"))
     if not file_first:
         await run(server, "ALTER ROLE replicator PASSWORD 'new'")
     await run(server, "SELECT pg_terminate_backend(pid) FROM pg_stat_replication")

@@ -60,12 +60,12 @@ async def after_login(server: LocalServer, role: sql.Credentials) -> Observer:
 async def test_a_fault_is_found_with_every_way_to_log_in(members: Members) -> None:
     server, certificate = await with_tls(members)
     for role in (
-        sql.Credentials("by_scram", "right", {"channel_binding": "require"}),
-        sql.Credentials("by_md5", "right"),
-        sql.Credentials("by_password", "right", {"sslmode": "allow"}),
-        sql.Credentials("by_cert", "", certificate),
-        sql.Credentials("without_tls", "right", {"sslmode": "prefer"}),
-        sql.Credentials("changes_password", "wrong", other_password="right"),
+        sql.Credentials(user="by_scram", password="right", options={"channel_binding": "require"}),
+        sql.Credentials(user="by_md5", password="right"),
+        sql.Credentials(user="by_password", password="right", options={"sslmode": "allow"}),
+        sql.Credentials(user="by_cert", password="", options=certificate),
+        sql.Credentials(user="without_tls", password="right", options={"sslmode": "prefer"}),
+        sql.Credentials(user="changes_password", password="wrong", other_password="right"),
     ):
         method = "md5" if role.user == "by_md5" else "scram-sha-256"
         create = f"CREATE USER {role.user} SUPERUSER PASSWORD 'right'"
@@ -101,7 +101,9 @@ async def test_a_failure_of_only_this_client_is_no_fault(members: Members) -> No
     await run(server, "ALTER SYSTEM SET ssl_ca_file = ''", "SELECT pg_reload_conf()")
 
     async def lacks_authority() -> bool:
-        monitor = await after_login(server, sql.Credentials("by_cert", "", certificate))
+        monitor = await after_login(
+            server, sql.Credentials(user="by_cert", password="", options=certificate)
+        )
         assert monitor.session_fault is None
         return "root certificate store" in monitor.login_error
 
@@ -111,7 +113,10 @@ async def test_a_failure_of_only_this_client_is_no_fault(members: Members) -> No
 @pytest.mark.needs("openssl")
 async def test_kept_scram_keys_do_not_change_the_outcome_of_a_login(members: Members) -> None:
     server, _ = await with_tls(members)
-    keys, role = ScramKeys(), sql.Credentials("kept", "right", {"channel_binding": "require"})
+    keys, role = (
+        ScramKeys(),
+        sql.Credentials(user="kept", password="right", options={"channel_binding": "require"}),
+    )
 
     async def logs_in_with_keys() -> bool:
         conn = await sql.connect(server.config.local, role, timeout=30, attempt=Login(keys).attempt)

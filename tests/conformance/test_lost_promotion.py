@@ -63,7 +63,9 @@ async def test_rewind_discards_commits_that_the_primary_lacks(
 
         await trio.eventually("n3 is a primary", promoted)
         history = parse_history(history_files(n3.config.data_dir)[3])
-        assert history == (HistoryEntry(1, end.lsn),), "standbys may fetch it from now on"
+        assert history == (HistoryEntry(timeline=1, switch_lsn=end.lsn),), (
+            "standbys may fetch it from now on"
+        )
         # As the core goes on with a primary that it finds on the term's timeline.
         await n3.apply_names("", False)
         await n3.keep_slots(("n2",))

@@ -30,7 +30,7 @@ pytestmark = pytest.mark.postgresql(18)
 
 MINE = "# mine\r\nhost all,replication all 127.0.0.1/32 scram-sha-256"
 ADDED = "host all all 10.0.0.0/8 cert"
-BACKUP = BackupBootstrap(ReplicaMethod("mine", ("true",)), {}, keep_existing=False)
+BACKUP = BackupBootstrap(ReplicaMethod(name="mine", command=("true",)), {}, keep_existing=False)
 
 
 @pytest.fixture
@@ -40,8 +40,18 @@ def config(tmp_path: Path) -> ServerConfig:
     data.mkdir(mode=0o700)
     (data / "PG_VERSION").write_text("15\n")
     (tmp_path / "data.pgregent").mkdir()
-    roles = sql.Credentials("boss", "b"), sql.Credentials("repl", "r")
-    return ServerConfig("n1", data, Path("/"), Path("/"), "127.0.0.1", 1, *roles, None, None)
+    return ServerConfig(
+        name="n1",
+        data_dir=data,
+        bin_dir=Path("/"),
+        log_file=Path("/"),
+        listen_host="127.0.0.1",
+        port=1,
+        superuser=sql.Credentials(user="boss", password="b"),
+        replication=sql.Credentials(user="repl", password="r"),
+        owner=None,
+        user=None,
+    )
 
 
 def hba_of(config: ServerConfig) -> Path:
@@ -51,7 +61,9 @@ def hba_of(config: ServerConfig) -> Path:
 async def client_can_connect(server: LocalServer) -> bool:
     try:
         await sql.close(
-            await sql.connect(server.config.local, sql.Credentials("c", "c"), timeout=5)
+            await sql.connect(
+                server.config.local, sql.Credentials(user="c", password="c"), timeout=5
+            )
         )
     except Unavailable as error:
         assert "pg_hba.conf" in error.reason
@@ -297,6 +309,8 @@ async def test_a_command_may_create_its_directory_or_expect_it(
 ) -> None:
     clone.make_new_data_dir(config)
     fresh = clone.new_data_dir(config)
-    method = ReplicaMethod("mine", ("sh", "-c", f'{first} && touch "$PGDATA/PG_VERSION"'))
+    method = ReplicaMethod(
+        name="mine", command=("sh", "-c", f'{first} && touch "$PGDATA/PG_VERSION"')
+    )
     await replica_method.run(config, method, fresh, {}, output_file="last")
     assert os.listdir(fresh) == ["PG_VERSION"]

@@ -323,7 +323,9 @@ async def test_an_address_that_leads_to_another_node_is_refused(nodes):
 async def test_the_larger_name_never_dials_and_is_refused_if_it_does(nodes):
     two = await nodes("n2")
     two.know(n1=1, n3=1)
-    await expect_refusal(two, auth.Hello("n3", "n2", auth.Role.PEER), "n2 connects to n3")
+    await expect_refusal(
+        two, auth.Hello(name="n3", to="n2", role=auth.Role.PEER), "n2 connects to n3"
+    )
     assert "has not connected to n2 yet" in two.channel.reasons()["n1"]
 
 
@@ -376,7 +378,7 @@ async def raw_peer(node: Node, name: str, key: bytes = KEY, role: auth.Role = au
         ) as ws,
     ):
         challenge = (await ws.receive(LIMIT_S)).data
-        hello = auth.make_hello(key, auth.Hello(name, node.name, role), challenge)
+        hello = auth.make_hello(key, auth.Hello(name=name, to=node.name, role=role), challenge)
         await ws.send_bytes(hello)
         auth.check_welcome(key, challenge, hello, (await ws.receive(LIMIT_S)).data)
         sealer, _ = auth.dialer_session(key, challenge, hello)
@@ -398,10 +400,12 @@ async def expect_refusal(node: Node, claim: auth.Hello, why: str, key: bytes = K
 async def test_a_dialer_without_the_key_is_refused_by_the_acceptor(nodes):
     two = await nodes("n2")
     two.know(n1=1)
-    claim = auth.Hello("n1", "n2", auth.Role.PEER)
+    claim = auth.Hello(name="n1", to="n2", role=auth.Role.PEER)
     await expect_refusal(two, claim, "wrong key", OTHER_KEY)
     assert "wrong key" in two.channel.reasons()["n1"]
-    await expect_refusal(two, auth.Hello("n0", "n2", auth.Role.PEER), "n0 is not a member")
+    await expect_refusal(
+        two, auth.Hello(name="n0", to="n2", role=auth.Role.PEER), "n0 is not a member"
+    )
 
 
 async def test_both_sides_report_that_the_keys_differ(nodes):
@@ -515,7 +519,7 @@ async def test_an_unusable_host_is_a_reason_and_can_be_corrected(nodes, host):
 
 def test_a_hello_is_bound_to_nonce_names_role_and_versions():
     challenge = auth.make_challenge()
-    claim = auth.Hello("n1", "n2", auth.Role.PEER)
+    claim = auth.Hello(name="n1", to="n2", role=auth.Role.PEER)
     hello = auth.make_hello(KEY, claim, challenge)
     assert auth.check_hello(KEY, challenge, hello) == claim
     with pytest.raises(Refused, match="wrong key"):
@@ -534,7 +538,7 @@ def test_keys_differ_by_secret_scope_and_direction():
     assert auth.derive_key("s", "a") != auth.derive_key("s", "b")
     assert auth.derive_key("s", "a") != auth.derive_key("t", "a")
     challenge = auth.make_challenge()
-    hello = auth.make_hello(KEY, auth.Hello("n1", "n2", auth.Role.PEER), challenge)
+    hello = auth.make_hello(KEY, auth.Hello(name="n1", to="n2", role=auth.Role.PEER), challenge)
     dial_seal, dial_open = auth.dialer_session(KEY, challenge, hello)
     accept_seal, accept_open = auth.acceptor_session(KEY, challenge, hello)
     assert accept_open.verify(dial_seal.sign(b"up")) == b"up"
@@ -545,7 +549,7 @@ def test_keys_differ_by_secret_scope_and_direction():
 
 def test_versions_that_do_not_overlap_are_refused():
     challenge = json.loads(auth.make_challenge())
-    claim = auth.Hello("n1", "n2", auth.Role.PEER)
+    claim = auth.Hello(name="n1", to="n2", role=auth.Role.PEER)
     later = json.dumps({**challenge, "version": 3, "min_version": 1}).encode()
     assert auth.make_hello(KEY, claim, later)
     too_new = json.dumps({**challenge, "version": 3, "min_version": 2}).encode()

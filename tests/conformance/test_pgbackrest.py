@@ -28,7 +28,17 @@ def installed_files() -> dict[str, str]:
     """A member's files, as `pgregent init --pgbackrest /backup` writes them."""
     hosts = tuple(f"db{n}=192.0.2.1{n}" for n in (1, 2, 3))
     request = cluster_file.Request(
-        hosts, None, None, None, False, (), (), None, None, "/backup", None
+        hosts=hosts,
+        scope=None,
+        dcs=None,
+        witness=None,
+        pgbouncer=False,
+        aliases=(),
+        remove=(),
+        layout=None,
+        pg_version=None,
+        pgbackrest="/backup",
+        virtual_ip=None,
     )
     return host_files(cluster_file.apply(request, None, Path()), "db1", "", "")
 

@@ -41,14 +41,23 @@ postgresql:
     superuser: {{username: postgres, password: secret}}
     replication: {{username: replicator, password: secret}}
 """
-ME = Incarnation("n1", "1")
+ME = Incarnation(name="n1", id="1")
 
 
 class Primary:
     """Publishes `record` as an agent does, and keeps the watcher's last report."""
 
     def __init__(self) -> None:
-        register = Register(1, 0, 1, ME, (), False, "1", ())
+        register = Register(
+            seq=1,
+            round=0,
+            term=1,
+            primary=ME,
+            sync_sets=(),
+            electing=False,
+            system_id="1",
+            terms=(),
+        )
         self.record = Record(ME, 1, PgState.PRIMARY, register=register, serving=True, poolers=())
         self.report: PoolerReport | None = None
         self.channel = PeerChannel("n1", derive_key("secret", "demo"), self._on_event)
@@ -133,7 +142,7 @@ async def rig(server: PlainServer, tmp_path: Path) -> AsyncIterator[Rig]:
     await web.TCPSite(runner, HOST, 0).start()
     await primary.channel.start()
     await gate.start((HOST, 0), (HOST, 0))
-    gate.set_routes(routes := Routes((HOST, server.port), 1))
+    gate.set_routes(routes := Routes(primary=(HOST, server.port), term=1))
     beats, file = asyncio.create_task(primary.beat()), tmp_path / "n1.yml"
     file.write_text(FILE.format(port=runner.addresses[0][1]))
     try:
@@ -177,7 +186,7 @@ async def test_a_pause_interrupts_no_login_and_refreshes_cached_parameters(
     rig: Rig, server: PlainServer
 ) -> None:
     await rig.query()
-    rig.gate.set_routes(Routes(None, 2))
+    rig.gate.set_routes(Routes(primary=None, term=2))
     await eventually("no server connection", lambda: not rig.pooler.console("SHOW SERVERS"))
     first = await rig.held_query()
     rig.primary.request()
@@ -253,5 +262,7 @@ async def test_pgbouncer_takes_the_password_that_an_agent_writes(rig: Rig) -> No
 
     login = {"password": "new", "dbname": "pgbouncer", "connect_timeout": 90}
     assert not logs_in()
-    _update_auth_file(rig.pooler.base / "userlist.txt", Credentials("postgres", "new"))
+    _update_auth_file(
+        rig.pooler.base / "userlist.txt", Credentials(user="postgres", password="new")
+    )
     await eventually("PgBouncer knows the new password", logs_in)

@@ -14,7 +14,13 @@ from pgregent.adapters.postgres.sql import Credentials
 from pgregent.core.errors import Bug, Refused
 from pgregent.utilities.atomic_files import Owner, file_error, write_file
 
-UPSTREAM = conf_format.Upstream("10.0.0.1", 5432, "repl", Path("/secret's/pass\\file"), "node 1")
+UPSTREAM = conf_format.Upstream(
+    host="10.0.0.1",
+    port=5432,
+    user="repl",
+    passfile=Path("/secret's/pass\\file"),
+    application_name="node 1",
+)
 
 
 def test_conf_value() -> None:
@@ -62,8 +68,10 @@ def test_lines_and_pass_file_refuse_line_breaks() -> None:
     with pytest.raises(Refused):
         conf_format.records_conf(["host all all all trust\nhost"])
     with pytest.raises(Refused, match="line break"):
-        conf_format.pass_file([conf_format.PassEntry("h", "1", "u", "p\nq")])
-    entry = conf_format.PassEntry("::1", "*", "u", "a:b\\c")
+        conf_format.pass_file(
+            [conf_format.PassEntry(host="h", port="1", user="u", password="p\nq")]
+        )
+    entry = conf_format.PassEntry(host="::1", port="*", user="u", password="a:b\\c")
     assert conf_format.pass_file([entry]) == "\\:\\:1:*:*:u:a\\:b\\\\c\n"
 
 
@@ -74,7 +82,7 @@ def test_write_file_is_private_and_leaves_nothing_behind(tmp_path: Path) -> None
     victim = tmp_path / "victim"
     victim.write_text("untouched")
     (tmp_path / ".f.pgregent").symlink_to(victim)
-    write_file(path, "new", Owner(os.geteuid(), os.getegid()))
+    write_file(path, "new", Owner(uid=os.geteuid(), gid=os.getegid()))
     assert (path.read_text(), path.stat().st_mode & 0o777) == ("new", 0o600)
     assert victim.read_text() == "untouched"
     assert sorted(os.listdir(tmp_path)) == ["f", "victim"]
@@ -154,7 +162,7 @@ def test_strip_auto_conf(tmp_path: Path) -> None:
 )
 def test_no_socket_is_in_the_data_directory(given: str, put: str) -> None:
     """pg_rewind would try to copy it from a source that runs."""
-    nobody = Credentials("u", "p")
+    nobody = Credentials(user="u", password="p")
     config = ServerConfig(
         name="n1",
         data_dir=Path("/d/n1"),

@@ -129,7 +129,7 @@ async def test_slots_are_created_and_dropped_once(servers: Servers) -> None:
 
 async def test_application_role_and_database(servers: Servers) -> None:
     a = await servers.primary("a", log_statement="all", log_min_duration_statement=0)
-    app = sql.Credentials('a"pp', "s'ecret%\\pa ss")
+    app = sql.Credentials(user='a"pp', password="s'ecret%\\pa ss")
     assert "ecret" not in repr(app)
     async with a.session() as conn:
         for _ in range(2):
@@ -143,7 +143,7 @@ async def test_application_role_and_database(servers: Servers) -> None:
     log = a.log.read_text()
     assert "CREATE DATABASE" in log
     assert "SCRAM" not in log and "ecret" not in log
-    wrong = sql.Credentials(app.user, "wrong-word")
+    wrong = sql.Credentials(user=app.user, password="wrong-word")
     with pytest.raises(Unavailable, match="password authentication failed") as caught:
         await sql.connect(a.server, wrong, timeout=5)
     assert "wrong-word" not in str(caught.value)

@@ -43,7 +43,7 @@ def test_find_bin_dir_refuses_what_is_incomplete_or_of_another_version(tmp_path:
         installation.find_bin_dir(fake_install(tmp_path / "b", "13.4"))
     good = fake_install(tmp_path / "c", "18beta1")
     assert installation.find_bin_dir(good) == good
-    assert installation.postgres_version(good) == installation.Version(18, 0)
+    assert installation.postgres_version(good) == installation.Version(major=18, minor=0)
 
 
 def test_find_bin_dir_by_itself() -> None:
@@ -145,7 +145,13 @@ async def test_basebackup_and_its_failures(servers: Servers) -> None:
     shutil.rmtree(clone)
     wrong = servers.root / "wrong.pgpass"
     write_file(wrong, "*:*:*:*:wrong\n", owner)
-    wrong_password = conf_format.Upstream("127.0.0.1", primary.port, fixture.SUPERUSER, wrong, "x")
+    wrong_password = conf_format.Upstream(
+        host="127.0.0.1",
+        port=primary.port,
+        user=fixture.SUPERUSER,
+        passfile=wrong,
+        application_name="x",
+    )
     with pytest.raises(Unavailable, match="password authentication failed") as caught:
         await tools.basebackup(bin_dir, clone, wrong_password, owner=owner)
     assert fixture.PASSWORD not in str(caught.value)

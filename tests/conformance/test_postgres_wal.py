@@ -84,8 +84,8 @@ def test_timeline_with_high_lsns(data_dir: Path) -> None:
 def test_history_lineage_and_fork_point() -> None:
     content = b"# c\n1\t0/3000148\tx\n\n4\t1/5000000\tafter 2\n"
     assert parse_history(content) == (
-        HistoryEntry(1, 0x3000148),
-        HistoryEntry(4, 0x105000000),
+        HistoryEntry(timeline=1, switch_lsn=0x3000148),
+        HistoryEntry(timeline=4, switch_lsn=0x105000000),
     )
     assert fork_point(content, 4) == 0x105000000
     assert fork_point(content, 2) is None

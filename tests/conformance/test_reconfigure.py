@@ -8,7 +8,7 @@ from pgregent.core.errors import Unavailable
 from tests.conformance import pg
 from tests.conformance.members import SMALL, Members, shown
 
-CLIENT = sql.Credentials("client", "c")
+CLIENT = sql.Credentials(user="client", password="c")
 HBA = ("host all all 127.0.0.1/32 scram-sha-256", "host replication all all scram-sha-256")
 OTHER_HBA = (*HBA, "host all all ::1/128 scram-sha-256")
 

@@ -313,7 +313,7 @@ async def test_a_probe_waits_for_a_distant_member(net: Net) -> None:
             two.know(n1=1)
             one.channel.set_peers({"n2": (address, PORT)})
             await eventually("the agents connect", lambda: one.connected("n2"))
-            user = sql.Credentials("postgres", "")
+            user = sql.Credentials(user="postgres", password="")
             assert await probe(sql.Server(address, 5432), user) is Answer.ANSWERED
             assert await probe(sql.Server(address, 5433), user) is Answer.REFUSED
         finally:

@@ -12,7 +12,7 @@ from pgregent.core.types.observation import NEEDS_CLONE, PgState, Postgres
 from pgregent.core.wal.divergence import diverged_at
 from pgregent.ports.postgres import Upstream
 
-UPSTREAM = Upstream("the upstream cluster", "db1", 5432)
+UPSTREAM = Upstream(name="the upstream cluster", host="db1", port=5432)
 
 
 class Config:
@@ -61,7 +61,7 @@ async def test_an_inconclusive_check_does_not_restart_the_archive_timeout(
 async def test_wal_that_the_archive_may_have_does_not_confirm_a_divergence(
     work: background.BackgroundTasks, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    diverged = divergence.Comparison(NEEDS_CLONE)
+    diverged = divergence.Comparison(diverged_at=NEEDS_CLONE)
     answers = iter([divergence.Comparison(wal_removed=True), diverged, diverged])
 
     async def compare(*_: object) -> divergence.Comparison:

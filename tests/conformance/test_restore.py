@@ -26,7 +26,7 @@ from tests.conformance.refusals import refused
 from tests.conformance.restores import ROWS, Site
 from tests.conformance.test_wal_archive import write_program
 
-REPLICATOR = sql.Credentials("replicator", "the new one")
+REPLICATOR = sql.Credentials(user="replicator", password="the new one")
 embedded = pytest.mark.postgresql(18)
 
 
@@ -72,8 +72,17 @@ async def cluster(servers: pg.Servers) -> AsyncIterator[Cluster]:
     push = f"{write_program(servers)} wal-archive push --archive {root}/archive %p"
     parameters = {"archive_mode": "on", "archive_command": push}
     config = ServerConfig(
-        *("n1", server.data_dir, servers.bin_dir, server.log, "127.0.0.1", server.port),
-        *(pg.ADMIN, REPLICATOR, owner, None, parameters),
+        name="n1",
+        data_dir=server.data_dir,
+        bin_dir=servers.bin_dir,
+        log_file=server.log,
+        listen_host="127.0.0.1",
+        port=server.port,
+        superuser=pg.ADMIN,
+        replication=REPLICATOR,
+        owner=owner,
+        user=None,
+        parameters=parameters,
     )
     made = Cluster(servers, config, {"backups": (str(root / "backups"),)})
     pg.copy_tree(servers.template, server.data_dir)
@@ -224,7 +233,9 @@ async def test_recovery_never_ends_early_without_a_word(
     planned = await cluster.plan()
     command = ("sh", "-c", f'cp -a {root}/backups/only/. "$PGDATA"')
     fetch = {"restore_command": f"test -e {archive}/%f || exit 9; cp {archive}/%f %p || exit 7"}
-    method = BackupBootstrap(ReplicaMethod("mine", command, False), fetch, False)
+    method = BackupBootstrap(
+        ReplicaMethod(name="mine", command=command, gets_parameters=False), fetch, False
+    )
     with_method = Site(cluster.servers, replace(config, restoration=method), {"method": "mine"})
 
     async def assert_both_fail(match: str) -> None:
@@ -289,7 +300,11 @@ async def test_a_restore_harms_nothing_on_the_member(
     assert (await cluster.refusal()).code == "wrong_major_version"
 
     pid_file = root / "pid"
-    hanging = ReplicaMethod("mine", ("sh", "-c", f"sleep 60 & echo $! > {pid_file}; wait"), False)
+    hanging = ReplicaMethod(
+        name="mine",
+        command=("sh", "-c", f"sleep 60 & echo $! > {pid_file}; wait"),
+        gets_parameters=False,
+    )
     cluster.config = replace(config, restoration=BackupBootstrap(hanging, {}, False))
     task = asyncio.create_task(cluster.prepare(backups=(), method="mine"))
     pid = await pg.eventually(

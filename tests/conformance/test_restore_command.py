@@ -185,9 +185,15 @@ async def test_custom_commands_create_a_replica(members: Members) -> None:
     await members.start_primary(n1)
     await run(n1, "CREATE TABLE public.t (t int)")
     passfile = root / "pgpass"
-    entry = conf_format.PassEntry("*", "*", pg.SUPERUSER, pg.PASSWORD)
+    entry = conf_format.PassEntry(host="*", port="*", user=pg.SUPERUSER, password=pg.PASSWORD)
     write_file(passfile, conf_format.pass_file([entry]), members.owner)
-    source = conf_format.Upstream("127.0.0.1", n1.config.port, pg.SUPERUSER, passfile, "backup")
+    source = conf_format.Upstream(
+        host="127.0.0.1",
+        port=n1.config.port,
+        user=pg.SUPERUSER,
+        passfile=passfile,
+        application_name="backup",
+    )
     none = ("--wal-method=none",)
     await tools.basebackup(members.bin_dir, backup, source, options=none, owner=members.owner)
     await recycle_wal(n1)
@@ -239,9 +245,15 @@ async def test_without_a_primary_an_unusable_backup_is_rejected(members: Members
     await members.start_primary(n1)
     system_id = (await n1.observe()).system_id
     passfile = members.root / "pgpass"
-    entry = conf_format.PassEntry("*", "*", pg.SUPERUSER, pg.PASSWORD)
+    entry = conf_format.PassEntry(host="*", port="*", user=pg.SUPERUSER, password=pg.PASSWORD)
     write_file(passfile, conf_format.pass_file([entry]), members.owner)
-    source = conf_format.Upstream("127.0.0.1", n1.config.port, pg.SUPERUSER, passfile, "backup")
+    source = conf_format.Upstream(
+        host="127.0.0.1",
+        port=n1.config.port,
+        user=pg.SUPERUSER,
+        passfile=passfile,
+        application_name="backup",
+    )
     none = ("--wal-method=none",)
     await tools.basebackup(members.bin_dir, backup, source, options=none, owner=members.owner)
     copy = {"command": f"sh -c 'cp -aT {backup} $PGDATA'", "no_params": True, "no_leader": True}

@@ -20,8 +20,19 @@ from tests.conformance import pg
 
 @pytest.fixture
 def config(tmp_path: Path) -> ServerConfig:
-    files = (tmp_path / "data", tmp_path, tmp_path / "log")
-    made = ServerConfig("n1", *files, "127.0.0.1", 1, pg.ADMIN, pg.ADMIN, None, None, {})
+    made = ServerConfig(
+        name="n1",
+        data_dir=tmp_path / "data",
+        bin_dir=tmp_path,
+        log_file=tmp_path / "log",
+        listen_host="127.0.0.1",
+        port=1,
+        superuser=pg.ADMIN,
+        replication=pg.ADMIN,
+        owner=None,
+        user=None,
+        parameters={},
+    )
     made.state_dir.mkdir()
     return made
 
@@ -49,11 +60,20 @@ async def test_no_command_writes_into_the_tablespaces_of_data_that_was_set_aside
     config: ServerConfig, tmp_path: Path
 ) -> None:
     link_tablespace(tmp_path / "data.before-restore-20261218T165200Z", tmp_path / "space")
-    method = ReplicaMethod("mine", ("touch", f"{tmp_path}/space/overwritten"), False)
+    method = ReplicaMethod(
+        name="mine", command=("touch", f"{tmp_path}/space/overwritten"), gets_parameters=False
+    )
     config = replace(config, restoration=BackupBootstrap(method, {}, False))
-    login, fresh = conf_format.Upstream("", 0, "", tmp_path, "", {}), tmp_path / "data.new"
+    login, fresh = (
+        conf_format.Upstream(
+            host="", port=0, user="", passfile=tmp_path, application_name="", options={}
+        ),
+        tmp_path / "data.new",
+    )
     with pytest.raises(Refused):
-        await replica_method.create_replica(config, method, fresh, Upstream("n2", "", 0), login)
+        await replica_method.create_replica(
+            config, method, fresh, Upstream(name="n2", host="", port=0), login
+        )
     assert not any((tmp_path / "space").iterdir())
     with pytest.raises(Refused, match="before-restore"):
         sources.method(config, RestoreRequest(method="mine"))

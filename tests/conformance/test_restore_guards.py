@@ -46,8 +46,16 @@ async def test_only_its_owner_changes_a_stanza(members: Members) -> None:
         await ownership.check(config, ours, theirs, None, undo=False)
     assert refusal.value.code == "foreign_archive"
 
-    member = Incarnation("n1", "a")
-    restore = Restore(1, member, 12, 0.0, member, theirs, 0.0)
+    member = Incarnation(name="n1", id="a")
+    restore = Restore(
+        id=1,
+        member=member,
+        term=12,
+        at=0.0,
+        old_primary=member,
+        old_system_id=theirs,
+        old_until=0.0,
+    )
     info = root / "repo/archive/main/archive.info"
     for settings, last in (
         (config, replace(restore, old_system_id="1")),
@@ -85,7 +93,9 @@ async def test_a_copys_standby_does_not_get_the_archive_of_the_original(members:
     lines = own_archive.own_lines(primary.config, {"archive_mode": "off"})
     own_archive.write_own_lines(primary.config, primary.config.data_dir, lines)
 
-    method = ReplicaMethod("old", ("sh", "-c", f'cp -a {backup}/. "$PGDATA"'), False)
+    method = ReplicaMethod(
+        name="old", command=("sh", "-c", f'cp -a {backup}/. "$PGDATA"'), gets_parameters=False
+    )
     await sql.close(
         await clone.ensure(replace(config, replica_methods=(method,)), upstream(primary))
     )

@@ -88,7 +88,9 @@ async def test_pgbackrest_restores_and_then_finds_the_new_timeline(members: Memb
 async def bootstrap_again(members: Members, site: Site, parameters: Mapping[str, object]) -> None:
     """A second attempt of bootstrap.method reads an archive that lacks the first one's timeline."""
     copy = ("sh", "-c", f'cp -a {members.template}/. "$PGDATA"')
-    method = BackupBootstrap(ReplicaMethod("copy", copy, False), {}, False)
+    method = BackupBootstrap(
+        ReplicaMethod(name="copy", command=copy, gets_parameters=False), {}, False
+    )
     again = await members.add("again", postgresql={"parameters": parameters})
     again.config = replace(again.config, restoration=method)
     await again.initdb()

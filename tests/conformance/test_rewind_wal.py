@@ -70,7 +70,7 @@ class Pair:
         os.kill(self.checkpointer, signal.SIGCONT)
         server = LocalServer(self.config(), lambda path, size: None)
         try:
-            await server.rewind(Upstream("b", "127.0.0.1", self.primary.port))
+            await server.rewind(Upstream(name="b", host="127.0.0.1", port=self.primary.port))
         finally:
             await end(server)
 

@@ -22,7 +22,7 @@ async def test_backups_and_unlogged_tables_are_found(members: Members) -> None:
         return await n1.find_losses(effect, upstream(n2))
 
     async def is_clear() -> bool:
-        return await found() == LossesFound(effect)
+        return await found() == LossesFound(effect=effect)
 
     await eventually("the clone has ended", is_clear)
     for server in (n1, n2):

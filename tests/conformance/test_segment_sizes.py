@@ -166,7 +166,7 @@ async def test_a_failover_under_writes_and_a_rewind(trio: RealTrio, size: int) -
     lost = await trio.write("n1")
     await n1.stop(True)
     await n2.promote(2, any_of("n1"))
-    assert forks(n2.config.data_dir)[2] == HistoryEntry(1, vote.position.lsn)
+    assert forks(n2.config.data_dir)[2] == HistoryEntry(timeline=1, switch_lsn=vote.position.lsn)
     await n2.keep_slots(("n1",))
     await n1.rewind(trio.upstream("n2"), vote.position.lsn)
     await follow(trio, "n1", "n2")

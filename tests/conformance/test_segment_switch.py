@@ -102,7 +102,18 @@ async def test_a_frozen_standby_ends_the_filling(trio: RealTrio) -> None:
 
 
 def test_no_switch_is_made_that_would_cost_more_than_it_saves() -> None:
-    wal, free = Wal(40 * MB, 16 * MB, False, 2, True, 40 * MB, False), 10_000 * MB
+    wal, free = (
+        Wal(
+            lsn=40 * MB,
+            segment_size=16 * MB,
+            archives=False,
+            standbys=2,
+            synchronous=True,
+            standby_lsn=40 * MB,
+            is_decodable=False,
+        ),
+        10_000 * MB,
+    )
     assert useful_padding(wal, MB, free) == 8 * MB
     assert 0 < useful_padding(replace(wal, archives=True), MB, free) < 6 * MB
     assert not useful_padding(wal, 50 * MB, free), "a bulk load"

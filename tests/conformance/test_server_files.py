@@ -64,7 +64,9 @@ async def test_pg_ident_maps_users(members: Members) -> None:
     async def gets_in(role: str) -> bool:
         address = sql.Server(str(sockets), server.config.port)
         try:
-            await sql.close(await sql.connect(address, sql.Credentials(role, ""), timeout=5))
+            await sql.close(
+                await sql.connect(address, sql.Credentials(user=role, password=""), timeout=5)
+            )
         except Unavailable as error:
             assert "Peer authentication failed" in error.reason or "pg_hba.conf" in error.reason
             return False
@@ -529,7 +531,12 @@ async def test_a_reload_applies_only_a_valid_configuration(members: Members) -> 
     member: Any = SimpleNamespace(
         prepare=prepare, apply=ignore, pending_restart=server.pending_restart
     )
-    reload = Reload(changed, changed.bootstrap.dcs, lambda: Loaded(changed, (), ()), member)
+    reload = Reload(
+        changed,
+        changed.bootstrap.dcs,
+        lambda: Loaded(config=changed, warnings=(), variables=()),
+        member,
+    )
     custom.write_text("work_memory = 8MB\n")
     with refused("would_not_start", "postgresql.custom_conf"):
         await reloaded()

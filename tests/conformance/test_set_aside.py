@@ -19,8 +19,8 @@ def member(tmp_path: Path) -> ServerConfig:
         log_file=tmp_path / "log",
         listen_host="192.0.2.11",
         port=5432,
-        superuser=Credentials("postgres", "a"),
-        replication=Credentials("replicator", "b"),
+        superuser=Credentials(user="postgres", password="a"),
+        replication=Credentials(user="replicator", password="b"),
         owner=None,
         user=None,
     )

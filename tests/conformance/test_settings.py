@@ -29,7 +29,7 @@ async def test_a_server_started_as_a_primary_is_closed_to_clients_until_it_admit
     conn = await sql.connect(sql.Server("127.0.0.1", server.config.port), pg.ADMIN, timeout=5)
     await conn.execute("CREATE ROLE client LOGIN PASSWORD 'c'")
     await sql.close(conn)
-    client = sql.Credentials("client", "c")
+    client = sql.Credentials(user="client", password="c")
     address = sql.Server("127.0.0.1", server.config.port)
     with pytest.raises(Unavailable, match=r"pg_hba\.conf"):
         await sql.connect(address, client, timeout=5)

@@ -167,7 +167,7 @@ async def test_only_an_error_in_both_maintenance_databases_is_a_fault(members: M
 async def test_a_standby_knows_why_it_cannot_stream(
     members: Members, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(upstream_login, "PAUSES", Backoff(0.1, 0.1))
+    monkeypatch.setattr(upstream_login, "PAUSES", Backoff(first=0.1, limit=0.1))
     server = await primary(members)
     await server.keep_slots(("n2",))
     standby = await members.add("n2")
@@ -272,7 +272,10 @@ async def test_the_server_gives_way_to_an_agent_before_their_limit_is_saturated(
     for pid, group in ((postmaster, "/"), (os.getpid(), "/" if shared else "/agent")):
         (tmp_path / str(pid)).mkdir()
         (tmp_path / str(pid) / "cgroup").write_text(f"0::{group}")
-    own, limit = os.getpriority(os.PRIO_PROCESS, 0), cpu_limit.CpuLimit(tmp_path, tmp_path)
+    own, limit = (
+        os.getpriority(os.PRIO_PROCESS, 0),
+        cpu_limit.CpuLimit(proc=tmp_path, cgroups=tmp_path),
+    )
     competes = list[bool]()
     for periods in (0, 0, 10):
         (tmp_path / "cpu.stat").write_text(f"nr_periods {periods}\nnr_throttled 0\n")
@@ -313,7 +316,7 @@ def test_a_saturated_cpu_limit_is_noticed(
     (tmp_path / "7").mkdir()
     (tmp_path / "7" / "cgroup").write_text(membership)
     (group := tmp_path / "cgroup" / limited).mkdir(parents=True)
-    limit, seen = cpu_limit.CpuLimit(tmp_path, tmp_path / "cgroup"), list[bool]()
+    limit, seen = cpu_limit.CpuLimit(proc=tmp_path, cgroups=tmp_path / "cgroup"), list[bool]()
     for periods, throttled in ((100, 90), (110, 91), (120, 100), (130, 100)):
         (group / "cpu.stat").write_text(f"nr_periods {periods}\nnr_throttled {throttled}\n")
         limit.sample(7)

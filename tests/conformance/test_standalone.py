@@ -15,7 +15,7 @@ from tests.conformance.test_agent_post_bootstrap import serves
 from tests.conformance.test_from_backup import ROOT, ROWS, fail_over, run_query, start
 from tests.waiting import LIMIT_S
 
-CLIENT = sql.Credentials("client", "c")
+CLIENT = sql.Credentials(user="client", password="c")
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ from tests.conformance.trio import RealTrio, label
 from tests.ports import free_port
 from tests.waiting import LIMIT_S
 
-CDC = {"cdc": LogicalSlotConfig("postgres", "pgoutput")}
+CDC = {"cdc": LogicalSlotConfig(database="postgres", plugin="pgoutput")}
 
 
 def sync_slots(server: LocalServer, slots: Mapping[str, LogicalSlotConfig]) -> None:

@@ -153,7 +153,9 @@ async def test_a_busy_agent_forgets_a_server_that_ended_at_once(members: Members
 
 
 def test_external_failures_do_not_count_as_start_failures() -> None:
-    state = State.at_start(Settings("n1"), Durable(Incarnation("n1", "a")), 0.0, 0.0)
+    state = State.at_start(
+        Settings(name="n1"), Durable(incarnation=Incarnation(name="n1", id="a")), 0.0, 0.0
+    )
     for _ in range(7):
         state.running_effect = Start(1, None, None)
         handle_server_exit(state, "no such library", data_at_fault=False)

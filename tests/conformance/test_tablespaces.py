@@ -7,7 +7,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 
 
 def member(root: Path) -> ServerConfig:
-    who = sql.Credentials("postgres", "secret")
+    who = sql.Credentials(user="postgres", password="secret")
     (root / "data").mkdir()
     return ServerConfig(
         name="n1",

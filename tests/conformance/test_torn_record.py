@@ -197,7 +197,7 @@ async def test_a_voter_that_catches_up_to_a_later_timeline(bin_dir: Path) -> Non
 
 
 def _last_page(server: LocalServer, border: int) -> bytes:
-    with WalFiles(server.config.data_dir, 1, SEGMENT_SIZE) as wal:
+    with WalFiles(data_dir=server.config.data_dir, timeline=1, size=SEGMENT_SIZE) as wal:
         return wal.read(border - PAGE, PAGE)
 
 

@@ -59,7 +59,9 @@ async def test_a_running_primary_and_its_standbys_slots(servers: pg.Servers) -> 
     status = await primary.status()
     data = (await unmanaged.inspect(config)).data
     identifier = str(status.system_identifier)
-    assert data == DataDir(identifier, 1, False, data.wal_end, followed=True)
+    assert data == DataDir(
+        system_id=identifier, timeline=1, is_standby=False, wal_end=data.wal_end, followed=True
+    )
     assert data.wal_end >= status.flush_lsn
     theirs = (await unmanaged.inspect(configured(standby))).data
     assert (theirs.system_id, theirs.is_standby) == (identifier, True)
@@ -83,7 +85,7 @@ async def test_inspection_reports_the_timeline_history(servers: pg.Servers) -> N
     data = (await unmanaged.inspect(configured(standby))).data
     ((parent, end_lsn),) = [(e.timeline, e.at_lsn) for e in data.lineage]
     assert (data.timeline, parent) == (2, 1) and 0 < end_lsn <= data.wal_end
-    assert data.lineage == (EndedTimeline(1, end_lsn),)
+    assert data.lineage == (EndedTimeline(timeline=1, at_lsn=end_lsn),)
 
 
 async def test_server_reachable_only_by_unix_socket(servers: pg.Servers) -> None:

@@ -35,7 +35,7 @@ async def test_new_timeline_forks_from_the_timeline_of_local_wal(bin_dir: Path) 
         promoted = await n3.promote(3, NOBODY)
         assert (promoted.parent, promoted.start) == (1, end.lsn)
         history = history_files(n3.config.data_dir)[3]
-        assert parse_history(history) == (HistoryEntry(1, end.lsn),)
+        assert parse_history(history) == (HistoryEntry(timeline=1, switch_lsn=end.lsn),)
         # It asks n3 for the WAL between its end and the fork, and for what follows.
         await n3.keep_slots(("n2",))
         await n2.clone(trio.upstream("n3"))

@@ -39,8 +39,19 @@ def _old_cluster(host: Path, table: dict[str, str]) -> ServerConfig:
         (host / folder).mkdir()
     for link, target in (("data", "real"), ("real/pg_wal", "wal"), ("real/pg_tblspc/9", "space")):
         (host / link).symlink_to(host / target)
-    role = Credentials("postgres", "")
-    return ServerConfig("n", host / "data", host, host / "log", "", 0, role, role, None, None)
+    role = Credentials(user="postgres", password="")
+    return ServerConfig(
+        name="n",
+        data_dir=host / "data",
+        bin_dir=host,
+        log_file=host / "log",
+        listen_host="",
+        port=0,
+        superuser=role,
+        replication=role,
+        owner=None,
+        user=None,
+    )
 
 
 def _upgraded(host: Path) -> ServerConfig:

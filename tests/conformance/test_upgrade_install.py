@@ -17,7 +17,16 @@ async def test_the_data_directory_of_a_running_server_is_not_replaced(bin_dir: P
         await trio.make_primary("n1")
         server = trio.servers["n1"]
         config = server.config
-        upgrade = Upgrade(1, ANALYZING, str(bin_dir), 18, 2, 1, 0, old_system_id="1")
+        upgrade = Upgrade(
+            id=1,
+            phase=ANALYZING,
+            bin_dir=str(bin_dir),
+            major=18,
+            term=2,
+            from_term=1,
+            round=0,
+            old_system_id="1",
+        )
         directories.begin(config, upgrade.id, upgrade.major)
         directories.complete(config)
 

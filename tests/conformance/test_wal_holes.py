@@ -99,7 +99,7 @@ async def halfway(bin_dir: Path) -> AsyncGenerator[Halfway]:
         # What n3 has of timeline 1's segment comes once more first, and then timeline 2's.
         lets_through = votes[1].lsn % SEGMENT_SIZE + (1 << 20)
         async with cable(trio.upstream("n2").port, lets_through) as (port, network):
-            await n3.follow(label("n3"), NOBODY, Upstream("n2", "127.0.0.1", port))
+            await n3.follow(label("n3"), NOBODY, Upstream(name="n2", host="127.0.0.1", port=port))
             async with asyncio.timeout(LIMIT_S):
                 await network.used_up.wait()
             name = f"00000002{0:08X}{votes[1].lsn // SEGMENT_SIZE:08X}"

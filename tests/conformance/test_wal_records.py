@@ -103,7 +103,9 @@ async def test_the_beginning_of_a_record_is_not_in_a_vote(bin_dir: Path) -> None
     async with real_trio(bin_dir) as trio:
         _, _, n3 = await real_standbys(trio)
         async with cable(trio.upstream("n1").port, 1 << 40) as (port, network):
-            await n3.follow(label("n3"), placeholder_names(), Upstream("n1", "127.0.0.1", port))
+            await n3.follow(
+                label("n3"), placeholder_names(), Upstream(name="n1", host="127.0.0.1", port=port)
+            )
 
             async def streams() -> bool:
                 return bool(network.tasks) and (await n3.observe()).streaming

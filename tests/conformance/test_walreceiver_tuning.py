@@ -42,7 +42,7 @@ async def test_a_standby_without_its_upstream_starts_few_walreceivers(
         await n1.stop(False)
         await observe_until(n2, INTERVAL, "1s")
         began, before = now(), failed_walreceivers(n2)
-        async for _ in Poll(3.0, 0.05):
+        async for _ in Poll(timeout=3.0, interval=0.05):
             await n2.observe()
         assert 0 < failed_walreceivers(n2) - before <= 2 * (now() - began) + 3
 
@@ -53,7 +53,7 @@ async def test_a_standby_without_its_upstream_starts_few_walreceivers(
         obstacle = temporary_path(n2.config.passfile)
         obstacle.mkdir()
         n2.tuning.awaits_promotion = lambda: False
-        async for _ in Poll(2.0, 0.05):
+        async for _ in Poll(timeout=2.0, interval=0.05):
             await n2.observe()
         obstacle.rmdir()
         await observe_until(n2, INTERVAL, "1s")
@@ -106,7 +106,9 @@ async def test_segments_are_sparse_only_for_a_change_of_timeline(
         await n3.promote(3, NOBODY)
         assert acknowledged <= await trio.held("n3")
 
-        role = conf_files.RoleSettings("n1", NOBODY, trio.upstream("n3"), sparse_segments=True)
+        role = conf_files.RoleSettings(
+            label="n1", names=NOBODY, upstream=trio.upstream("n3"), sparse_segments=True
+        )
         for parameters, needed in (({"wal_init_zero": "on"}, 0), ({}, 1 << 62)):
             monkeypatch.setattr(conf_files, "SPARSE_NEEDS_BYTES", needed)
             conf_files.write_role(replace(n1.config, parameters=parameters), role)

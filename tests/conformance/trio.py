@@ -110,7 +110,7 @@ class RealTrio(Trio):
         self._numbers = itertools.count(1)
         self._clients: list[asyncio.Task[None]] = []
         stat = template.stat()
-        self._owner = Owner(stat.st_uid, stat.st_gid) if os.geteuid() == 0 else None
+        self._owner = Owner(uid=stat.st_uid, gid=stat.st_gid) if os.geteuid() == 0 else None
         self.deadline = time.clock_gettime(time.CLOCK_BOOTTIME) + SERVERS_END_AFTER
         self._real = {
             name: LocalServer(self._config(root / name, name, bin_dir), lambda path, size: None)
@@ -135,7 +135,7 @@ class RealTrio(Trio):
             listen_host="127.0.0.1",
             port=free_port(),
             superuser=pg.ADMIN,
-            replication=sql.Credentials("replicator", "r'e p"),
+            replication=sql.Credentials(user="replicator", password="r'e p"),
             owner=self._owner,
             user=None if self._owner is None else pwd.getpwuid(self._owner.uid).pw_name,
             parameters={
@@ -150,7 +150,9 @@ class RealTrio(Trio):
         return config
 
     def upstream(self, name: str) -> Upstream:
-        return Upstream(name, "127.0.0.1", self._real[name].config.port, name)
+        return Upstream(
+            name=name, host="127.0.0.1", port=self._real[name].config.port, api_url=name
+        )
 
     async def make_primary(self, name: str) -> None:
         server = self._real[name]
@@ -365,7 +367,7 @@ class FakeTrio(Trio):
         self.servers = {name: FakeServer(node) for name, node in self.cluster.nodes.items()}
 
     def upstream(self, name: str) -> Upstream:
-        return Upstream(name, name, 5432)
+        return Upstream(name=name, host=name, port=5432)
 
     async def make_primary(self, name: str) -> None:
         await self.servers[name].initdb()
@@ -431,7 +433,7 @@ async def real_standbys(trio: Trio) -> tuple[LocalServer, LocalServer, LocalServ
 
 def label(name: str) -> str:
     """The application_name of a member's walreceiver."""
-    return Incarnation(name, "a1B2").label
+    return Incarnation(name=name, id="a1B2").label
 
 
 def any_of(*names: str) -> str:

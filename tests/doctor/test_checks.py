@@ -47,7 +47,18 @@ from tests.ports import free_port
 
 ROOT = Path(__file__).parents[2]
 SETTINGS = {"archive_mode": "on", "max_wal_senders": "10", "max_replication_slots": "10"}
-SERVER = ServerFacts(False, SETTINGS, {}, 2, (), (), 0, 0.0, False, 1.0)
+SERVER = ServerFacts(
+    replay_paused=False,
+    settings=SETTINGS,
+    warnings={},
+    walsenders=2,
+    slots=(),
+    hba=(),
+    unarchived_files=0,
+    unarchived_for=0.0,
+    discards_wal=False,
+    loaded_ago=1.0,
+)
 
 
 def kinds(leader: State, facts: Facts | None = None, **of_n2: Any) -> set[tuple[str, str | None]]:
@@ -63,7 +74,9 @@ def kinds(leader: State, facts: Facts | None = None, **of_n2: Any) -> set[tuple[
 def test_redundancy() -> None:
     assert not kinds(primary())
     assert ("no_primary", "n1") in kinds(with_register(primary(), electing=True))
-    strict = with_register(primary(), sync_sets=(SyncSet(N1, 0, (), strict=True),))
+    strict = with_register(
+        primary(), sync_sets=(SyncSet(primary=N1, k=0, members=(), strict=True),)
+    )
     assert {("commits_blocked", "n1"), ("no_candidate", None)} <= kinds(strict)
     state = primary()
     state.peers["n2"].record = record(N2, replace(STANDBY, state=PgState.STOPPED, streaming=False))
@@ -81,7 +94,17 @@ def test_a_kept_member_is_not_down_until_the_upgrade_is_finished() -> None:
     state = primary()
     state.peers["n2"].record = record(N2, replace(STANDBY, state=PgState.STOPPED, streaming=False))
     without_n2 = {("commits_blocked", "n1"), ("no_candidate", None)}
-    upgrade = Upgrade(5, UPGRADED, "/new", 18, 3, 1, 1, "1", kept="n2")
+    upgrade = Upgrade(
+        id=5,
+        phase=UPGRADED,
+        bin_dir="/new",
+        major=18,
+        term=3,
+        from_term=1,
+        round=1,
+        old_system_id="1",
+        kept="n2",
+    )
     found = kinds(with_register(state, upgrade=upgrade), server_version=140020)
     assert found - without_n2 == {("member_kept", "n2"), ("upgrade_unfinished", None)}
     found = kinds(with_register(state, upgrade=replace(upgrade, phase=FINISHED)))
@@ -97,7 +120,7 @@ def test_the_agents_view_of_the_dcs() -> None:
 @pytest.mark.parametrize("kind", [*PROBLEMS, "of_a_newer_release"])
 def test_each_problem_is_a_finding(kind: str) -> None:
     state = primary()
-    state.postgres = replace(PRIMARY, problems=(Problem(kind, "text"),))
+    state.postgres = replace(PRIMARY, problems=(Problem(kind=kind, text="text"),))
     assert (kind, "n1") in kinds(state)
     assert (kind in KINDS) == (kind in PROBLEMS)
 
@@ -106,7 +129,11 @@ def test_each_problem_is_a_finding(kind: str) -> None:
     ("age", "severities"), [(10**9, []), (16 * 10**8, ["warning"]), (21 * 10**8, ["critical"])]
 )
 def test_wraparound(age: int, severities: list[str]) -> None:
-    facts = Facts(server=replace(SERVER, oldest_ids=(OldestId("multixact ID", "shop", age),)))
+    facts = Facts(
+        server=replace(
+            SERVER, oldest_ids=(OldestId(kind="multixact ID", database="shop", age=age),)
+        )
+    )
     cluster = Cluster({"primary": "n1"}, None, {}, {}, {"n1": facts, "n2": facts})
     assert [one.severity for one in maintenance.check_wraparound(cluster)] == severities
 
@@ -128,7 +155,7 @@ def test_a_public_key_and_an_open_dcs() -> None:
     key = Keyring(cluster_key(config), lambda: None)
     access = access_facts(config, build_access(config, cast(Any, None), key, []))
     expected = {("no_key", "n2"), ("dcs_without_authentication", None)}
-    assert kinds(primary(), Facts(access)) >= expected
+    assert kinds(primary(), Facts(access=access)) >= expected
 
 
 @pytest.mark.parametrize(
@@ -144,7 +171,18 @@ def test_a_public_key_and_an_open_dcs() -> None:
     ],
 )
 def test_backups(changes: dict[str, Any], expected: tuple[str, str | None] | None) -> None:
-    found = replace(BackupStatus(7 * 86400.0, True, 1.0, "", 1.0, 2.0, 2.0), **changes)
+    found = replace(
+        BackupStatus(
+            at=7 * 86400.0,
+            uses_pgbackrest=True,
+            last_backup=1.0,
+            error="",
+            last_archived=1.0,
+            last_test=2.0,
+            last_successful_test=2.0,
+        ),
+        **changes,
+    )
     assert kinds(primary(), Facts(backups=found)) - kinds(primary()) == {expected} - {None}
 
 

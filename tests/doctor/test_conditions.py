@@ -32,15 +32,21 @@ def observing(**fields: Any) -> State:
 def failing_to_clone() -> State:
     state = observing(state=PgState.ABSENT)
     state.retries.failed["clone"] = Retry(
-        members.N1, 0.0, 60.0, "Permission denied", wanted_at=state.now
+        target=members.N1, since=0.0, lasted=60.0, error="Permission denied", wanted_at=state.now
     )
     return state
 
 
 CONDITIONS: dict[str, tuple[State, str]] = {
     "0/5000000": (observing(problems=(damage_problem(0x5000000),)), kinds.MEMBER_UNFIT),
-    "could not fork": (observing(fault=Fault("could not fork", 9.0, False)), kinds.MEMBER_UNFIT),
-    "a disk hangs": (observing(fault=Fault("a disk hangs", 9.0, True)), kinds.MEMBER_UNFIT),
+    "could not fork": (
+        observing(fault=Fault(text="could not fork", seconds=9.0, of_disk=False)),
+        kinds.MEMBER_UNFIT,
+    ),
+    "a disk hangs": (
+        observing(fault=Fault(text="a disk hangs", seconds=9.0, of_disk=True)),
+        kinds.MEMBER_UNFIT,
+    ),
     "no libpq": (observing(state=PgState.STOPPED, control_error="no libpq"), kinds.MEMBER_UNFIT),
     "no walsender": (
         observing(streaming=False, upstream_error="no walsender"),
@@ -48,7 +54,10 @@ CONDITIONS: dict[str, tuple[State, str]] = {
     ),
     "Permission denied": (failing_to_clone(), kinds.WORK_FAILING),
     **{
-        f"cause of {kind}": (observing(problems=(Problem(kind, f"cause of {kind}"),)), kind)
+        f"cause of {kind}": (
+            observing(problems=(Problem(kind=kind, text=f"cause of {kind}"),)),
+            kind,
+        )
         for kind in (
             kinds.CATALOG_LOCKED,
             kinds.WRAPAROUND,

@@ -14,10 +14,12 @@ from tests.api.test_forecast import ensemble, on_hosts
 def findings(servers: str, synchronous=N3) -> list[tuple[str, str]]:
     """Return each finding's kind, and the site that it names. n1 and n2 are in site a, and n3 is in
     b. The DCS's servers are written as for `ensemble`."""
-    made = with_register(on_hosts(sites="aab"), sync_sets=(SyncSet(N1, 1, (synchronous,)),))
+    made = with_register(
+        on_hosts(sites="aab"), sync_sets=(SyncSet(primary=N1, k=1, members=(synchronous,)),)
+    )
     known = ensemble(servers)
     document = status(node(made, dcs_survey=DcsSurvey(known)), dict)
-    dcs = DcsFacts("etcd3", tuple(DcsServer(one.host, host=one.host) for one in known.servers))
+    dcs = DcsFacts("etcd3", tuple(DcsServer(name=one.host, host=one.host) for one in known.servers))
     cluster = Cluster(document, None, {}, {}, {"n1": Facts(dcs=dcs)})
     return [
         (one.kind, next((site for site in "ab" if f"site {site} " in one.text), ""))

@@ -16,7 +16,14 @@ EVERY_S = 10.0
 def drill(outages_ms: Sequence[tuple[str, int]], lose: int = 0, trouble: str = "") -> Drill:
     """A drill with these faults, each with its downtime, that lost `lose` acknowledged rows."""
     rounds = [
-        Round(fault, ["n1"], BEGAN + 1 + EVERY_S * n, ms, ms / 1000 + 4.0, errors=1)
+        Round(
+            fault=fault,
+            members=["n1"],
+            at=BEGAN + 1 + EVERY_S * n,
+            outage_ms=ms,
+            whole_s=ms / 1000 + 4.0,
+            errors=1,
+        )
         for n, (fault, ms) in enumerate(outages_ms)
     ]
     history = [_attempt(key, rounds) for key in range(int(RATE * EVERY_S * len(rounds)))]
@@ -24,11 +31,28 @@ def drill(outages_ms: Sequence[tuple[str, int]], lose: int = 0, trouble: str = "
     keys = there[lose:]
     found = lost_or_repeated(history, keys)
     seconds = EVERY_S * len(rounds)
-    return Drill(BEGAN, 0.0, seconds, rounds, trouble, history, keys, found, synchronous=lose == 0)
+    return Drill(
+        began=BEGAN,
+        moment=0.0,
+        seconds=seconds,
+        rounds=rounds,
+        trouble=trouble,
+        history=history,
+        keys=keys,
+        violations=found,
+        synchronous=lose == 0,
+    )
 
 
 def _attempt(key: int, rounds: Sequence[Round]) -> Attempt:
     end = key / RATE
     out = any(0 < end - (r.at - BEGAN) < r.outage_ms / 1000 for r in rounds)
     outcome: Outcome = "unknown" if out else "ok"
-    return Attempt(key, "entry", end, end, outcome, detail="the server is <b>gone</b>" * out)
+    return Attempt(
+        key=key,
+        path="entry",
+        start=end,
+        end=end,
+        outcome=outcome,
+        detail="the server is <b>gone</b>" * out,
+    )

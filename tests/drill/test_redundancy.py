@@ -16,7 +16,7 @@ Change = Callable[[dict[str, Any]], object]
 
 def verdict_after(change: Change) -> str:
     """Return the verdict on a healthy cluster after `change` is applied to its primary's status."""
-    state = with_register(primary(), sync_sets=(SyncSet(N1, 1, (N2, N3)),))
+    state = with_register(primary(), sync_sets=(SyncSet(primary=N1, k=1, members=(N2, N3)),))
     answer = status(node(state), dict)
     change(answer)
     return why_not_redundant(Statuses({"n1": answer, "n2": {"tags": {}}, "n3": {"tags": {}}}))
@@ -59,7 +59,7 @@ def test_what_is_missing_is_named(change: Change, why: str) -> None:
 def test_tags_may_exclude_a_standby_from_the_sync_set(
     n2: object, n3: object, redundant: bool
 ) -> None:
-    state = with_register(primary(), sync_sets=(SyncSet(N1, 1, (N2,)),))
+    state = with_register(primary(), sync_sets=(SyncSet(primary=N1, k=1, members=(N2,)),))
     answers = {"n1": status(node(state), dict), "n2": {"tags": n2}, "n3": {"tags": n3}}
     assert (why_not_redundant(Statuses(answers)) == "") == redundant
 

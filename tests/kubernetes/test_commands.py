@@ -58,10 +58,19 @@ def test_without_a_primary_an_update_names_one_pod_and_only_after_waiting() -> N
     def advice(overdue: bool, stopping: str = "") -> list[str]:
         revisions = {"pg-0": "old", "pg-1": "old", "pg-2": "new"}
         pods = {
-            name: Pod(name, revision, False, deleted=name == stopping, running=True, address="")
+            name: Pod(
+                uid=name,
+                revision=revision,
+                ready=False,
+                deleted=name == stopping,
+                running=True,
+                address="",
+            )
             for name, revision in revisions.items()
         }
-        members = Members(pods, Target("pg", Path(), {}, str), {}, leader="")
+        members = Members(
+            pods, Target(scope="pg", origin=Path(), agents={}, secret=str), {}, leader=""
+        )
         with pytest.raises(Unavailable) as waiting:
             require_leader(Goal(list(pods), "new"), members, overdue)
         return re.findall("`(.*?)`", str(waiting.value))

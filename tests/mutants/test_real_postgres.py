@@ -178,7 +178,9 @@ async def test_a_seal_needs_no_free_space(trio: Trio, tmp_path: Path) -> None:
         config = replace(n2.config, data_dir=disk / "data")
         for folder in (config.data_dir, config.state_dir):
             folder.mkdir()
-        conf_files.write_role(config, RoleSettings(label("n2"), NOBODY, trio.upstream("n1")))
+        conf_files.write_role(
+            config, RoleSettings(label=label("n2"), names=NOBODY, upstream=trio.upstream("n1"))
+        )
         config.passfile.unlink()
         with suppress(OSError):
             (disk / "ballast").write_bytes(bytes(1 << 20))

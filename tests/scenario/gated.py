@@ -27,7 +27,9 @@ class LocalGate(ExitStack):
 
     def client(self, number: int) -> Client:
         login = f"user=postgres password='{PASSWORD}' dbname=postgres"
-        return Client(number, f"host={HOST} port={self._port} {login}", _PATH, _PACE)
+        return Client(
+            number=number, conninfo=f"host={HOST} port={self._port} {login}", path=_PATH, pace=_PACE
+        )
 
     def follow_active_cluster(self) -> None:
         if self._cluster is not self._system.active:

@@ -115,7 +115,7 @@ def run(plan: Plan) -> None:
         try:
             _build(plan, machine, system, consumers)
             assert system.execute("SHOW wal_segment_size") == [(f"{plan.segment_megabytes}MB",)]
-            clients = [Client(1, system.conninfo, pace=_PACE)]
+            clients = [Client(number=1, conninfo=system.conninfo, pace=_PACE)]
             if plan.pooler:
                 pooled.follow_active_cluster()
                 gate.follow_active_cluster()

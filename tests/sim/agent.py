@@ -220,7 +220,7 @@ class SimAgent:
                 self._copy = self._spawn(
                     self._run_copy(effect), lambda r, e: self._copied(effect, e)
                 )
-            case Slots(members, fed):
+            case Slots(members=members, downstreams=fed):
                 self._spawn(self.port.keep_slots(members, fed), lambda r, e: None)
             case FindLosses():
                 self._spawn(self.port.find_losses(effect), lambda r, e: self.post(r))
@@ -228,12 +228,14 @@ class SimAgent:
                 self._spawn(self._probe(name), lambda r, e: self.post(r))
                 if self.state.postgres.streaming:
                     self._look_soon()
-            case Deadline(at, grace):
+            case Deadline(at=at, grace=grace):
                 number = self.node.starts
                 asked_at = self.node.clock()
                 self._spawn(
                     self.port.set_deadline(number, at, grace),
-                    lambda r, e: None if e else self.post(DeadlineConfirmed(at, asked_at)),
+                    lambda r, e: (
+                        None if e else self.post(DeadlineConfirmed(at=at, asked_at=asked_at))
+                    ),
                 )
             case Suspend(at):
                 self._spawn(
@@ -257,7 +259,7 @@ class SimAgent:
                 self._replace_script(effect)
             case RemoveMember(name):
                 self._spawn(self.node.cluster_.dcs.remove(self.node.name, name), lambda r, e: None)
-            case Announce(event, why, term):
+            case Announce(event=event, why=why, term=term):
                 self.node.say(f"[{event}] {why} (term {term})")
                 self.node.checker.announced(self.node, effect)
             case Exit():
@@ -373,7 +375,7 @@ class SimAgent:
                 yield from port.start(called or label, names, source, rule is None, deadline)
             case AdmitClients():
                 yield from port.admit()
-            case Stop(immediate):
+            case Stop(immediate=immediate):
                 yield from port.stop(immediate)
             case Follow(upstream, _, called):
                 yield from port.follow(
@@ -383,17 +385,17 @@ class SimAgent:
                 return (yield from self._vote(effect))
             case RepairWal(source, start, until):
                 yield from port.repair_wal(self._upstream(source), start, until)
-            case Promote(term, standbys):
+            case Promote(term=term, standbys=standbys):
                 return (yield from port.promote(term, placeholder_names(), standbys))
-            case ApplySyncSet(rule, checkpoint, every):
+            case ApplySyncSet(sync_set=rule, checkpoint=checkpoint, all_walsenders=every):
                 yield from port.apply_names(synchronous_standby_names(rule), checkpoint, every)
             case Initdb():
                 return Created((yield from port.initdb()))
-            case Rewind(source):
+            case Rewind(source=source):
                 yield from port.rewind(self._upstream(source))
-            case Clone(source, term, of):
+            case Clone(source=source, term=term, donor=of):
                 yield from port.clone(self._upstream(source), self._upstream(of or source), term)
-            case SetAside(restore, install):
+            case SetAside(restore=restore, install=install):
                 if self._copy is not None:
                     self._copy.cancel()
                 yield from port.set_aside(restore.term if install else 0)
@@ -404,11 +406,11 @@ class SimAgent:
         match effect:
             case Seal(round_):
                 return (yield from port.seal(round_, names))
-            case CatchUp(round_, source, until):
+            case CatchUp(round=round_, source=source, until=until):
                 return (yield from port.catch_up(round_, names, self._upstream(source), until))
             case ReadWalEnd(round_):
                 return (yield from port.read_wal_end(round_))
-            case CompleteWal(round_, source, until):
+            case CompleteWal(round=round_, source=source, until=until):
                 return (yield from port.complete_wal(round_, names, self._upstream(source), until))
 
     def _upstream(self, member: Incarnation) -> str:
@@ -430,10 +432,10 @@ class SimAgent:
         throttled = self.world.now >= self.node.cluster[name].throttled_since
         if silent or throttled or self.node.cluster[name].silent:
             yield 0.2
-            return Probed(name, False, False, asked_at)
+            return Probed(name=name, answered=False, refused=False, asked_at=asked_at)
         answers = server is not None and server.answers
         answers = answers and self.world.net.open("probes", self.node.name, name)
-        return Probed(name, answers, not answers, asked_at)
+        return Probed(name=name, answered=answers, refused=not answers, asked_at=asked_at)
 
     # --- loops ---------------------------------------------------------------------------------
 

@@ -97,7 +97,7 @@ class Cluster:
         """A machine without data."""
         name = f"n{len(self.nodes) + 1}"
         site = self.layout[len(self.nodes) % len(self.layout)] if self.layout else ""
-        given = Settings(name, host=name, port=5432, site=site, **self.settings)
+        given = Settings(name=name, host=name, port=5432, site=site, **self.settings)
         self.nodes[name] = Node(self, name, given)
         return self.nodes[name]
 

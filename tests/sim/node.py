@@ -171,7 +171,7 @@ class Node:
     def stranger(self) -> Durable:
         """The state of a member without a state file."""
         self.strangers += 1
-        return Durable(Incarnation(self.name, f"{self.name}{self.strangers}"))
+        return Durable(incarnation=Incarnation(name=self.name, id=f"{self.name}{self.strangers}"))
 
     def say(self, what: str) -> None:
         self.world.say(self.name, what)

@@ -20,7 +20,7 @@ def switchover(chaos: Chaos) -> bool:
         return False
     candidate = chaos.random.choice(("", *chaos.cluster.nodes))
     agent.node.say(f"is asked for a switchover to {candidate or 'any standby'}")
-    agent.post(Switchover(register.term, candidate))
+    agent.post(Switchover(term=register.term, candidate=candidate))
     return True
 
 

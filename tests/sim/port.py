@@ -94,9 +94,12 @@ class Port:
     def _with_disk(self, seen: Postgres) -> Postgres:
         """See adapters/postgres/monitor/disks.py."""
         if (seconds := self.world.now - self.node.hangs_since - TRIED_AFTER) > 0:
-            seen = replace(seen, fault=Fault("its disk completes no writes", seconds, True))
+            seen = replace(
+                seen,
+                fault=Fault(text="its disk completes no writes", seconds=seconds, of_disk=True),
+            )
         if self.node.disk_is_full:
-            seen = replace(seen, problems=(Problem(MEMBER_UNFIT, "its disk is full"),))
+            seen = replace(seen, problems=(Problem(kind=MEMBER_UNFIT, text="its disk is full"),))
         if self._knows_damage():
             problems = (*seen.problems, damage_problem(seen.replay_lsn))
             seen = replace(seen, damaged_wal=True, problems=problems)
@@ -122,7 +125,11 @@ class Port:
         if found != self._found[0]:
             self._found = found, self.world.now
         times = int((self.world.now - self._found[1]) / COMPARE_EVERY)
-        return replace(seen, divergence=Divergence(found, times)) if found and times else seen
+        return (
+            replace(seen, divergence=Divergence(lsn=found, comparisons=times))
+            if found and times
+            else seen
+        )
 
     def find_losses(self, effect: FindLosses) -> Work:
         """See adapters/postgres/failback_losses.py."""
@@ -133,9 +140,11 @@ class Port:
     def _losses(self, effect: FindLosses) -> LossesFound:
         own, other = self.node.server, self.node.cluster[effect.candidate]
         if not (own and own.accepts_logins and other.server and self._reaches(other)):
-            return LossesFound(effect, failure="could not connect")
+            return LossesFound(effect=effect, failure="could not connect")
         backup = next((one.node.name for one in (own, other.server) if one.in_backup), "")
-        return LossesFound(effect, backup, has_unlogged=effect.unlogged and own.has_unlogged)
+        return LossesFound(
+            effect=effect, backup=backup, has_unlogged=effect.unlogged and own.has_unlogged
+        )
 
     def _reaches(self, other: "Node") -> bool:
         answers = other.server is not None and other.server.accepts_logins
@@ -279,7 +288,12 @@ class Port:
                 disk = self.node.disk
                 disk.hole = -1
                 require_storage(self.node)
-                return Sealed(round_, disk.position, max(disk.histories, default=1), True)
+                return Sealed(
+                    round=round_,
+                    position=disk.position,
+                    newest_history=max(disk.histories, default=1),
+                    is_record_end=True,
+                )
             yield POLL
         raise Unavailable("postgres", "the walreceiver did not stop")
 
@@ -299,7 +313,9 @@ class Port:
         self.node.checker.uses_data(self.node)
         if self.node.unmounted != TABLESPACE:
             self.node.checker.needs_storage(self.node, "reads its WAL")
-        return Sealed(round_, disk.position, max(disk.histories, default=1))
+        return Sealed(
+            round=round_, position=disk.position, newest_history=max(disk.histories, default=1)
+        )
 
     def complete_wal(self, round_: int, names: str, source: str, until: int) -> Work:
         """The source's agent sends what is on its disk, and recovery reads that."""
@@ -364,7 +380,7 @@ class Port:
                 raise Unavailable("postgres", "connection lost")
             if server.is_promoted:
                 self.node.disk.slots |= set(standbys)
-                return Promoted(server.timeline, server.parent, server.start)
+                return Promoted(timeline=server.timeline, parent=server.parent, start=server.start)
         raise Unavailable("postgres", "promotion has not completed")
 
     # --- a running primary ---------------------------------------------------------------------

@@ -46,7 +46,7 @@ def _cut_over(chaos: Chaos, node: Node, log: list[Wal], system_id: str, *, is_un
     node.prepared = recovered(log, timeline, system_id)
     node.say(f"is asked to restore the cluster, on timeline {timeline}")
     after = register.restore.id if register.restore else 0
-    node.agent.post(CutOver(after, system_id, timeline, is_undo=is_undo))
+    node.agent.post(CutOver(after=after, system_id=system_id, timeline=timeline, is_undo=is_undo))
     return True
 
 

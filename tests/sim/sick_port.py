@@ -120,9 +120,9 @@ class SickPort(Port):
             LOCALE_MISSING: node.lacks_locale_since,
             TABLESPACE_STALLED: node.tablespace_hangs_since,
         }
-        locked = [Problem(CATALOG_LOCKED, LOCKED)] if self._login_error == LOCKED else []
+        locked = [Problem(kind=CATALOG_LOCKED, text=LOCKED)] if self._login_error == LOCKED else []
         return locked + [
-            Problem(kind, kind.replace("_", " "))
+            Problem(kind=kind, text=kind.replace("_", " "))
             for kind, since in began.items()
             if self.world.now - max(since, self._began) >= NOTICED_AFTER[kind]
         ]

@@ -79,7 +79,7 @@ def switch_site(chaos: Chaos) -> bool:
     register, agent, site = chaos.register, chaos.node().agent, chaos.random.choice("abc")
     if register is not None and agent is not None:
         agent.node.say(f"is asked for a switchover to site {site}")
-        agent.post(Switchover(register.term, site=site))
+        agent.post(Switchover(term=register.term, site=site))
     return register is not None and agent is not None
 
 

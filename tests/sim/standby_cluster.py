@@ -83,7 +83,7 @@ class StandbyCluster(Cluster):
 
     def __init__(self, seed: int | str, nodes: int = 3, **settings: Any) -> None:
         super().__init__(seed, nodes, is_standby_cluster=True, **settings)
-        remote = self.remote = Node(self, REMOTE.name, Settings(REMOTE.name))
+        remote = self.remote = Node(self, REMOTE.name, Settings(name=REMOTE.name))
         remote.checker = Unchecked(self.world)
         remote.disk = Disk(exists=True, system_id="77", standby=False, slots=set(self.nodes))
         _start(remote)

@@ -24,7 +24,7 @@ def lose_target(chaos: Chaos) -> bool:
     """Counted when the target is lost."""
     if (primary := _await_successor(chaos, TARGET)) is not None:
         if primary.agent and chaos.register and chaos.random.random() < 0.3:
-            primary.agent.post(Switchover(chaos.register.term, ""))
+            primary.agent.post(Switchover(term=chaos.register.term, candidate=""))
         else:
             leave_and_return(chaos, primary)
     return False

@@ -29,12 +29,30 @@ from pgregent.core.types.register import Incarnation, Position, Register, Restor
 from tests.sim.assertions import broken_rules
 from tests.sim.cluster import Cluster
 
-N1, N2, N3, RENEWED = (Incarnation(f"n{id_[0]}", id_) for id_ in ("1", "2", "3", "1.7"))
-SET, ALONE = SyncSet(N1, 1, (N2,)), SyncSet(N1, 0, ())
-REGISTER = Register(7, 2, 3, N1, (SET,), False, "cluster", (Term(3, N1, 0, 0),))
+N1, N2, N3, RENEWED = (Incarnation(name=f"n{id_[0]}", id=id_) for id_ in ("1", "2", "3", "1.7"))
+SET, ALONE = SyncSet(primary=N1, k=1, members=(N2,)), SyncSet(primary=N1, k=0, members=())
+REGISTER = Register(
+    seq=7,
+    round=2,
+    term=3,
+    primary=N1,
+    sync_sets=(SET,),
+    electing=False,
+    system_id="cluster",
+    terms=(Term(term=3, primary=N1, parent=0, start=0),),
+)
 ELECTING = replace(REGISTER, electing=True)
-RESTORE = Restore(5, N2, 3, 0.0, N1, "old cluster", 0.0, unfenced=(SET,))
-SAVED = Durable(N1, REGISTER, beats=10)
+RESTORE = Restore(
+    id=5,
+    member=N2,
+    term=3,
+    at=0.0,
+    old_primary=N1,
+    old_system_id="old cluster",
+    old_until=0.0,
+    unfenced=(SET,),
+)
+SAVED = Durable(incarnation=N1, register=REGISTER, beats=10)
 
 
 def _write(**changes: Any) -> WriteRegister:
@@ -56,34 +74,50 @@ CASES: list[tuple[str, dict[str, Any], Effect | None]] = [
     (
         "never votes",
         {"register": replace(ELECTING, restore=RESTORE)},
-        _publish(vote=Vote(2, Position(1, 1), 1, eligible=True)),
+        _publish(vote=Vote(round=2, position=Position(1, 1), newest_history=1, eligible=True)),
     ),
     ("short lease", {}, _publish(short_lease_for=(N2.id,))),
     ("standby cluster", {}, _write(is_standby_cluster=True)),
-    ("primary's own", {}, _write(sync_sets=(SET, SyncSet(N2, 0, ())))),
+    ("primary's own", {}, _write(sync_sets=(SET, SyncSet(primary=N2, k=0, members=())))),
     ("history", {}, _write(terms=())),
-    ("each once", {}, _write(sync_sets=(SET, SyncSet(N1, 2, (N3, N3))))),
-    ("blocks all commits", {}, _write(sync_sets=(SET, SyncSet(N1, 0, (N2,), strict=True)))),
+    ("each once", {}, _write(sync_sets=(SET, SyncSet(primary=N1, k=2, members=(N3, N3))))),
+    (
+        "blocks all commits",
+        {},
+        _write(sync_sets=(SET, SyncSet(primary=N1, k=0, members=(N2,), strict=True))),
+    ),
     ("states a lease", {}, _write(sync_sets=(SET, replace(SET, lease=5.0)))),
     ("round", {}, _write(electing=True)),
     ("slots", {}, _write(plain_slots=True)),
-    ("new term", {}, _write(term=2, terms=(Term(2, N1, 0, 0),))),
-    ("keeps the old", {}, _write(term=4, terms=(Term(4, N1, 3, 1),), sync_sets=(ALONE,))),
+    ("new term", {}, _write(term=2, terms=(Term(term=2, primary=N1, parent=0, start=0),))),
+    (
+        "keeps the old",
+        {},
+        _write(term=4, terms=(Term(term=4, primary=N1, parent=3, start=1),), sync_sets=(ALONE,)),
+    ),
     ("drops old", {}, _write(sync_sets=(ALONE,))),
     ("cancels", {"register": ELECTING, "incarnation": N3}, _write()),
     ("starts as the primary", {"promoted": 3}, Start(3, SET, None)),
     ("beyond its vote", {"register": ELECTING}, Follow(N2, 3)),
-    ("with a lease", {"promoting": 3}, Promote(3, ())),
-    ("promotion is saved", {"register": replace(REGISTER, sync_sets=(ALONE,))}, Promote(3, ())),
-    ("gets only", {}, ApplySyncSet(ALONE, checkpoint=False)),
-    ("test commit", {}, Barrier(SET, 3, 1)),
+    ("with a lease", {"promoting": 3}, Promote(term=3, standbys=())),
+    (
+        "promotion is saved",
+        {"register": replace(REGISTER, sync_sets=(ALONE,))},
+        Promote(term=3, standbys=()),
+    ),
+    ("gets only", {}, ApplySyncSet(sync_set=ALONE, checkpoint=False)),
+    ("test commit", {}, Barrier(sync_set=SET, term=3, number=1)),
     ("admits clients", {}, AdmitClients()),
-    ("fetches WAL", {}, CatchUp(2, N2, 1)),
-    ("waits", {"register": replace(REGISTER, primary=N2), "incarnation": RENEWED}, Clone(N2, 3)),
-    ("gives the member", {}, Clone(N2, 3)),
-    ("rewind is saved", {"incarnation": RENEWED}, Rewind(N2, 3)),
+    ("fetches WAL", {}, CatchUp(round=2, source=N2, until=1)),
+    (
+        "waits",
+        {"register": replace(REGISTER, primary=N2), "incarnation": RENEWED},
+        Clone(source=N2, term=3),
+    ),
+    ("gives the member", {}, Clone(source=N2, term=3)),
+    ("rewind is saved", {"incarnation": RENEWED}, Rewind(source=N2, term=3)),
     ("initdb", {}, Initdb()),
-    ("fenced", {}, SetAside(RESTORE, install=True, has_data=True)),
+    ("fenced", {}, SetAside(restore=RESTORE, install=True, has_data=True)),
 ]
 
 
@@ -91,7 +125,11 @@ CASES: list[tuple[str, dict[str, Any], Effect | None]] = [
 def test_a_broken_rule_is_reported(
     words: str, changes: dict[str, Any], effect: Effect | None
 ) -> None:
-    state = State(Cluster("rules", 1)["n1"].settings, replace(SAVED, **changes), started_at=0.0)
+    state = State(
+        settings=Cluster("rules", 1)["n1"].settings,
+        durable=replace(SAVED, **changes),
+        started_at=0.0,
+    )
     broken = broken_rules(SAVED, state, [effect] if effect else [])
     assert len(broken) == 1 and words in broken[0], broken
 

@@ -19,7 +19,7 @@ def start(chaos: Chaos, kept: str = "") -> bool:
     if register.committed_upgrade is not None:
         return False  # The real command refuses unless all members have followed the rollback.
     agent.node.say("is asked to upgrade the cluster")
-    agent.post(StartUpgrade(register.seq, "/new/bin", NEW_MAJOR, kept=kept))
+    agent.post(StartUpgrade(seq=register.seq, bin_dir="/new/bin", major=NEW_MAJOR, kept=kept))
     return True
 
 
@@ -34,7 +34,7 @@ def roll_back(chaos: Chaos) -> bool:
     if (agent := chaos.cluster[register.kept_member].agent) is None:
         return False
     agent.node.say("is asked to roll the upgrade back")
-    agent.post(RollBackUpgrade(register.upgrade.id, "/old/bin", FIRST_MAJOR))
+    agent.post(RollBackUpgrade(id=register.upgrade.id, bin_dir="/old/bin", major=FIRST_MAJOR))
     return True
 
 

@@ -30,18 +30,21 @@ from pgregent.migration.decisions.standby_adoption import adopt_standby
 from tests.stories.story import Story
 
 NOW = 1_700_000_000.0
-A, B = Incarnation("a", "1"), Incarnation("b", "2")
-LINEAGE = (EndedTimeline(1, 100), EndedTimeline(2, 200))
-TOLD = (EndedTimeline(1, 100, "first", 5.0, "b"), EndedTimeline(2, 200, "second", 6.0, "a"))
+A, B = Incarnation(name="a", id="1"), Incarnation(name="b", id="2")
+LINEAGE = (EndedTimeline(timeline=1, at_lsn=100), EndedTimeline(timeline=2, at_lsn=200))
+TOLD = (
+    EndedTimeline(timeline=1, at_lsn=100, why="first", at=5.0, successor="b"),
+    EndedTimeline(timeline=2, at_lsn=200, why="second", at=6.0, successor="a"),
+)
 NO_WORD = PatroniState()
 RUNNING = PatroniState(running=("b",))
 WORD = PatroniState(system_id="7", primary="a", wal_end=300, history=TOLD)
-PRIMARY = DataDir("7", 3, False, 300, LINEAGE)
-STANDBY = DataDir("7", 3, True, 300, LINEAGE)
+PRIMARY = DataDir(system_id="7", timeline=3, is_standby=False, wal_end=300, lineage=LINEAGE)
+STANDBY = DataDir(system_id="7", timeline=3, is_standby=True, wal_end=300, lineage=LINEAGE)
 
 
 def taken_over(own: Durable | None = None, released: Register | None = None) -> TakeOver:
-    found = adopt(own or Durable(A), PRIMARY, WORD, released, now=NOW)
+    found = adopt(own or Durable(incarnation=A), PRIMARY, WORD, released, now=NOW)
     assert isinstance(found, TakeOver)
     return found
 
@@ -53,8 +56,8 @@ HELD = replace(REGISTER, seq=REGISTER.seq + 1)
 
 
 def given_back(register: Register = REGISTER) -> Register:
-    stopped = Stopped(register.term, clean=True, was_primary=True)
-    own = Durable(register.primary, register)
+    stopped = Stopped(timeline=register.term, clean=True, was_primary=True)
+    own = Durable(incarnation=register.primary, register=register)
     found = release(own, stopped, register, live=(), patroni=NO_WORD)
     assert isinstance(found, Release)
     assert found.expected == register.seq
@@ -64,16 +67,16 @@ def given_back(register: Register = REGISTER) -> Register:
 def test_the_adopted_primarys_term_is_its_timeline() -> None:
     found = taken_over()
     assert (found.expected, found.register.term, found.register.primary) == (0, 3, A)
-    assert found.register.sync_sets == (SyncSet(A, 0, ()),)
+    assert found.register.sync_sets == (SyncSet(primary=A, k=0, members=()),)
     assert found.register.system_id == "7"
     assert (found.durable.incarnation, found.durable.promoted) == (A, 3)
     assert found.durable.register is None, "it is not there yet"
 
 
 def test_a_strict_primary_does_not_acknowledge_alone_after_adoption() -> None:
-    found = adopt(Durable(A), PRIMARY, WORD, None, now=NOW, strict=True)
+    found = adopt(Durable(incarnation=A), PRIMARY, WORD, None, now=NOW, strict=True)
     assert isinstance(found, TakeOver) and found.register.sync_sets == (
-        SyncSet(A, 0, (), strict=True),
+        SyncSet(primary=A, k=0, members=(), strict=True),
     )
 
 
@@ -104,10 +107,18 @@ def test_wal_of_an_earlier_timeline_is_distinguished_from_diverged_wal(
 
 
 def test_a_standby_that_was_left_on_an_earlier_timeline_may_vote_but_not_win() -> None:
-    electing = replace(REGISTER, sync_sets=(SyncSet(A, 1, (B,)),), electing=True)
-    ahead, behind = (Vote(electing.round, Position(t, 200), t, True) for t in (3, 2))
+    electing = replace(REGISTER, sync_sets=(SyncSet(primary=A, k=1, members=(B,)),), electing=True)
+    ahead, behind = (
+        Vote(round=electing.round, position=Position(t, 200), newest_history=t, eligible=True)
+        for t in (3, 2)
+    )
     assert choose_winner(electing, {A: ahead, B: behind}) == A
-    assert choose_winner(replace(electing, sync_sets=(SyncSet(A, 0, ()),)), {B: ahead}) is None
+    assert (
+        choose_winner(
+            replace(electing, sync_sets=(SyncSet(primary=A, k=0, members=()),)), {B: ahead}
+        )
+        is None
+    )
 
 
 def test_seq_and_round_exceed_those_before_an_earlier_release() -> None:
@@ -129,7 +140,10 @@ def test_seq_and_round_exceed_those_before_an_earlier_release() -> None:
         ({}, {"system_id": "8"}, REGISTER, "system identifier 8"),
         ({"primary": "b"}, {"is_standby": True}, None, "adopt the primary first: it is b"),
         (
-            {"primary": "", "history": (EndedTimeline(2, 1, "", 0.0, "b"),)},
+            {
+                "primary": "",
+                "history": (EndedTimeline(timeline=2, at_lsn=1, why="", at=0.0, successor="b"),),
+            },
             {"is_standby": True},
             None,
             "adopt the primary first: it is b",
@@ -147,7 +161,13 @@ def test_unsafe_adoptions_are_rejected(
     word: dict[str, Any], data: dict[str, Any], register: Register | None, why: str
 ) -> None:
     with pytest.raises(Refused) as refused:
-        adopt(Durable(A), replace(PRIMARY, **data), replace(WORD, **word), register, now=NOW)
+        adopt(
+            Durable(incarnation=A),
+            replace(PRIMARY, **data),
+            replace(WORD, **word),
+            register,
+            now=NOW,
+        )
     assert why in str(refused.value)
 
 
@@ -161,39 +181,48 @@ def test_an_interrupted_adoption_resumes_from_any_step() -> None:
 
 def test_two_hosts_are_not_both_adopted_as_the_primary() -> None:
     with pytest.raises(Refused, match="a primary's, on timeline 3, but the cluster's primary is a"):
-        adopt(Durable(B), PRIMARY, WORD, REGISTER, now=NOW)
+        adopt(Durable(incarnation=B), PRIMARY, WORD, REGISTER, now=NOW)
 
 
 def test_a_primary_without_its_state_directory_is_not_adopted_again() -> None:
     with pytest.raises(Refused, match="its state directory is missing"):
-        adopt(Durable(Incarnation("a", "9")), PRIMARY, WORD, REGISTER, now=NOW)
+        adopt(Durable(incarnation=Incarnation(name="a", id="9")), PRIMARY, WORD, REGISTER, now=NOW)
 
 
 def test_a_standby_joins() -> None:
-    assert adopt(Durable(B), STANDBY, WORD, REGISTER, now=NOW) == Join(Durable(B))
+    assert adopt(Durable(incarnation=B), STANDBY, WORD, REGISTER, now=NOW) == Join(
+        Durable(incarnation=B)
+    )
     older = replace(STANDBY, timeline=2, lineage=LINEAGE[:1])
-    assert isinstance(adopt(Durable(B), older, WORD, REGISTER, now=NOW), Join)
+    assert isinstance(adopt(Durable(incarnation=B), older, WORD, REGISTER, now=NOW), Join)
     with pytest.raises(Refused, match="on timeline 4, past the primary's timeline 3"):
-        adopt(Durable(B), replace(STANDBY, timeline=4), WORD, REGISTER, now=NOW)
-    there = Durable(B, REGISTER)
+        adopt(Durable(incarnation=B), replace(STANDBY, timeline=4), WORD, REGISTER, now=NOW)
+    there = Durable(incarnation=B, register=REGISTER)
     assert isinstance(adopt(there, STANDBY, WORD, REGISTER, now=NOW), NothingToDo)
 
 
 def test_a_standby_of_another_timeline_of_the_same_number_is_refused() -> None:
     """PostgreSQL cannot tell them apart: it would stream, acknowledge, and never replay."""
-    for lineage in ((EndedTimeline(1, 100), EndedTimeline(2, 199)), (EndedTimeline(1, 200),)):
+    for lineage in (
+        (EndedTimeline(timeline=1, at_lsn=100), EndedTimeline(timeline=2, at_lsn=199)),
+        (EndedTimeline(timeline=1, at_lsn=200),),
+    ):
         other = replace(STANDBY, lineage=lineage)
         with pytest.raises(Refused, match="timeline 3 is not the primary's: it forks from timel"):
-            adopt(Durable(B), other, WORD, REGISTER, now=NOW)
-    earlier = replace(STANDBY, timeline=2, lineage=(EndedTimeline(1, 99),))
+            adopt(Durable(incarnation=B), other, WORD, REGISTER, now=NOW)
+    earlier = replace(STANDBY, timeline=2, lineage=(EndedTimeline(timeline=1, at_lsn=99),))
     with pytest.raises(Refused, match="timeline 2 is not the primary's"):
-        adopt(Durable(B), earlier, WORD, REGISTER, now=NOW)
+        adopt(Durable(incarnation=B), earlier, WORD, REGISTER, now=NOW)
     unknown = replace(STANDBY, lineage=())
-    assert isinstance(adopt(Durable(B), unknown, WORD, REGISTER, now=NOW), Join), "as in a backup"
+    assert isinstance(adopt(Durable(incarnation=B), unknown, WORD, REGISTER, now=NOW), Join), (
+        "as in a backup"
+    )
     # Where the term's promotion is not recorded yet, its start is a bound.
-    rules = (SyncSet(A, 0, ()), SyncSet(B, 0, ()))
+    rules = (SyncSet(primary=A, k=0, members=()), SyncSet(primary=B, k=0, members=()))
     promoting = replace(HELD, primary=B, sync_sets=rules)
-    joins = adopt(Durable(Incarnation("c", "3")), other, WORD, promoting, now=NOW)
+    joins = adopt(
+        Durable(incarnation=Incarnation(name="c", id="3")), other, WORD, promoting, now=NOW
+    )
     assert isinstance(joins, Join)
 
 
@@ -211,7 +240,7 @@ def test_a_member_from_an_earlier_adoption_is_not_overwritten(
         adopt(AFTER, PRIMARY, WORD, register, now=NOW)
 
 
-LATER = (*TOLD, EndedTimeline(3, 300, "", 0.0, "b"))
+LATER = (*TOLD, EndedTimeline(timeline=3, at_lsn=300, why="", at=0.0, successor="b"))
 
 
 @pytest.mark.parametrize(
@@ -221,7 +250,11 @@ LATER = (*TOLD, EndedTimeline(3, 300, "", 0.0, "b"))
         (REGISTER, PatroniState(), ""),
         (REGISTER, replace(WORD, primary="b"), "b"),
         (REGISTER, replace(WORD, history=LATER), "a"),
-        (REGISTER, replace(WORD, primary="", history=(EndedTimeline(3, 300),)), "another host"),
+        (
+            REGISTER,
+            replace(WORD, primary="", history=(EndedTimeline(timeline=3, at_lsn=300),)),
+            "another host",
+        ),
         # An asynchronous Patroni has led again.
         (REGISTER, replace(WORD, primary="", history=()), "another host"),
         # Once agents have acted, `sync` is theirs, and may be older than the register.
@@ -248,11 +281,14 @@ ALONE = replace(PRIMARY, lineage=())
 
 
 def test_a_standalone_server_becomes_the_first_member() -> None:
-    found = first_member(Durable(A), ALONE, NO_WORD, None, now=NOW)
+    found = first_member(Durable(incarnation=A), ALONE, NO_WORD, None, now=NOW)
     assert isinstance(found, TakeOver)
     register = found.register
     assert (found.expected, register.term, register.primary, register.system_id) == (0, 3, A, "7")
-    assert (found.durable.promoted, register.sync_sets) == (3, (SyncSet(A, 0, ()),))
+    assert (found.durable.promoted, register.sync_sets) == (
+        3,
+        (SyncSet(primary=A, k=0, members=()),),
+    )
     assert register.why == "a was adopted as a standalone server"
     again = first_member(found.durable, ALONE, NO_WORD, register, now=NOW + 1)
     assert again == replace(found, expected=register.seq), "interrupted before it was on disk"
@@ -264,23 +300,53 @@ def test_the_primary_of_an_asynchronous_cluster_has_standbys() -> None:
     """A paused Patroni lets a former primary lead if that server still runs."""
     asynchronous = replace(WORD, primary="", leader="a")
     with pytest.raises(Refused, match="no standby streams from this server, so another host"):
-        adopt(Durable(A), PRIMARY, asynchronous, None, now=NOW)
+        adopt(Durable(incarnation=A), PRIMARY, asynchronous, None, now=NOW)
     followed = replace(PRIMARY, followed=True)
-    found = adopt(Durable(A), followed, asynchronous, None, now=NOW)
-    assert found == adopt(Durable(A), PRIMARY, WORD, None, now=NOW)
+    found = adopt(Durable(incarnation=A), followed, asynchronous, None, now=NOW)
+    assert found == adopt(Durable(incarnation=A), PRIMARY, WORD, None, now=NOW)
 
 
 @pytest.mark.parametrize(
     ("own", "data", "word", "register", "why"),
     [
-        (Durable(B), {}, NO_WORD, REGISTER, "already has a pgregent cluster, with the primary a"),
-        (Durable(A), {"system_id": "8"}, NO_WORD, REGISTER, "already has a pgregent cluster"),
-        (Durable(A), {}, WORD, None, "run `pgregent adopt` without --standalone"),
-        (Durable(A), {}, RUNNING, None, "run `pgregent adopt` without --standalone"),
-        (Durable(A), {}, NO_WORD, given_back(), "run `pgregent adopt` without --standalone"),
+        (
+            Durable(incarnation=B),
+            {},
+            NO_WORD,
+            REGISTER,
+            "already has a pgregent cluster, with the primary a",
+        ),
+        (
+            Durable(incarnation=A),
+            {"system_id": "8"},
+            NO_WORD,
+            REGISTER,
+            "already has a pgregent cluster",
+        ),
+        (Durable(incarnation=A), {}, WORD, None, "run `pgregent adopt` without --standalone"),
+        (Durable(incarnation=A), {}, RUNNING, None, "run `pgregent adopt` without --standalone"),
+        (
+            Durable(incarnation=A),
+            {},
+            NO_WORD,
+            given_back(),
+            "run `pgregent adopt` without --standalone",
+        ),
         (AFTER, {}, NO_WORD, None, "pgregent cluster, which is not in this DCS scope"),
-        (Durable(A), {"is_standby": True}, NO_WORD, None, "is a standby's: run this on its prim"),
-        (Durable(A), {"wal_end": 0}, NO_WORD, None, "neither running nor shut down cleanly"),
+        (
+            Durable(incarnation=A),
+            {"is_standby": True},
+            NO_WORD,
+            None,
+            "is a standby's: run this on its prim",
+        ),
+        (
+            Durable(incarnation=A),
+            {"wal_end": 0},
+            NO_WORD,
+            None,
+            "neither running nor shut down cleanly",
+        ),
     ],
 )
 def test_a_server_that_is_not_standalone_is_rejected(
@@ -293,7 +359,7 @@ def test_a_server_that_is_not_standalone_is_rejected(
 
 # --- the way back ---
 
-STOPPED = Stopped(3, clean=True, was_primary=True)
+STOPPED = Stopped(timeline=3, clean=True, was_primary=True)
 
 
 def test_a_release_writes_a_newer_empty_register() -> None:
@@ -301,7 +367,9 @@ def test_a_release_writes_a_newer_empty_register() -> None:
     assert (found.seq, found.term, found.released) == (REGISTER.seq + 1, 0, True)
     assert found.round == REGISTER.round
     assert found.system_id == "7"
-    assert release(Durable(B), STOPPED, found, live=(), patroni=NO_WORD) is None, "files only"
+    assert release(Durable(incarnation=B), STOPPED, found, live=(), patroni=NO_WORD) is None, (
+        "files only"
+    )
 
 
 @pytest.mark.parametrize(
@@ -312,7 +380,7 @@ def test_a_release_writes_a_newer_empty_register() -> None:
         (AFTER, STOPPED, None, {}, "the DCS has no register"),
         (AFTER, STOPPED, HELD, {"patroni": RUNNING}, "Patroni already runs in this scope: b"),
         (AFTER, STOPPED, replace(HELD, electing=True), {}, "an election is in progress"),
-        (Durable(B, HELD), STOPPED, HELD, {}, "release the primary, a, first"),
+        (Durable(incarnation=B, register=HELD), STOPPED, HELD, {}, "release the primary, a, first"),
         (AFTER, replace(STOPPED, clean=False), HELD, {}, "was not shut down cleanly as the"),
         (AFTER, replace(STOPPED, was_primary=False), HELD, {}, "was not shut down cleanly"),
         (AFTER, replace(STOPPED, timeline=2), HELD, {}, "was not shut down cleanly"),
@@ -332,30 +400,34 @@ def test_a_restored_register_is_not_mistaken_for_an_adoption() -> None:
     agent = story["n1"].agent
     assert agent is not None and agent.state.register is not None
     state = agent.state
-    state.dcs.cas, state.dcs.loss = None, RegisterLoss(0, 0)
+    state.dcs.cas, state.dcs.loss = None, RegisterLoss(seq=0, beat=0)
     recreate_register_on_request(state, story.register.seq)
     assert isinstance(state.dcs.cas, WriteRegister)
     restored = state.dcs.cas.register
-    own, unclean = Durable(restored.primary, restored), Stopped(1, clean=False, was_primary=True)
+    own, unclean = (
+        Durable(incarnation=restored.primary, register=restored),
+        Stopped(timeline=1, clean=False, was_primary=True),
+    )
     with pytest.raises(Refused, match="was not shut down cleanly"):
         release(own, unclean, restored, live=(), patroni=NO_WORD)
 
 
 def test_adoption_is_undone_before_any_agent_ran() -> None:
     """Whatever runs is Patroni's, and nothing of ours was ever in force."""
-    unclean = Stopped(3, clean=False, was_primary=False)
+    unclean = Stopped(timeline=3, clean=False, was_primary=False)
 
     found = release(AFTER, unclean, REGISTER, live=(), patroni=RUNNING)
     assert found is not None and found.register.released
     with pytest.raises(Refused, match="release the primary, a, first"):
-        release(Durable(B), unclean, REGISTER, live=(), patroni=RUNNING)
+        release(Durable(incarnation=B), unclean, REGISTER, live=(), patroni=RUNNING)
 
 
 OVERTAKEN = replace(WORD, primary="b", history=LATER, running=("b",))
 
 
 @pytest.mark.parametrize(
-    ("own", "register"), [(Durable(B), REGISTER), (Durable(B), HELD), (AFTER, None)]
+    ("own", "register"),
+    [(Durable(incarnation=B), REGISTER), (Durable(incarnation=B), HELD), (AFTER, None)],
 )
 def test_no_error_advises_moving_the_data_of_patronis_primary(
     own: Durable, register: Register | None
@@ -366,10 +438,17 @@ def test_no_error_advises_moving_the_data_of_patronis_primary(
 
 
 @pytest.mark.parametrize("register", [HELD, replace(HELD, electing=True)])
-@pytest.mark.parametrize("own", [Durable(A, HELD), Durable(B, HELD), Durable(B)])
+@pytest.mark.parametrize(
+    "own",
+    [
+        Durable(incarnation=A, register=HELD),
+        Durable(incarnation=B, register=HELD),
+        Durable(incarnation=B),
+    ],
+)
 def test_adoption_is_undone_after_a_promotion_by_patroni(own: Durable, register: Register) -> None:
     """On any host, since the primary's may be lost; Patroni's keys stay."""
-    unclean = Stopped(4, clean=False, was_primary=False)
+    unclean = Stopped(timeline=4, clean=False, was_primary=False)
     found = release(own, unclean, register, live=(), patroni=OVERTAKEN)
     assert found is not None and (found.expected, found.is_last_primary) == (register.seq, False)
     assert found.register.released and found.register.seq > register.seq
@@ -379,11 +458,13 @@ def test_adoption_is_undone_after_a_promotion_by_patroni(own: Durable, register:
 
 def test_adoption_is_undone_after_the_dcs_was_emptied_too() -> None:
     """An agent with a copy would restore the register, so it blocks the release too."""
-    unclean = Stopped(4, clean=False, was_primary=False)
-    found = release(Durable(A, HELD), unclean, None, live=(), patroni=OVERTAKEN)
+    unclean = Stopped(timeline=4, clean=False, was_primary=False)
+    found = release(
+        Durable(incarnation=A, register=HELD), unclean, None, live=(), patroni=OVERTAKEN
+    )
     assert found is not None and (found.expected, found.register.seq) == (0, HELD.seq + 1)
     with pytest.raises(Refused, match="the DCS has no register"):
-        release(Durable(A, HELD), unclean, None, live=(), patroni=WORD)
+        release(Durable(incarnation=A, register=HELD), unclean, None, live=(), patroni=WORD)
 
 
 def test_agents_that_reconnect_to_a_released_cluster_exit_without_writing() -> None:
@@ -405,7 +486,7 @@ def test_agents_that_reconnect_to_a_released_cluster_exit_without_writing() -> N
 
 
 def test_the_first_host_of_a_standby_cluster_leads() -> None:
-    led = adopt_standby(Durable(B), STANDBY, WORD, given_back(), now=NOW)
+    led = adopt_standby(Durable(incarnation=B), STANDBY, WORD, given_back(), now=NOW)
     assert isinstance(led, TakeOver) and led.expected == given_back().seq
     assert (
         led.register.is_standby_cluster
@@ -413,16 +494,30 @@ def test_the_first_host_of_a_standby_cluster_leads() -> None:
         and led.register.seq > led.expected
     )
     word = replace(WORD, history=())  # `adopt` empties this key.
-    again = adopt_standby(Durable(B), STANDBY, word, led.register, now=NOW)
-    assert again == TakeOver(Durable(B), led.register.seq, led.register)
-    assert adopt_standby(Durable(A), STANDBY, word, led.register, now=NOW) == Join(Durable(A))
-    member = Durable(B, led.register)
+    again = adopt_standby(Durable(incarnation=B), STANDBY, word, led.register, now=NOW)
+    assert again == TakeOver(Durable(incarnation=B), led.register.seq, led.register)
+    assert adopt_standby(Durable(incarnation=A), STANDBY, word, led.register, now=NOW) == Join(
+        Durable(incarnation=A)
+    )
+    member = Durable(incarnation=B, register=led.register)
     assert isinstance(adopt_standby(member, STANDBY, word, led.register, now=NOW), NothingToDo)
 
-    back = release(Durable(A), Stopped(3, True, False), led.register, live=(), patroni=NO_WORD)
+    back = release(
+        Durable(incarnation=A),
+        Stopped(timeline=3, clean=True, was_primary=False),
+        led.register,
+        live=(),
+        patroni=NO_WORD,
+    )
     assert back is not None and back.register.is_released_to_patroni and not back.is_last_primary
     with pytest.raises(Refused, match="agents of this cluster still run: b"):
-        release(member, Stopped(3, True, False), led.register, live=("b",), patroni=NO_WORD)
+        release(
+            member,
+            Stopped(timeline=3, clean=True, was_primary=False),
+            led.register,
+            live=("b",),
+            patroni=NO_WORD,
+        )
     with pytest.raises(
         Refused, match="this standby cluster, and its keys show that it has promoted a"
     ):
@@ -442,4 +537,4 @@ def test_unsafe_adoptions_of_a_standby_cluster_are_rejected(
     data: DataDir, word: PatroniState, why: str
 ) -> None:
     with pytest.raises(Refused, match=why):
-        adopt_standby(Durable(A), data, word, None, now=NOW)
+        adopt_standby(Durable(incarnation=A), data, word, None, now=NOW)

@@ -12,7 +12,7 @@ from pgregent.core.types.register import Incarnation, Register
 from pgregent.core.types.settings import Settings
 from tests.sim.cluster import Cluster
 
-N1 = Incarnation("n1", "a")
+N1 = Incarnation(name="n1", id="a")
 
 
 @pytest.mark.parametrize("seed", range(6))
@@ -29,8 +29,18 @@ def test_the_first_by_name_creates_the_cluster_once_a_late_dcs_answers(seed: int
 
 def test_a_claim_from_an_earlier_run_is_checked_before_the_server_starts() -> None:
     """This disk may be one from a snapshot, and the cluster have served for years."""
-    claim = Register(1, 0, 0, N1, (), False, "", (), "n1 is creating the cluster")
-    state = State.at_start(Settings("n1"), Durable(N1, claim), 100.0, 1e9)
+    claim = Register(
+        seq=1,
+        round=0,
+        term=0,
+        primary=N1,
+        sync_sets=(),
+        electing=False,
+        system_id="",
+        terms=(),
+        why="n1 is creating the cluster",
+    )
+    state = State.at_start(Settings(name="n1"), Durable(incarnation=N1, register=claim), 100.0, 1e9)
     stopped = Postgres(PgState.STOPPED, disk_timeline=1, system_id="7")
     for now in (100.1, 100.2):
         assert not any(isinstance(e, Start) for e in step(state, Observed(stopped, 0), now, 1e9))

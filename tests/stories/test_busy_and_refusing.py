@@ -13,8 +13,17 @@ from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
 from pgregent.core.types.settings import Settings
 
-N1, N2 = Incarnation("n1", "a"), Incarnation("n2", "b")
-OFFICE = Register(9, 0, 1, N1, (SyncSet(N1, 1, (N2,)),), False, "1", (Term(1, N1, 0, 0),))
+N1, N2 = Incarnation(name="n1", id="a"), Incarnation(name="n2", id="b")
+OFFICE = Register(
+    seq=9,
+    round=0,
+    term=1,
+    primary=N1,
+    sync_sets=(SyncSet(primary=N1, k=1, members=(N2,)),),
+    electing=False,
+    system_id="1",
+    terms=(Term(term=1, primary=N1, parent=0, start=0),),
+)
 PRIMARY = Record(N1, 0, PgState.PRIMARY, Position(1, 9000), register=OFFICE, serving=True)
 STANDBY = Record(N2, 0, PgState.STANDBY, register=OFFICE, grant=1)
 
@@ -39,7 +48,9 @@ def _run(
 
 def test_a_standby_that_still_replays_is_not_recloned() -> None:
     """Its connection broke. PostgreSQL starts a walreceiver once it has replayed what it has."""
-    state = State.at_start(Settings("n2"), Durable(N2, OFFICE), 100.0, 1e9)
+    state = State.at_start(
+        Settings(name="n2"), Durable(incarnation=N2, register=OFFICE), 100.0, 1e9
+    )
     state.server.upstream, state.server.upstream_term = N1, 1
     effects = _run(
         state,
@@ -54,7 +65,9 @@ def test_a_standby_that_still_replays_is_not_recloned() -> None:
 
 def test_a_primary_that_rejects_its_new_agents_connections_keeps_running() -> None:
     """The guard stops a primary at the end of the last deadline that it got."""
-    state = State.at_start(Settings("n1"), Durable(N1, OFFICE, promoted=1), 100.0, 1e9)
+    state = State.at_start(
+        Settings(name="n1"), Durable(incarnation=N1, register=OFFICE, promoted=1), 100.0, 1e9
+    )
     refusal = 'password authentication failed for user "postgres"'
     effects = _run(
         state,

@@ -42,7 +42,7 @@ def test_priority_decides_a_switchover_under_writes(seed: int) -> None:
     prioritize(story, "n3")
     story.run(1.0)
     assert story["n1"].agent is not None
-    story["n1"].agent.post(Switchover(1))
+    story["n1"].agent.post(Switchover(term=1))
     story.until("another serves", lambda: story.serves("n2") or story.serves("n3"), 10.0)
     assert story.serves("n3")
 
@@ -53,6 +53,6 @@ def test_a_priority_does_not_delay_the_switchover() -> None:
     server, agent = story["n3"].server, story["n1"].agent
     assert server is not None and agent is not None
     server.blocked = True
-    agent.post(Switchover(1))
+    agent.post(Switchover(term=1))
     story.primary_is("n2", within=10.0)
     story.silent("election")

@@ -162,7 +162,7 @@ def test_a_starting_standby_is_cloned_once_its_wal_is_known_to_be_gone() -> None
     story = Story(clients=False)
     state = state_of(story, "n2")
     state.durable = replace(state.durable, stage=Stage.REWOUND, rewound=story.register.term)
-    gone = Divergence(NEEDS_CLONE, 2, float("inf"))
+    gone = Divergence(lsn=NEEDS_CLONE, comparisons=2, archive_failed_for=float("inf"))
     story.observes("n2", state=PgState.STARTING, position=None, divergence=gone)
     story.until("the clone", lambda: isinstance(state.running_effect, Clone), 5.0)
     story.well()

@@ -15,7 +15,7 @@ from pgregent.core.types.register import NOBODY, Incarnation, Register, SyncSet,
 from pgregent.core.types.settings import Settings
 from tests.stories.story import Story
 
-N1 = Incarnation("n1", "a")
+N1 = Incarnation(name="n1", id="a")
 
 
 def test_outage_stops_no_writes() -> None:
@@ -280,9 +280,19 @@ def test_a_standby_may_have_been_removed_from_the_sync_set_without_a_reply() -> 
 
 def test_register_of_another_cluster_is_not_overwritten() -> None:
     story = Story(nodes=1)
-    other = Incarnation("o1", "o11")
-    terms = (Term(1, other, 0, 0),)
-    theirs = Register(2, 0, 1, other, (SyncSet(other, 0, ()),), False, "another", terms, "created")
+    other = Incarnation(name="o1", id="o11")
+    terms = (Term(term=1, primary=other, parent=0, start=0),)
+    theirs = Register(
+        seq=2,
+        round=0,
+        term=1,
+        primary=other,
+        sync_sets=(SyncSet(primary=other, k=0, members=()),),
+        electing=False,
+        system_id="another",
+        terms=terms,
+        why="created",
+    )
     story.dcs.forget(theirs)
     story.run(5.0)
     assert story.dcs.register == theirs, story.transcript()
@@ -362,8 +372,19 @@ def test_dcs_answers_late() -> None:
 
 def test_a_register_is_never_restored_with_an_earlier_number() -> None:
     """The first write, whose answer is lost, is undone; then the wall clock is set back."""
-    register = Register(9, 0, 1, N1, (SyncSet(N1, 0, ()),), False, "1", (Term(1, N1, 0, 0),))
-    state = State.at_start(Settings("n1"), Durable(N1, register, promoted=1), 50.0, 1e9)
+    register = Register(
+        seq=9,
+        round=0,
+        term=1,
+        primary=N1,
+        sync_sets=(SyncSet(primary=N1, k=0, members=()),),
+        electing=False,
+        system_id="1",
+        terms=(Term(term=1, primary=N1, parent=0, start=0),),
+    )
+    state = State.at_start(
+        Settings(name="n1"), Durable(incarnation=N1, register=register, promoted=1), 50.0, 1e9
+    )
     numbers: list[int] = []
     for now, epoch in ((101.0, 1e9), (102.0, 1e9 - 1000.0)):
         effects = step(state, RegisterRead(None, now), now, epoch)

@@ -77,7 +77,7 @@ def test_a_dcs_that_refuses_writes_counts_as_down(noticed: bool) -> None:
     assert agent is not None
     story.dcs.full = True
     story.run(6.0 if noticed else 0.0)
-    agent.post(Switchover(1))
+    agent.post(Switchover(term=1))
     story.run(8.0)
     assert "database space exceeded" in agent.state.operations.last.switchover_failure
     assert story["n1"].starts == starts and story.serves("n1")

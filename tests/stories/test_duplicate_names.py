@@ -14,12 +14,21 @@ def test_members_of_another_cluster_cause_no_failover() -> None:
     """A second cluster with the same member names uses the same DCS and scope. Each of its members
     overwrites the key of that name, with a higher heartbeat number."""
     story = Story()
-    primary = Incarnation("n1", "other1")
-    rules = (SyncSet(primary, 0, ()),)
-    register = Register(50, 3, 1, primary, rules, False, "other", (Term(1, primary, 0, 0),))
+    primary = Incarnation(name="n1", id="other1")
+    rules = (SyncSet(primary=primary, k=0, members=()),)
+    register = Register(
+        seq=50,
+        round=3,
+        term=1,
+        primary=primary,
+        sync_sets=rules,
+        electing=False,
+        system_id="other",
+        terms=(Term(term=1, primary=primary, parent=0, start=0),),
+    )
 
     def put(name: str, beat: int) -> None:
-        me = Incarnation(name, f"other{name[1]}")
+        me = Incarnation(name=name, id=f"other{name[1]}")
         state = PgState.PRIMARY if me == primary else PgState.STANDBY
         record = Record(me, beat, state, Position(1, 5000), register=register, host="10.9.9.9")
         story.dcs.members[name] = record

@@ -194,7 +194,7 @@ def test_a_primary_that_finds_a_backup_in_its_data_directory_is_cloned() -> None
     for term, (old, new) in enumerate([("n1", "n2"), ("n2", "n1")], 1):
         agent = story[old].agent
         assert agent is not None
-        agent.post(Switchover(term, new))
+        agent.post(Switchover(term=term, candidate=new))
         story.primary_is(new, within=10.0)
         story.well()
     assert node.agent is not None

@@ -92,7 +92,13 @@ def test_a_primary_that_the_operator_has_chosen_stays(request_: Any, returns: bo
 def test_it_waits_for_a_base_backup(name: str) -> None:
     story = after_a_failover()
     senders = state_of(story, name).postgres.walsenders
-    story.observes(name, walsenders=(*senders, Walsender("pg_basebackup", False, 0)))
+    story.observes(
+        name,
+        walsenders=(
+            *senders,
+            Walsender(application_name="pg_basebackup", streaming=False, flush_lsn=0),
+        ),
+    )
     stays(story)
     story.observes(name)
     next_primary(story, within=AFTER)
@@ -101,7 +107,7 @@ def test_it_waits_for_a_base_backup(name: str) -> None:
 @pytest.mark.parametrize(("kind", "returns"), [(ARCHIVE_FAILING, False), (ARCHIVE_GAP, True)])
 def test_it_waits_for_a_problem_of_that_member(kind: str, returns: bool) -> None:
     story = after_a_failover(failback_member="n2")
-    story.observes("n2", problems=(Problem(kind, ""),))
+    story.observes("n2", problems=(Problem(kind=kind, text=""),))
     story.run(2 * AFTER)
     assert story.serves("n2") == returns
 

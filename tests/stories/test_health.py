@@ -9,7 +9,7 @@ from pgregent.core.types.observation import Fault, Problem
 from pgregent.core.types.problem_kinds import DURABILITY_REDUCED
 from tests.stories.story import Story
 
-SESSIONS_FAIL = Fault("every new session fails", 5.0, of_disk=False)
+SESSIONS_FAIL = Fault(text="every new session fails", seconds=5.0, of_disk=False)
 
 
 def replaced(story: Story, within: float) -> None:
@@ -96,7 +96,9 @@ def test_a_primary_stays_while_a_restart_does_not_cure_its_standbys() -> None:
 
 def test_a_server_is_not_restarted_for_a_fault_that_would_outlast_that() -> None:
     story = Story(1, clients=False)
-    story.observes("n1", fault=Fault("sessions fail", 5.0, of_disk=False, restart_helps=False))
+    story.observes(
+        "n1", fault=Fault(text="sessions fail", seconds=5.0, of_disk=False, restart_helps=False)
+    )
     story.run(3.0)
     story.silent("restart")
 
@@ -119,7 +121,7 @@ def test_no_guarantee_is_reported_while_a_setting_breaks_it() -> None:
     agent = story["n2"].agent
     assert agent is not None
     guarantee = forecasts(agent.state, record_of(agent.state), None).hosts["n1"].text
-    story.observes("n1", problems=(Problem(DURABILITY_REDUCED, "commits of role shop"),))
+    story.observes("n1", problems=(Problem(kind=DURABILITY_REDUCED, text="commits of role shop"),))
     story.run(1.0)
     now = forecasts(agent.state, record_of(agent.state), None).hosts["n1"].text
     assert now != guarantee and now.startswith("n2 ")
@@ -127,8 +129,15 @@ def test_no_guarantee_is_reported_while_a_setting_breaks_it() -> None:
 
 def test_one_sick_standby_does_not_keep_a_sick_primary_from_restarting() -> None:
     story = Story(clients=False)
-    story.observes("n3", fault=Fault("every new session fails (x)", 99, False, restart_helps=False))
+    story.observes(
+        "n3",
+        fault=Fault(
+            text="every new session fails (x)", seconds=99, of_disk=False, restart_helps=False
+        ),
+    )
     story.run(10.0)
     server = story["n1"].server
-    story.observes("n1", fault=Fault("every new session fails (fork)", 99, False))
+    story.observes(
+        "n1", fault=Fault(text="every new session fails (fork)", seconds=99, of_disk=False)
+    )
     story.until("n1 is stopped", lambda: story["n1"].server is not server, 15.0)

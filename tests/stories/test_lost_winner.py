@@ -215,18 +215,34 @@ def test_a_winner_that_has_served_alone_does_not_resign(state_is_restored: bool)
 
 
 def test_the_recorded_end_covers_only_retired_sets_of_its_own_term() -> None:
-    a, b, c, d = (Incarnation(name, name) for name in "abcd")
+    a, b, c, d = (Incarnation(name=name, id=name) for name in "abcd")
     end = Position(1, 100)
-    rules = (SyncSet(a, 1, (b, c, d), retired=True), SyncSet(a, 1, (c,)))
-    term = Term(2, a, 1, 100, acknowledged_end=end)
-    register = Register(5, 1, 2, a, rules, False, "1", (term,))
+    rules = (
+        SyncSet(primary=a, k=1, members=(b, c, d), retired=True),
+        SyncSet(primary=a, k=1, members=(c,)),
+    )
+    term = Term(term=2, primary=a, parent=1, start=100, acknowledged_end=end)
+    register = Register(
+        seq=5,
+        round=1,
+        term=2,
+        primary=a,
+        sync_sets=rules,
+        electing=False,
+        system_id="1",
+        terms=(term,),
+    )
     assert satisfies_all(register, {c: end})
     assert not satisfies_all(register, {c: Position(1, 99)})
     assert not satisfies_all(register, {c: end, d: Position(2, 99)})
     assert not satisfies_all(register, {d: end})
 
-    by_older_release = replace(register, term=3, terms=(term, Term(3, a, 2, 200)))
+    by_older_release = replace(
+        register, term=3, terms=(term, Term(term=3, primary=a, parent=2, start=200))
+    )
     assert not satisfies_all(by_older_release, {c: end})
     # While the walsenders reload, b alone can acknowledge a commit: the first set is in use again.
-    in_transition = replace(register, sync_sets=(*rules, SyncSet(a, 2, (b, c, d))))
+    in_transition = replace(
+        register, sync_sets=(*rules, SyncSet(primary=a, k=2, members=(b, c, d)))
+    )
     assert not satisfies_all(in_transition, {c: end, d: end})

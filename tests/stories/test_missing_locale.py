@@ -13,7 +13,7 @@ from tests.stories.story import Story
 def story_without_locale(*names: str) -> Story:
     story = Story()
     for name in names:
-        story.observes(name, problems=(Problem(LOCALE_MISSING, "no xx_XX"),))
+        story.observes(name, problems=(Problem(kind=LOCALE_MISSING, text="no xx_XX"),))
     story.run(1.0)
     return story
 
@@ -40,7 +40,7 @@ def test_the_standby_with_the_locale_is_elected(lacking: str, sound: str) -> Non
 )
 def test_a_standby_with_sound_data_is_elected(kind: str) -> None:
     story = Story()
-    story.observes("n2", problems=(Problem(kind, "a fault"),))
+    story.observes("n2", problems=(Problem(kind=kind, text="a fault"),))
     story.run(1.0)
     assert is_unfit(story, "n2")
     story["n1"].kill_server()

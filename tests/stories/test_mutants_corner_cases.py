@@ -29,7 +29,7 @@ def _begin_election(story: Story) -> None:
 def _hand_over_to_n2(story: Story) -> None:
     agent = story["n1"].agent
     assert agent is not None
-    agent.post(Switchover(1, "n2"))
+    agent.post(Switchover(term=1, candidate="n2"))
 
 
 def _when_elected(story: Story, term: int, do: Callable[[], None]) -> None:

@@ -14,15 +14,24 @@ from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
 from pgregent.core.types.settings import Settings
 
-ME, N2, N3 = (Incarnation(name, "a") for name in ("n1", "n2", "n3"))
-RULE = SyncSet(ME, 1, (N2, N3))
-REGISTER = Register(9, 4, 1, ME, (RULE,), False, "42", (Term(1, ME, 0, 0),))
+ME, N2, N3 = (Incarnation(name=name, id="a") for name in ("n1", "n2", "n3"))
+RULE = SyncSet(primary=ME, k=1, members=(N2, N3))
+REGISTER = Register(
+    seq=9,
+    round=4,
+    term=1,
+    primary=ME,
+    sync_sets=(RULE,),
+    electing=False,
+    system_id="42",
+    terms=(Term(term=1, primary=ME, parent=0, start=0),),
+)
 
 
 def _lost(register: Register = REGISTER, *, handover_seq: int = 0) -> State:
     """The primary n1 has found the DCS empty at 10 s, and has reported that to the others."""
-    durable = Durable(ME, register, promoted=1, handover_seq=handover_seq)
-    state = State(Settings("n1"), durable, started_at=0.0, now=9.9)
+    durable = Durable(incarnation=ME, register=register, promoted=1, handover_seq=handover_seq)
+    state = State(settings=Settings(name="n1"), durable=durable, started_at=0.0, now=9.9)
     state.postgres = Postgres(PgState.PRIMARY, Position(1, 20), answered_at=9.9)
     step(state, Tick(), 9.95)
     step(state, RegisterRead(None, 9.99), 10.0)
@@ -68,6 +77,12 @@ def test_a_heartbeat_from_before_the_loss_does_not_agree_to_the_restore() -> Non
 @pytest.mark.parametrize(("who", "enough"), [(N2, False), (N3, True)])
 def test_the_last_sync_set_decides_the_restore(who: Incarnation, enough: bool) -> None:
     """The older set may have been dropped without a reply: then n3 alone could elect."""
-    register = replace(REGISTER, sync_sets=(SyncSet(ME, 1, (N2,)), SyncSet(ME, 1, (N3,))))
+    register = replace(
+        REGISTER,
+        sync_sets=(
+            SyncSet(primary=ME, k=1, members=(N2,)),
+            SyncSet(primary=ME, k=1, members=(N3,)),
+        ),
+    )
     state = _lost(register)
     assert bool(_agrees(state, who, register, state.heartbeats.beat)) == enough

@@ -76,7 +76,7 @@ def test_a_member_promoted_manually_while_its_agent_was_down_does_not_vote(seed:
     _promote_manually_and_kill(story, "n2")
     story["n1"].kill()
     before = story.register
-    term = Term(2, before.primary, 1, 0)
+    term = Term(term=2, primary=before.primary, parent=1, start=0)
     appointed = replace(before, term=2, terms=(*before.terms, term))
     assert story.dcs.apply(WriteRegister(before.seq, with_election(appointed, "it is dead")))
     story["n2"].start_agent()
@@ -320,9 +320,11 @@ def test_a_member_that_shuts_down_after_its_vote_is_not_elected(how: str) -> Non
 
 
 def test_a_recreated_member_satisfies_no_sync_set() -> None:
-    rule = SyncSet(Incarnation("n1", "a"), 1, (Incarnation("n2", "b"),))
+    rule = SyncSet(
+        primary=Incarnation(name="n1", id="a"), k=1, members=(Incarnation(name="n2", id="b"),)
+    )
     assert rule.satisfied_by(frozenset(rule.members))
-    assert not rule.satisfied_by(frozenset({Incarnation("n2", "c")})), "the name counts"
+    assert not rule.satisfied_by(frozenset({Incarnation(name="n2", id="c")})), "the name counts"
 
 
 def test_a_term_is_above_the_timelines_of_all_voters() -> None:
@@ -330,6 +332,6 @@ def test_a_term_is_above_the_timelines_of_all_voters() -> None:
     agent, register = story["n2"].agent, with_election(story.register, "n1 is dead")
     assert agent is not None
     n2, n3 = register.sync_set.members
-    vote = Vote(register.round, Position(1, 100), newest_history=0, eligible=True)
+    vote = Vote(round=register.round, position=Position(1, 100), newest_history=0, eligible=True)
     cast = {n2: vote, n3: replace(vote, newest_history=4)}
     assert with_winner(agent.state, register, n2, cast, "").term == 5, "n3 has timeline 4"

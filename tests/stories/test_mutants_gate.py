@@ -7,8 +7,17 @@ from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
 
-N1, N2 = Incarnation("n1", "a"), Incarnation("n2", "a")
-REGISTER = Register(9, 4, 3, N1, (SyncSet(N1, 1, (N2,)),), False, "42", (Term(3, N1, 2, 9),))
+N1, N2 = Incarnation(name="n1", id="a"), Incarnation(name="n2", id="a")
+REGISTER = Register(
+    seq=9,
+    round=4,
+    term=3,
+    primary=N1,
+    sync_sets=(SyncSet(primary=N1, k=1, members=(N2,)),),
+    electing=False,
+    system_id="42",
+    terms=(Term(term=3, primary=N1, parent=2, start=9),),
+)
 OF_TERM_1 = replace(REGISTER, seq=5, term=1)
 PRIMARY = Record(
     N1, 1, PgState.PRIMARY, register=REGISTER, serving=True, host="n1", port=5432, why="is fine"
@@ -44,7 +53,7 @@ def test_no_route_on_an_expired_heartbeat() -> None:
 
 
 def test_no_route_to_a_member_recreated_under_the_primarys_name() -> None:
-    stranger = replace(PRIMARY, incarnation=Incarnation("n1", "b"))
+    stranger = replace(PRIMARY, incarnation=Incarnation(name="n1", id="b"))
     assert (
         route([TimedRecord(stranger, 10.0), TimedRecord(STANDBY, 10.0)], 10.1, 3.0).primary is None
     )

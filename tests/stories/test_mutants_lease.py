@@ -14,17 +14,31 @@ from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Position, Register, SyncSet, Term
 from pgregent.core.types.settings import Settings
 
-ME, N2, N3 = (Incarnation(name, "a") for name in ("n1", "n2", "n3"))
+ME, N2, N3 = (Incarnation(name=name, id="a") for name in ("n1", "n2", "n3"))
 LEASE = 5.0
 NEVER = float("-inf")
 
 
 def _primary(k: int = 1) -> State:
     """n1 is the primary of three members since term 2, and has requested grants at 10 s."""
-    terms = (Term(1, N2, 0, 0), Term(2, ME, 1, 9))
-    register = Register(9, 4, 2, ME, (SyncSet(ME, k, (N2, N3)),), False, "42", terms)
-    durable = Durable(ME, register, promoted=2)
-    state = State(Settings("n1", lease=LEASE), durable, started_at=0.0, now=9.9)
+    terms = (
+        Term(term=1, primary=N2, parent=0, start=0),
+        Term(term=2, primary=ME, parent=1, start=9),
+    )
+    register = Register(
+        seq=9,
+        round=4,
+        term=2,
+        primary=ME,
+        sync_sets=(SyncSet(primary=ME, k=k, members=(N2, N3)),),
+        electing=False,
+        system_id="42",
+        terms=terms,
+    )
+    durable = Durable(incarnation=ME, register=register, promoted=2)
+    state = State(
+        settings=Settings(name="n1", lease=LEASE), durable=durable, started_at=0.0, now=9.9
+    )
     step(state, Tick(), 10.0)
     return state
 
@@ -86,20 +100,25 @@ def test_older_sync_sets_are_dropped_when_the_guard_has_its_deadline() -> None:
     """From then on another member can be elected, and this server may outlive its agent."""
     state = _primary()
     assert state.register is not None
-    rules = (SyncSet(N2, 1, (ME, N3)), *state.register.sync_sets)
+    rules = (SyncSet(primary=N2, k=1, members=(ME, N3)), *state.register.sync_sets)
     state.durable = replace(state.durable, register=replace(state.register, sync_sets=rules))
     state.postgres = Postgres(PgState.PRIMARY, Position(2, 20))
     state.server.applied = state.server.confirmed = rules[-1]
     step(state, _answer(state, N2), 10.1)
     assert state.dcs.cas is None
-    step(state, DeadlineConfirmed(15.0, 10.1), 10.2)
+    step(state, DeadlineConfirmed(at=15.0, asked_at=10.1), 10.2)
     assert state.dcs.cas is not None and state.dcs.cas.register.sync_sets == rules[-1:]
 
 
 def test_a_sealed_member_grants_no_lease() -> None:
     state = _primary()
     assert state.register is not None
-    member = State(Settings("n2"), Durable(N2, state.register), started_at=0.0, now=9.9)
+    member = State(
+        settings=Settings(name="n2"),
+        durable=Durable(incarnation=N2, register=state.register),
+        started_at=0.0,
+        now=9.9,
+    )
     assert _granted(member, Tick(), 10.0) == 2
     sealed = replace(state.register, seq=10, round=5, electing=True)
     assert _granted(member, RegisterRead(sealed, 10.0), 10.1) == 0

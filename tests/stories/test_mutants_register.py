@@ -27,7 +27,7 @@ def test_a_pending_switchover_write_is_overtaken_before_the_old_primary_restarts
     monkeypatch.setattr(story.dcs, "cas", cas)
     agent = story["n1"].agent
     assert agent is not None
-    agent.post(Switchover(1, "n2"))
+    agent.post(Switchover(term=1, candidate="n2"))
     story.until("n1 switches over", lambda: bool(under_way), 10.0)
     # With evidence of a crash, the standbys would write the register themselves.
     story["n1"].kill_agent(silently=True)

@@ -47,7 +47,7 @@ def test_the_switchover_candidate_dies_and_only_a_lagging_standby_is_left() -> N
     story.acknowledges("n1")
     agent = story["n1"].agent
     assert agent is not None
-    agent.post(Switchover(1, "n2"))
+    agent.post(Switchover(term=1, candidate="n2"))
     story.until("n2 is elected", lambda: story.register.term == 2, 10.0)
     story["n1"].kill()
     story["n2"].kill()
@@ -202,16 +202,33 @@ def test_a_standby_that_streams_an_older_timeline_does_not_count(
     timeline: int, counts: bool
 ) -> None:
     """Past the fork, the standby confirms LSNs of WAL that it does not have."""
-    me, other = Incarnation("n1", "a"), Incarnation("n2", "a")
-    rules = (SyncSet(me, 0, ()),)
-    register = Register(9, 4, 2, me, rules, False, "42", (Term(1, other, 0, 0), Term(2, me, 1, 9)))
-    state = State(Settings("n1"), Durable(me, register, promoted=2), started_at=0.0, now=1.0)
-    sender = Walsender(other.label, streaming=True, flush_lsn=30)
+    me, other = Incarnation(name="n1", id="a"), Incarnation(name="n2", id="a")
+    rules = (SyncSet(primary=me, k=0, members=()),)
+    register = Register(
+        seq=9,
+        round=4,
+        term=2,
+        primary=me,
+        sync_sets=rules,
+        electing=False,
+        system_id="42",
+        terms=(
+            Term(term=1, primary=other, parent=0, start=0),
+            Term(term=2, primary=me, parent=1, start=9),
+        ),
+    )
+    state = State(
+        settings=Settings(name="n1"),
+        durable=Durable(incarnation=me, register=register, promoted=2),
+        started_at=0.0,
+        now=1.0,
+    )
+    sender = Walsender(application_name=other.label, streaming=True, flush_lsn=30)
     state.postgres = Postgres(PgState.PRIMARY, Position(2, 20), walsenders=(sender,))
     record = Record(
         other, 1, PgState.STANDBY, Position(1, 30), register=register, upstream_timeline=timeline
     )
-    state.peers["n2"] = Peer(record, heard_at=1.0)
+    state.peers["n2"] = Peer(record=record, heard_at=1.0)
     assert (other in streaming_members(state)) == counts
 
 
@@ -220,10 +237,27 @@ def test_a_standby_reports_streaming_once_it_follows_the_new_term(
     turned_to: int, told: int
 ) -> None:
     """Its walreceiver may have come back to the new primary by itself, and left a gap."""
-    me, other = Incarnation("n1", "a"), Incarnation("n2", "a")
-    terms = (Term(1, other, 0, 0), Term(2, other, 1, 9))
-    register = Register(9, 4, 2, other, (SyncSet(other, 0, ()),), False, "42", terms)
-    state = State(Settings("n1"), Durable(me, register), started_at=0.0, now=1.0)
+    me, other = Incarnation(name="n1", id="a"), Incarnation(name="n2", id="a")
+    terms = (
+        Term(term=1, primary=other, parent=0, start=0),
+        Term(term=2, primary=other, parent=1, start=9),
+    )
+    register = Register(
+        seq=9,
+        round=4,
+        term=2,
+        primary=other,
+        sync_sets=(SyncSet(primary=other, k=0, members=()),),
+        electing=False,
+        system_id="42",
+        terms=terms,
+    )
+    state = State(
+        settings=Settings(name="n1"),
+        durable=Durable(incarnation=me, register=register),
+        started_at=0.0,
+        now=1.0,
+    )
     state.postgres = Postgres(PgState.STANDBY, Position(2, 20), streaming=True, upstream_timeline=2)
     state.server.upstream, state.server.upstream_term = other, turned_to
     assert record_of(state).upstream_timeline == told

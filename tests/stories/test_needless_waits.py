@@ -42,7 +42,9 @@ def test_a_dying_primary_that_has_answered_is_probed_again_soon() -> None:
     state = copy_of_state("n2")
     closed_at = state.now
     assert Probe("n1") in step(state, PeerClosed("n1", True), closed_at)
-    assert Probe("n1") in step(state, Probed("n1", True, False, closed_at), closed_at + 0.02)
+    assert Probe("n1") in step(
+        state, Probed(name="n1", answered=True, refused=False, asked_at=closed_at), closed_at + 0.02
+    )
 
 
 def test_replay_after_the_end_of_the_stream_is_published_at_once() -> None:

@@ -146,7 +146,7 @@ def test_a_switchover_completes_during_a_pause() -> None:
     pause(story)
     agent = story["n1"].agent
     assert agent is not None
-    agent.post(Switchover(story.register.term, "n3"))
+    agent.post(Switchover(term=story.register.term, candidate="n3"))
     story.primary_is("n3", within=8.0)
     story.well()
     story.expect("n1 switchover", "n3 primary", "n1 follow")

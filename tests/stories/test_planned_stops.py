@@ -29,7 +29,7 @@ def demote(story: Story) -> None:
 
 
 OPERATIONS: dict[str, Callable[[Story], object]] = {
-    "switchover": lambda story: post(story, Switchover(1, "n2")),
+    "switchover": lambda story: post(story, Switchover(term=1, candidate="n2")),
     "shutdown": lambda story: post(story, Leave(cluster=False)),
     "restart": lambda story: post(story, Restart("asked")),
     "failback": lambda story: configure(story, failback_member="n2", failback_after=0.1),

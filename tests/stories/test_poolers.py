@@ -34,8 +34,10 @@ class Watcher:
         serves = primary.record.serving and world.now - primary.at < 1.0
         before, self.paused = self.paused, self.timer.update(primary, world.now, serves=serves)
         self.pauses += bool(self.paused and not before)
-        answer = (0, SESSION) if self.blocked else (self.paused, "")
-        report = PoolerReport(self.name, *answer, process=str(id(self)))
+        drained, obstacle = (0, SESSION) if self.blocked else (self.paused, "")
+        report = PoolerReport(
+            name=self.name, drained=drained, obstacle=obstacle, process=str(id(self))
+        )
         for node in self.story.cluster.nodes.values():
             if self.alive and node.agent is not None:
                 node.agent.post(PoolerHeard(report))
@@ -70,7 +72,7 @@ def any_serves(story: Story) -> bool:
 
 
 @pytest.mark.parametrize(
-    "event", [Switchover(1), Restart(), Leave(False)], ids=lambda e: type(e).__name__
+    "event", [Switchover(term=1), Restart(), Leave(False)], ids=lambda e: type(e).__name__
 )
 def test_all_poolers_are_paused_until_a_primary_serves(event: Event) -> None:
     story, first, second = with_poolers()
@@ -85,7 +87,7 @@ def test_all_poolers_are_paused_until_a_primary_serves(event: Event) -> None:
     story.silent("refused", "election")
 
 
-@pytest.mark.parametrize("event", [Switchover(1), Restart()], ids=lambda e: type(e).__name__)
+@pytest.mark.parametrize("event", [Switchover(term=1), Restart()], ids=lambda e: type(e).__name__)
 def test_a_long_transaction_cancels_the_change(event: Event) -> None:
     story, first, second = with_poolers()
     second.blocked, starts = True, story["n1"].starts
@@ -100,7 +102,7 @@ def test_a_long_transaction_cancels_the_change(event: Event) -> None:
 
 @pytest.mark.parametrize(
     "event",
-    [Switchover(1, ends_sessions=True), Restart(ends_sessions=True), Leave(False)],
+    [Switchover(term=1, ends_sessions=True), Restart(ends_sessions=True), Leave(False)],
     ids=lambda e: type(e).__name__,
 )
 def test_sessions_are_ended_on_request_and_at_a_shutdown(event: Event) -> None:
@@ -119,14 +121,14 @@ def test_a_dead_watcher_is_missed_even_by_a_new_agent_and_then_forgotten() -> No
     story["n1"].start_agent()
     story.primary_is("n1", within=5.0)
     story.run(3.0)
-    ask(story, Switchover(1))
+    ask(story, Switchover(term=1))
     story.run(CHECKPOINT + 7.0)
     assert code_of(state_of(story).operations.last.switchover_failure) == "pooler_silent", (
         "p2 was not missed"
     )
     assert first.pauses == 0
     story.run(LONG_WAIT)
-    ask(story, Switchover(1, "n2"))
+    ask(story, Switchover(term=1, candidate="n2"))
     story.primary_is("n2", within=CHECKPOINT + 5.0)
 
 
@@ -156,6 +158,6 @@ def test_an_idle_watcher_cannot_answer_for_a_busy_one_of_the_same_name() -> None
     Watcher(story, "p").blocked = True
     Watcher(story, "p")
     story.run(0.5)
-    ask(story, Switchover(1))
+    ask(story, Switchover(term=1))
     story.until("the refusal", lambda: state_of(story).operations.last.switchovers > 0, 15.0)
     assert code_of(state_of(story).operations.last.switchover_failure) == "pooler_busy"

@@ -19,8 +19,8 @@ from tests.stories.story import Story
 
 def test_a_problem_that_flaps_is_announced_once() -> None:
     story = Story(clients=False)
-    problem = Problem(ARCHIVE_FAILING, "the archive is full")
-    later = Problem(ARCHIVE_FAILING, problem.text + next_attempt_at(0.0))
+    problem = Problem(kind=ARCHIVE_FAILING, text="the archive is full")
+    later = Problem(kind=ARCHIVE_FAILING, text=problem.text + next_attempt_at(0.0))
     for found in ((problem,), (), (later,)):
         story.observes("n2", problems=found)
         story.run(1.0)
@@ -90,7 +90,7 @@ def test_a_standby_that_cannot_log_in_is_neither_restarted_nor_cloned() -> None:
 
 
 def test_clones_that_do_not_help_back_off(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(when_to_clone, "RECLONING", Backoff(8.0, 100.0))
+    monkeypatch.setattr(when_to_clone, "RECLONING", Backoff(first=8.0, limit=100.0))
     story = Story(clients=False)
     agent, kind = story["n2"].agent, type(story["n2"].server)
     assert agent is not None

@@ -13,7 +13,9 @@ CANNOT_FORK = SessionError("cannot fork", 97, after_authentication=False)
 
 
 def facts(**changes: object) -> Responses:
-    usual = Responses(90, postmaster_ran_at=NOW, postmaster_ran_before=98, login_began_at=99)
+    usual = Responses(
+        responded_at=90, postmaster_ran_at=NOW, postmaster_ran_before=98, login_began_at=99
+    )
     return replace(usual, **changes)
 
 

@@ -176,7 +176,7 @@ def test_a_switchover_does_not_wait_for_a_standbys_checkpoint(
     story.run(0.2)
     agent = story["n1"].agent
     assert agent is not None
-    agent.post(Switchover(1, "n2"))
+    agent.post(Switchover(term=1, candidate="n2"))
     story.primary_is("n2", within=1.0)
     assert story.register.term == 2 and story["n2"].starts == starts
     if restarting == "n2":
@@ -187,7 +187,7 @@ def test_a_newly_elected_member_is_not_restarted() -> None:
     story = Story()
     agent = story["n1"].agent
     assert agent is not None
-    agent.post(Switchover(1, "n2"))
+    agent.post(Switchover(term=1, candidate="n2"))
     story.until("n2 is elected", lambda: story.register.term == 2, 8.0)
     story.until("n2 sees it", lambda: "promoting" in refusal(story, "n2"), 0.5)
 

@@ -26,7 +26,9 @@ def prepare(
     log = source.log if undo else source.log[:3]
     node.prepared = recovered(log, timeline, other or source.system_id)
     after = register.restore.id if register.restore else 0
-    return CutOver(after, node.prepared.system_id, timeline, is_undo=undo, **more)
+    return CutOver(
+        after=after, system_id=node.prepared.system_id, timeline=timeline, is_undo=undo, **more
+    )
 
 
 def restore(story: Story, name: str, **options: Any) -> int:

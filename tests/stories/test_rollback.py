@@ -13,7 +13,7 @@ LAYOUTS = [(2, {}), (3, {}), (3, {"minimum_k": 1}), (3, {"synchronous": False})]
 
 
 def begin(story: Story, kept: str = "n2") -> None:
-    ask(story, StartUpgrade(story.register.seq, "/new/bin", NEW, kept=kept))
+    ask(story, StartUpgrade(seq=story.register.seq, bin_dir="/new/bin", major=NEW, kept=kept))
 
 
 def upgraded(nodes: int = 3, **settings: Any) -> Story:
@@ -29,7 +29,7 @@ def upgraded(nodes: int = 3, **settings: Any) -> Story:
 
 def roll_back(story: Story) -> None:
     assert story["n2"].agent is not None
-    story["n2"].agent.post(RollBackUpgrade(stored(story).id, "/old/bin", OLD))
+    story["n2"].agent.post(RollBackUpgrade(id=stored(story).id, bin_dir="/old/bin", major=OLD))
 
 
 @pytest.mark.parametrize(("nodes", "settings"), LAYOUTS)

@@ -68,7 +68,7 @@ def test_pre_promote_is_killed_when_its_member_is_cut_off() -> None:
 @pytest.mark.parametrize(
     ("asked", "command"),
     [
-        (Switchover(1, "n2"), ("7", "1")),
+        (Switchover(term=1, candidate="n2"), ("7", "1")),
         (Restart("asked"), ("1000", "0")),
         (Leave(cluster=False), ("7", "0")),
     ],

@@ -70,7 +70,7 @@ def problems(story: Story, name: str = "n1") -> list[str]:
 def switch_over(story: Story, **request: Any) -> None:
     agent = story.cluster.primary.agent
     assert agent is not None
-    agent.post(Switchover(story.register.term, **request))
+    agent.post(Switchover(term=story.register.term, **request))
 
 
 def next_primary(story: Story, within: float) -> float:

@@ -21,7 +21,7 @@ from tests.stories.story import Story
 from tests.stories.test_asynchronous import state_of
 from tests.stories.test_busy_and_refusing import N1, N2, OFFICE, PRIMARY, STANDBY
 
-THROTTLED = (Problem(CPU_THROTTLED, "the limit is used up"),)
+THROTTLED = (Problem(kind=CPU_THROTTLED, text="the limit is used up"),)
 NEVER = float("inf")
 
 
@@ -29,7 +29,7 @@ def suspected_after(
     heartbeat: Callable[[float], Record | None], wal_until: float, polls_until: float = NEVER
 ) -> float:
     """When a standby suspects its primary, in seconds after the last timely heartbeat."""
-    state = State.at_start(Settings("n2"), Durable(N2, OFFICE), 90.0, 1e9)
+    state = State.at_start(Settings(name="n2"), Durable(incarnation=N2, register=OFFICE), 90.0, 1e9)
     seen = Postgres(PgState.STANDBY, Position(1, 9000), 9000, streaming=True, system_id="1")
     for tick in range(-100, 600):
         late, now = tick / 10, 100.0 + tick / 10
@@ -79,8 +79,10 @@ def test_wal_excuses_late_responses(record: Record, wal_until: float, expected: 
 def test_when_an_agent_stops_a_silent_server(
     commits: bool, suspect_after: float, expected: float
 ) -> None:
-    settings = Settings("n1", suspect_after=suspect_after)
-    state = State.at_start(settings, Durable(N1, OFFICE, promoted=1), 100.0, 1e9)
+    settings = Settings(name="n1", suspect_after=suspect_after)
+    state = State.at_start(
+        settings, Durable(incarnation=N1, register=OFFICE, promoted=1), 100.0, 1e9
+    )
     state.server.opened = True
     seen = Postgres(PgState.UNKNOWN, answered_at=100.0, postmaster_runs=True)
     for tick in range(200):

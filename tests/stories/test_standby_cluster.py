@@ -30,14 +30,17 @@ from pgregent.core.types.record import Record, Vote
 from pgregent.core.types.register import Incarnation, Position, Register, Term
 from pgregent.core.types.settings import Settings
 
-A, B, C = (Incarnation(name, name) for name in "abc")
+A, B, C = (Incarnation(name=name, id=name) for name in "abc")
 NOW = 1000.0
 
 
 def member(register: Register, stage: Stage = Stage.NONE) -> State:
     """The state of A, whose server last started long ago."""
     state = State.at_start(
-        Settings("a", is_standby_cluster=True), Durable(A, register, stage=stage), 0.0, 0.0
+        Settings(name="a", is_standby_cluster=True),
+        Durable(incarnation=A, register=register, stage=stage),
+        0.0,
+        0.0,
     )
     state.now, state.dcs.reads, state.dcs.seq_seen_at = NOW, True, NOW - 100
     return state
@@ -108,7 +111,7 @@ def test_a_member_streams_from_the_standby_that_the_operator_names() -> None:
 @pytest.mark.parametrize("stage", [Stage.NONE, Stage.CLONE])
 def test_a_lost_site_comes_back_without_taking_writes(stage: Stage) -> None:
     """Its configuration says already that it follows another cluster."""
-    terms = (Term(3, A, 2, 50, "a was the primary", 0.0),)
+    terms = (Term(term=3, primary=A, parent=2, start=50, why="a was the primary", at=0.0),)
     state = member(led_by(A, 5, 1, "7", ""), stage)
     register = replace(led_by(A, 5, 1, "7", ""), term=3, terms=terms, is_standby_cluster=False)
     register = replace(register, sync_sets=(make_sync_set(state, A, ()),), released=False)
@@ -135,10 +138,13 @@ def test_a_promotion_takes_a_term_that_no_site_has_used(
     state.settings = replace(state.settings, is_standby_cluster=False, promotes=True)
     end = Position(timeline, 100)
     state.postgres = Postgres(PgState.STANDBY, end)
-    state.server.vote = Vote(1, end, timeline, True)
+    state.server.vote = Vote(round=1, position=end, newest_history=timeline, eligible=True)
     plan(state)
     assert state.out == [Seal(1, read_archive=True)]
-    handle_done(state, Done(Seal(1, read_archive=True), Sealed(1, end, timeline)))
+    handle_done(
+        state,
+        Done(Seal(1, read_archive=True), Sealed(round=1, position=end, newest_history=timeline)),
+    )
     plan(state)
     assert state.dcs.cas is not None and state.dcs.cas.register.term == term
 
@@ -156,21 +162,25 @@ def test_a_server_runs_until_its_clone_is_complete(leader: Incarnation, reinit: 
     """A leader's copy is used even though another member takes the lead when the server stops."""
     state = member(led_by(leader, 5, 1, "7", ""))
     state.postgres = Postgres(
-        PgState.STANDBY, Position(1, 100), divergence=None if reinit else Divergence(NEEDS_CLONE, 2)
+        PgState.STANDBY,
+        Position(1, 100),
+        divergence=None if reinit else Divergence(lsn=NEEDS_CLONE, comparisons=2),
     )
     hear(state, B)
     if reinit:
         begin_reinitialize(state, from_leader=False)
     source = REMOTE if leader == A else B
-    assert plan(state) == [] and state.rejoining.clone_in_progress == PrepareClone(source, 0)
+    assert plan(state) == [] and state.rejoining.clone_in_progress == PrepareClone(
+        source=source, term=0
+    )
     handle_done(state, Done(Follow(source, 0)))
     assert plan(state) == []
-    handle_done(state, Done(PrepareClone(source, 0)))
+    handle_done(state, Done(PrepareClone(source=source, term=0)))
     assert plan(state) == [Stop(immediate=False)]
     state.durable = replace(state.durable, register=led_by(B, 6, 1, "7", ""))
     stopped = Postgres(PgState.STOPPED, disk_timeline=1)
     handle_done(state, Done(Stop(immediate=False), None, stopped))
-    assert plan(state) == [Clone(source, 0)]
+    assert plan(state) == [Clone(source=source, term=0)]
 
 
 @pytest.mark.parametrize("lacks_slots", [False, True])
@@ -181,7 +191,9 @@ def test_a_leader_without_logical_slots_lets_an_equal_member_be_promoted(lacks_s
     state.postgres = Postgres(PgState.STANDBY, end, lacks_slots=lacks_slots)
     hear(state, B)
     plan(state)
-    handle_done(state, Done(Seal(1, read_archive=True), Sealed(1, end, 1)))
+    handle_done(
+        state, Done(Seal(1, read_archive=True), Sealed(round=1, position=end, newest_history=1))
+    )
     plan(state)
     assert state.dcs.cas is not None
     assert state.dcs.cas.register.primary == (B if lacks_slots else A)
@@ -206,7 +218,9 @@ def test_a_leader_that_cannot_stream_from_its_host_reports_it(has_host: bool) ->
 )
 def test_a_leader_that_has_diverged_is_rewound_first(leaders: Position, stops: bool) -> None:
     state = member(replace(led_by(B, 5, 1, "7", ""), last_term=26))
-    state.postgres = Postgres(PgState.STANDBY, Position(1, 100), divergence=Divergence(50, 2))
+    state.postgres = Postgres(
+        PgState.STANDBY, Position(1, 100), divergence=Divergence(lsn=50, comparisons=2)
+    )
     hear(state, B)
     state.peer("b").record = Record(B, 1, PgState.STANDBY, position=leaders, host="b", port=5432)
     assert plan(state) == [Stop(immediate=False)] * stops
@@ -215,10 +229,10 @@ def test_a_leader_that_has_diverged_is_rewound_first(leaders: Position, stops: b
 @pytest.mark.parametrize(
     ("found", "acts"),
     [
-        (Divergence(50, 1), False),
-        (Divergence(50, 2), True),
-        (Divergence(NEEDS_CLONE, 9, archive_failed_for=59.0), False),
-        (Divergence(NEEDS_CLONE, 9, archive_failed_for=60.0), True),
+        (Divergence(lsn=50, comparisons=1), False),
+        (Divergence(lsn=50, comparisons=2), True),
+        (Divergence(lsn=NEEDS_CLONE, comparisons=9, archive_failed_for=59.0), False),
+        (Divergence(lsn=NEEDS_CLONE, comparisons=9, archive_failed_for=60.0), True),
     ],
 )
 def test_data_is_replaced_only_after_a_confirmed_divergence(found: Divergence, acts: bool) -> None:

@@ -93,21 +93,25 @@ def test_a_standby_that_an_older_agent_left_suspended_streams_again() -> None:
 @pytest.mark.parametrize(
     ("durable", "seen", "is_lifted"),
     [
-        (Durable(N1, OFFICE, promoted=1), Postgres(PgState.STANDBY), True),
-        (Durable(N1, OFFICE, promoted=1), Postgres(PgState.STARTING, starts_as_standby=True), True),
-        (Durable(N1, OFFICE, promoted=1), Postgres(PgState.STARTING), False),
-        (Durable(N1, OFFICE, promoting=1), Postgres(PgState.STANDBY), False),
-        (Durable(N2, OFFICE), Postgres(PgState.UNKNOWN), False),
+        (Durable(incarnation=N1, register=OFFICE, promoted=1), Postgres(PgState.STANDBY), True),
+        (
+            Durable(incarnation=N1, register=OFFICE, promoted=1),
+            Postgres(PgState.STARTING, starts_as_standby=True),
+            True,
+        ),
+        (Durable(incarnation=N1, register=OFFICE, promoted=1), Postgres(PgState.STARTING), False),
+        (Durable(incarnation=N1, register=OFFICE, promoting=1), Postgres(PgState.STANDBY), False),
+        (Durable(incarnation=N2, register=OFFICE), Postgres(PgState.UNKNOWN), False),
     ],
     ids=["standby", "starting-standby", "starting-primary", "promoting", "unknown"],
 )
 def test_only_a_certain_standby_runs_without_a_deadline(
     durable: Durable, seen: Postgres, is_lifted: bool
 ) -> None:
-    state = State.at_start(Settings(durable.incarnation.name), durable, 100.0, 1e9)
+    state = State.at_start(Settings(name=durable.incarnation.name), durable, 100.0, 1e9)
     effects = step(state, RegisterRead(OFFICE, 100.0), 100.0)
     effects += step(state, Observed(seen, 0), 100.1)
-    assert (Deadline(None) in effects) == is_lifted
+    assert (Deadline(at=None) in effects) == is_lifted
 
 
 def test_a_write_of_an_asynchronous_primary_may_arrive_before_its_heartbeat() -> None:

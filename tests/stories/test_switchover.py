@@ -21,7 +21,7 @@ def ask(story: Story, of: str, candidate: str = "") -> str:
     """Ask this member's agent; the refusal, or empty."""
     agent = story[of].agent
     assert agent is not None
-    asked = Switchover(story.register.term, candidate)
+    asked = Switchover(term=story.register.term, candidate=candidate)
     refusal = switchover_refusal(agent.state, asked)
     agent.post(asked)
     return refusal
@@ -83,7 +83,7 @@ def test_a_request_of_an_earlier_term_is_refused() -> None:
     story["n1"].kill_server()
     story.primary_is("n2", within=8.0)
     story.well()
-    agent.post(Switchover(1))
+    agent.post(Switchover(term=1))
     story.run(3.0)
     assert story.register.term == 2
 

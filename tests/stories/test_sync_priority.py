@@ -59,7 +59,7 @@ def test_the_next_primary_never_acknowledges_alone(planned: bool, seed: int) -> 
     agent = story["n1"].agent
     assert agent is not None
     if planned:
-        agent.post(Switchover(1, ""))
+        agent.post(Switchover(term=1, candidate=""))
     else:
         story.isolate("n1")
     story.until("the next term begins", lambda: story.register.term == 2, 5.0)
@@ -97,7 +97,7 @@ def test_a_switchover_can_go_to_the_other_standby() -> None:
     story.chapter()
     agent = story["n1"].agent
     assert agent is not None
-    agent.post(Switchover(1, "n2"))
+    agent.post(Switchover(term=1, candidate="n2"))
     story.primary_is("n2", within=7.0)
     story.expect("n1 switchover", "n2 primary")
     story.well()

@@ -15,7 +15,7 @@ LONGER = {
     "a primary reads the DCS before a loss is accepted": (t.DCS_FRESH, t.READ_EVERY),
     "a member that writes to the DCS is not isolated": (t.ISOLATED_AFTER, t.HEARD_WITHIN),
     "the DCS shows a heartbeat within the default suspect_after": (
-        Settings("n1").suspect_after,
+        Settings(name="n1").suspect_after,
         2 * t.STALL,
     ),
     "a tick comes before an agent counts as frozen": (

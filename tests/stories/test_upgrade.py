@@ -63,7 +63,7 @@ PHASES: dict[str, Callable[[Story], bool]] = {
 
 
 def begin(story: Story, until: str = "preparing") -> None:
-    ask(story, StartUpgrade(story.register.seq, "/new/bin", NEW))
+    ask(story, StartUpgrade(seq=story.register.seq, bin_dir="/new/bin", major=NEW))
     reach(story, until)
 
 
@@ -94,7 +94,7 @@ def add_pooler(story: Story) -> None:
             pause = (
                 agent.state.heartbeats.published.pause if agent.state.heartbeats.published else None
             )
-            agent.post(PoolerHeard(PoolerReport("p", pause.number if pause else 0)))
+            agent.post(PoolerHeard(PoolerReport(name="p", drained=pause.number if pause else 0)))
         story.world.call(0.1, None, report)
 
     report()

@@ -55,7 +55,7 @@ def test_a_failover_has_all_phases_and_a_switchover_no_election(
     assert sum(parts.values()) == round(failover.outage * 1000) > 0
     old = story["n2"].agent
     assert old is not None
-    old.post(Switchover(2, "n3"))
+    old.post(Switchover(term=2, candidate="n3"))
     story.primary_is("n3", within=7.0)  # Its checkpoint takes up to 5 s.
     switchover, parts = announcements[-1]
     assert tuple(parts) == ("appointed", "promoted", "committed", "opened")

@@ -40,7 +40,7 @@ def test_who_is_the_primary_and_what_commits_wait_for() -> None:
 
 
 def test_asynchronous_replication_has_no_synchronous_standby() -> None:
-    sync_set = SyncSet(N1, 0, (N2, N3), lease=5.0)
+    sync_set = SyncSet(primary=N1, k=0, members=(N2, N3), lease=5.0)
     found = shown(with_register(standby(), sync_sets=(sync_set,)))
     assert found["commits"]["asynchronous"]
     assert not any(member["waited_for"] for member in found["members"])
@@ -65,9 +65,9 @@ def test_an_election_shows_when_the_downtime_began() -> None:
 
 def test_downtimes_combine_terms_with_their_primaries_events() -> None:
     terms = (
-        Term(1, N2, 0, 0, "n2 created the cluster", EPOCH - 3000),
-        Term(2, N3, 1, 0x2000000, "n2 was killed", EPOCH - 2000),
-        Term(3, N1, 2, 0x3000060, "n3 was killed", EPOCH - 1000),
+        Term(term=1, primary=N2, parent=0, start=0, why="n2 created the cluster", at=EPOCH - 3000),
+        Term(term=2, primary=N3, parent=1, start=0x2000000, why="n2 was killed", at=EPOCH - 2000),
+        Term(term=3, primary=N1, parent=2, start=0x3000060, why="n3 was killed", at=EPOCH - 1000),
     )
     events = [
         event(EPOCH - 500, "n1", 3, outage_ms=900),
@@ -85,7 +85,7 @@ def test_downtimes_combine_terms_with_their_primaries_events() -> None:
 def test_the_rate_is_that_of_the_last_seconds_and_the_lag_that_of_the_standbys() -> None:
     made = primary()
     seconds = 0.0
-    hour = LastHour(Node(made, "demo", lambda: NOW + seconds))
+    hour = LastHour(Node(state=made, scope="demo", clock=lambda: NOW + seconds))
     assert hour.sample().written is None
     for _ in range(2 * INTERVAL_S):
         seconds += 1

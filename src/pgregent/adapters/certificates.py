@@ -7,7 +7,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 _PEM = re.compile(rb"-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----([^-]*)-----END")
-_VERSION, _UTC_TIME = 0xA0, 0x17
+_VERSION = 0xA0
+_UTC_TIME = 0x17
 
 
 def expiry_times(path: Path) -> list[float]:
@@ -41,7 +42,9 @@ def _elements(der: bytes) -> list[tuple[int, bytes]]:
     """Split DER into the tags and contents of its top level."""
     found: list[tuple[int, bytes]] = []
     while der:
-        tag, length, start = der[0], der[1], 2
+        tag = der[0]
+        length = der[1]
+        start = 2
         if length > 0x7F:
             start += length & 0x7F
             length = int.from_bytes(der[2:start])

@@ -60,7 +60,8 @@ class _Name:
                 thread.start()
             except RuntimeError:  # No threads are left: the last answer stays.
                 done.set_result(None)
-            self._running, self._began = done, time.monotonic()
+            self._running = done
+            self._began = time.monotonic()
         return self._running
 
     async def refresh(self, first_s: float) -> None:
@@ -181,5 +182,6 @@ def is_address(host: str) -> bool:
 
 def _text(found: Sequence[object]) -> str:
     """Return the address in a getaddrinfo result; a link-local one includes its interface."""
-    address, scope = found[0], found[3:]
+    address = found[0]
+    scope = found[3:]
     return f"{address}%{scope[0]}" if any(scope) else str(address)

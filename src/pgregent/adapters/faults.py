@@ -44,7 +44,8 @@ def frozen(pids: Iterable[int]) -> Generator[float]:
 
     A shell sends SIGCONT if this process is killed meanwhile.
     """
-    pids, moment = list(pids), time.monotonic()
+    pids = list(pids)
+    moment = time.monotonic()
     try:
         _send(pids, signal.SIGSTOP)
         with subprocess.Popen(

@@ -7,7 +7,8 @@ from pgregent.adapters.postgres.postmaster import process_stat
 
 # Linux's numbers of these system calls. A Python that was built for an old C library, as
 # conda-forge's is, has neither os.pidfd_open nor signal.pidfd_send_signal.
-_PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
+_PIDFD_SEND_SIGNAL = 424
+_PIDFD_OPEN = 434
 _libc = ctypes.CDLL(None, use_errno=True)
 
 

@@ -32,7 +32,8 @@ def new_context(
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if not verify:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.verify_mode = ssl.CERT_NONE
+        context.check_hostname = False
     elif system_cas:
         context.load_default_certs()
     return context
@@ -126,6 +127,7 @@ def load_pem(section: str, load: Callable[[], object], expected: str, **files: P
         load()
     except (OSError, ValueError) as error:
         reason = (getattr(error, "reason", None) or "invalid content").lower().replace("_", " ")
-        names, where = " and ".join(paths), " and ".join(map(str, paths.values()))
+        names = " and ".join(paths)
+        where = " and ".join(map(str, paths.values()))
         why = f"{section}.{names}: could not load {where}: {reason}; expected {expected}"
         raise Refused(why, "invalid_pem") from None

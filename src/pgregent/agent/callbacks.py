@@ -26,12 +26,15 @@ class Callbacks:
     """Runs a script when the core's state has changed; `run` needs a task of its own."""
 
     def __init__(self, state: State, scope: str, section: Section) -> None:
-        self._state, self._scope, self._section = state, scope, section
+        self._state = state
+        self._scope = scope
+        self._section = section
         self._role = self._last_role = ""
         self._restarting = False
         self._failures = 0
         """The number of failed starts at the time when the server was seen to have stopped."""
-        self._changes, self._reloads = _ScriptRunner(), _ScriptRunner()
+        self._changes = _ScriptRunner()
+        self._reloads = _ScriptRunner()
 
     async def run(self, unsettled: asyncio.Event) -> None:
         """Until cancelled, poll for changes while `unsettled` is set, and once afterwards."""
@@ -42,7 +45,8 @@ class Callbacks:
 
     def poll(self) -> None:
         """Run the script for any change since the last poll."""
-        before, now = self._role, _role(self._state)
+        before = self._role
+        now = _role(self._state)
         if self._state.operations.restart_is_starting:
             # A later poll sees the end of the restart: PostgreSQL is running again, or stopped.
             self._restarting = True
@@ -53,7 +57,8 @@ class Callbacks:
             self._report_failed_start()
             return
         self._role = now
-        restarted, self._restarting = self._restarting and now == before, False
+        restarted = self._restarting and now == before
+        self._restarting = False
         if not now:
             self._failures = self._state.process.start_failures
             self._call(self._changes, "on_stop", before)

@@ -71,8 +71,10 @@ class DcsLink:
 
     async def _put_newest(self) -> None:
         while (effect := self._to_put) is not None:
-            self._to_put, failure = None, ""
-            key, value = self._keys.member(effect.record.incarnation.name), encode(effect.record)
+            self._to_put = None
+            failure = ""
+            key = self._keys.member(effect.record.incarnation.name)
+            value = encode(effect.record)
             try:
                 if not effect.if_absent:
                     await self._dcs.put(key, value)
@@ -130,9 +132,11 @@ class DcsLink:
         values = await self._dcs.read(self._keys.prefix)
         register: Register | None = None
         members: list[Record] = []
-        before, self._decoded = self._decoded, {}
+        before = self._decoded
+        self._decoded = {}
         for key, value in values.items():
-            known, kind = before.get(key), Register if key == self._keys.register else Record
+            known = before.get(key)
+            kind = Register if key == self._keys.register else Record
             if known is None or known[0] != value.value:
                 try:
                     known = value.value, decode(kind, value.value, f"the DCS key {key}")
@@ -140,7 +144,8 @@ class DcsLink:
                     if kind is Register:
                         raise Unavailable("dcs", str(error)) from error
                     continue
-            self._decoded[key], found = known, known[1]
+            found = known[1]
+            self._decoded[key] = known
             if isinstance(found, Register):
                 register = found
                 # Never overwrite the register of another cluster, whatever its seq.

@@ -25,7 +25,8 @@ class DowntimeTimer:
         """Record the phases that the core's last step has completed. Call this before every step:
         the step that opens the new primary to clients also resets `served_at`."""
         if state.served_at != self._served_at:
-            self._served_at, self._reached = state.served_at, {}
+            self._served_at = state.served_at
+            self._reached = {}
         if state.now > state.served_at and state.register is not None:
             for phase in _completed_phases(state, state.register):
                 self._reached.setdefault(phase, state.now)
@@ -41,7 +42,8 @@ class DowntimeTimer:
         for phase in PHASES:
             if phase in ends:
                 end = max(before, round((ends[phase] - self._served_at) * 1000))
-                durations[phase], before = end - before, end
+                durations[phase] = end - before
+                before = end
         return durations
 
 

@@ -17,7 +17,8 @@ class DuplicateAddressCheck:
 
     def check(self, record: Record) -> None:
         """Check the address in a record that a running member has sent."""
-        name, own = record.incarnation.name, self._state.settings
+        name = record.incarnation.name
+        own = self._state.settings
         if not own.host or (record.host, record.port) != (own.host, own.port):
             self._reported.discard(name)
         elif name not in self._reported:

@@ -106,7 +106,8 @@ class DynamicConfig:
         """Return the configuration that `patch` would store, without storing it. It is parsed as
         Patroni's, which may have ignored keys. Raises the errors of `patch`."""
         before, _ = await self.read()
-        text, where = _compact(merge_patch(before, changes)), f"the DCS key {self._key}"
+        text = _compact(merge_patch(before, changes))
+        where = f"the DCS key {self._key}"
         loaded = await run_in_parse_thread(parse_patroni_dynamic, text, where)
         await self._check(loaded.dcs)
         return loaded
@@ -250,7 +251,8 @@ def _read_copy(*paths: Path | None) -> tuple[str, str] | None:
                     log.warning(
                         "%s is missing or damaged: using %s in its place, which may be older; "
                         "check the settings with `pgregent show-config`",
-                        *(paths[0], path),
+                        paths[0],
+                        path,
                     )
                 return text, str(path)
         damaged = damaged or (text, str(path))

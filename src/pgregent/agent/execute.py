@@ -153,7 +153,8 @@ class Executor:
             task.cancel()
 
     async def _run(self, effect: PostgresEffect | ConcurrentEffect) -> None:
-        asked_at, observes = self._clock.now(), not isinstance(effect, ConcurrentEffect)
+        asked_at = self._clock.now()
+        observes = not isinstance(effect, ConcurrentEffect)
         result: Result = None
         try:
             if isinstance(effect, Barrier):
@@ -183,7 +184,8 @@ class Executor:
         self._post(Done(effect, result, await self._server.observe() if observes else None))
 
     async def _execute(self, effect: PostgresEffect) -> Result:
-        server, label = self._server, self._state.me.label
+        server = self._server
+        label = self._state.me.label
         match effect:
             case Start(_, rule, upstream, deadline, called):
                 names = placeholder_names() if rule is None else synchronous_standby_names(rule)
@@ -193,7 +195,7 @@ class Executor:
                 )
                 if rule is not None:
                     await server.ensure_roles()
-            case Stop(immediate, hands_over):
+            case Stop(immediate=immediate, hands_over=hands_over):
                 await server.stop(immediate, hands_over)
             case Follow(upstream, _, called):
                 source = self._upstream(upstream)
@@ -202,11 +204,11 @@ class Executor:
                 return await self._vote(effect)
             case RepairWal(source, start, until):
                 await server.repair_wal(self._upstream(source), start, until)
-            case Promote(term, standbys, sent, accepts_loss):
+            case Promote(term=term, standbys=standbys, sent_lsn=sent, accepts_loss=accepts_loss):
                 return await server.promote(term, placeholder_names(), standbys, sent, accepts_loss)
             case AdmitClients():
                 await server.admit()
-            case ApplySyncSet(rule, checkpoint, every):
+            case ApplySyncSet(sync_set=rule, checkpoint=checkpoint, all_walsenders=every):
                 names = synchronous_standby_names(rule)
                 await server.apply_names(names, checkpoint, every, _names(rule))
             case _:
@@ -218,31 +220,33 @@ class Executor:
         match effect:
             case Initdb():
                 return Created(await server.initdb())
-            case Rewind(source, _, lost_from):
+            case Rewind(source=source, term=_, lost_from=lost_from):
                 await server.rewind(self._upstream(source), lost_from)
             case Clone(term=term, backup_of=system_id) if system_id:
                 await server.restore_backup(system_id, term)
-            case Clone(source, basebackup=basebackup):
+            case Clone(source=source, basebackup=basebackup):
                 await server.clone(self._upstream(source), self._clone_source(effect), basebackup)
-            case SetAside(restore, install):
+            case SetAside(restore=restore, install=install):
                 await server.set_aside(restore, install)
         return None
 
     async def _vote(self, effect: Seal | CatchUp | ReadWalEnd | CompleteWal) -> Sealed:
         """Stop the WAL from growing, and return the end of WAL."""
-        server, names = self._server, placeholder_names()
+        server = self._server
+        names = placeholder_names()
         match effect:
             case Seal(round_, read_archive):
                 return await server.seal(round_, names, read_archive)
             case ReadWalEnd(round_):
                 return await server.read_wal_end(round_)
-            case CatchUp(round_, source, until, later):
+            case CatchUp(round=round_, source=source, until=until, later_timeline=later):
                 return await server.catch_up(round_, names, self._upstream(source), until, later)
-            case CompleteWal(round_, source, until):
+            case CompleteWal(round=round_, source=source, until=until):
                 return await server.complete_wal(round_, names, self._upstream(source), until)
 
     async def _run_upgrade_step(self, effect: UpgradeEffect) -> None:
-        result, failure = None, ""
+        result = None
+        failure = ""
         try:
             result = await self._upgrade_step(effect)
         except Exception as error:
@@ -296,16 +300,17 @@ class Executor:
         if record is None or not record.host:
             raise Unavailable("peer", f"the address of {member.name} is not known yet")
         return Upstream(
-            member.name,
-            record.host,
-            record.port,
-            record.api_url,
+            name=member.name,
+            host=record.host,
+            port=record.port,
+            api_url=record.api_url,
             has_logical_slots=bool(record.logical_slots),
         )
 
     async def _update_slots(self, effect: Slots) -> None:
         try:
-            cascading, primary = dict(effect.cascading), self._primary()
+            cascading = dict(effect.cascading)
+            primary = self._primary()
             await self._server.keep_slots(effect.members, effect.downstreams, cascading, primary)
         except Exception as error:
             log.warning("could not update the members' replication slots: %s", error)
@@ -314,7 +319,7 @@ class Executor:
         asked_at = self._clock.now()
         try:
             await self._server.set_deadline(effect.at, effect.grace)
-            self._post(DeadlineConfirmed(effect.at, asked_at))
+            self._post(DeadlineConfirmed(at=effect.at, asked_at=asked_at))
         except Exception as error:
             self._warn_if_running(
                 f"could not extend the primary's lease, so it may be stopped soon: {error}"
@@ -344,7 +349,7 @@ class Executor:
             self._post(await self._server.find_losses(effect, candidate))
         except Exception as error:
             log.exception("could not check what a failback would destroy")
-            self._post(LossesFound(effect, failure=repr(error)))
+            self._post(LossesFound(effect=effect, failure=repr(error)))
 
     async def _probe(self, effect: Probe) -> None:
         asked_at = self._clock.now()
@@ -356,7 +361,14 @@ class Executor:
         except Exception:
             log.exception("could not probe %s", effect.name)
         refused = answer is Answer.REFUSED
-        self._post(Probed(effect.name, answer is Answer.ANSWERED, refused, asked_at))
+        self._post(
+            Probed(
+                name=effect.name,
+                answered=answer is Answer.ANSWERED,
+                refused=refused,
+                asked_at=asked_at,
+            )
+        )
 
 
 def spawn(tasks: set[asyncio.Task[None]], work: Coroutine[None, None, None]) -> None:

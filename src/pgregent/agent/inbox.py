@@ -44,7 +44,9 @@ class Inbox:
         """Wait for events, and return all. Unreadable heartbeats are left out."""
         await self._filled.wait()
         self._filled.clear()
-        waiting, self._waiting, self._replaceable = self._waiting, [], {}
+        waiting = self._waiting
+        self._waiting = []
+        self._replaceable = {}
         events: list[Event] = []
         for item in waiting:
             if not isinstance(item, _Heartbeat):

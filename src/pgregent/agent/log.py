@@ -52,13 +52,15 @@ class _QueuedHandler(QueueHandler):
     def __init__(self, writer: logging.Handler, size: int) -> None:
         self._records: queue.Queue[Any] = queue.Queue(size)
         super().__init__(self._records)
-        self._writer, self._dropped = writer, 0
+        self._writer = writer
+        self._dropped = 0
         self._thread = threading.Thread(target=self._write, name="log", daemon=True)
         self._thread.start()
 
     def prepare(self, record: logging.LogRecord) -> logging.LogRecord:
         """Format now: the arguments may change before the thread writes."""
-        record.msg, record.args = record.getMessage(), None
+        record.msg = record.getMessage()
+        record.args = None
         return record
 
     def enqueue(self, record: logging.LogRecord) -> None:

@@ -131,7 +131,7 @@ class Agent:
         match event:
             case channel.PeerMessage(name, payload):
                 self._inbox.put_heartbeat(name, payload)
-            case channel.PeerClosed(name, evidence):
+            case channel.PeerClosed(name=name, evidence=evidence):
                 record = self.records().get(name)
                 # An agent that exited as announced still counts as closed: the core then probes
                 # that member's PostgreSQL directly.
@@ -193,7 +193,7 @@ class Agent:
 
     def _report_archiving(self, why: str) -> None:
         register = self.state.register
-        self._announce(Announce("archiving", why, register.term if register else 0))
+        self._announce(Announce(event="archiving", why=why, term=register.term if register else 0))
 
     async def _handle_events(self) -> None:
         while True:
@@ -297,7 +297,8 @@ class Agent:
         self._connect_peers(self.peers)
 
     def _connect_peers(self, peers: Peers) -> None:
-        state, now = self.state, self.state.now
+        state = self.state
+        now = self.state.now
         durable, at = self._addresses_of
         if state.agent.settled and durable is state.durable and now - at < HEARD_WITHIN:
             return

@@ -52,11 +52,13 @@ def _network_client(config: AgentConfig, client: str) -> NetworkDcs[Any]:
     if config.consul is not None:
         from pgregent.adapters.dcs.consul.store import ConsulDcs
 
-        return ConsulDcs(consul_options(config.consul), config.dcs_path, client)
+        return ConsulDcs(options=consul_options(config.consul), base=config.dcs_path, client=client)
     if config.kubernetes is not None:
         from pgregent.adapters.dcs.kubernetes.store import KubernetesDcs
 
-        return KubernetesDcs(kubernetes_options(config.kubernetes), config.scope, client)
+        return KubernetesDcs(
+            options=kubernetes_options(config.kubernetes), scope=config.scope, client=client
+        )
     raise Refused(f"no DCS is configured; expected one of {', '.join(DCS_SECTIONS)}")
 
 

@@ -43,9 +43,11 @@ class PeerAddresses:
             if name in heard:
                 choice.since = now
             elif latest != choice.recorded:
-                choice.uses_configured, choice.since = False, now
+                choice.uses_configured = False
+                choice.since = now
             elif now - choice.since >= TRY_S:
-                choice.uses_configured, choice.since = not choice.uses_configured, now
+                choice.uses_configured = not choice.uses_configured
+                choice.since = now
             choice.recorded = latest
             chosen[name] = configured if choice.uses_configured or latest is None else latest
         return chosen

@@ -24,7 +24,8 @@ def address_publisher(
     known = _published_address(state, dcs_keys, entries)
 
     def publish(old_address: Server | None) -> None:
-        host, port = configured.host, configured.port
+        host = configured.host
+        port = configured.port
         if old_address is not None:
             host, port = known or (host, old_address.port)
         state.settings = replace(state.settings, host=host, port=port)

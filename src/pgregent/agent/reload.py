@@ -52,12 +52,14 @@ class Reload:
     def __init__(
         self, config: AgentConfig, dynamic: Dcs, load: Callable[[], Loaded], member: Member
     ) -> None:
-        self.config, self.dynamic = config, dynamic
+        self.config = config
+        self.dynamic = dynamic
         self.failure: tuple[Dcs, str] | None = None
         """The newest dynamic configuration and the error, if it could not be applied."""
         self.file_is_rejected = False
         self._started = config
-        self._load, self._member = load, member
+        self._load = load
+        self._member = member
         self._one_at_a_time = asyncio.Condition()
         self._check_now = asyncio.Event()
         self._requested = asyncio.Event()
@@ -131,7 +133,8 @@ class Reload:
     async def _apply(self, config: AgentConfig, dynamic: Dcs, *, files: bool) -> None:
         reconfigure = await self._member.prepare(config, dynamic, files=files)
         self._member.apply(config, dynamic)
-        self.config, self.dynamic = config, dynamic
+        self.config = config
+        self.dynamic = dynamic
         await reconfigure()
         if self._has_failed(dynamic):
             self.failure = None

@@ -86,7 +86,8 @@ class ServerPoller:
         return (from_primary or self._state.is_primary) and not self._is_stable()
 
     def _is_stable(self) -> bool:
-        state, register = self._state, self._state.register
+        state = self._state
+        register = self._state.register
         if (
             register is not None
             and (upgrade := register.pending_upgrade)

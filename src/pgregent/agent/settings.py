@@ -47,7 +47,8 @@ def build_server_config(
     postgresql = config.postgresql
     auth = postgresql.authentication
     owner = installation.service_owner()
-    superuser, replication = _credentials(auth.superuser), _credentials(auth.replication)
+    superuser = _credentials(auth.superuser)
+    replication = _credentials(auth.replication)
     rewinder = superuser if superuser.has_secret else replication
     standby_cluster = dynamic.standby_cluster
     return ServerConfig(
@@ -78,7 +79,7 @@ def build_server_config(
         use_slots=dynamic.postgresql.use_slots or dynamic.synchronous_node_count > 1,
         physical_slots=physical_slots(dynamic.slots),
         logical_slots={
-            name: LogicalSlotConfig(slot["database"], slot["plugin"])
+            name: LogicalSlotConfig(database=slot["database"], plugin=slot["plugin"])
             for name, slot in dynamic.slots.items()
             if slot["type"] == "logical"
         },
@@ -98,9 +99,9 @@ def build_server_config(
         watchdog=config.watchdog.device if config.watchdog.mode == "required" else None,
         nostream=config.tags.nostream,
         upstream_cluster=UpstreamCluster(
-            standby_cluster.host or "",
-            standby_cluster.port,
-            standby_cluster.primary_slot_name or "",
+            host=standby_cluster.host or "",
+            port=standby_cluster.port,
+            slot=standby_cluster.primary_slot_name or "",
         )
         if standby_cluster.is_configured
         else None,
@@ -120,7 +121,7 @@ def watchdog_error(config: AgentConfig) -> str:
 
 
 def _credentials(role: schema.Credentials) -> Credentials:
-    return Credentials(role.username, role.secret, role.connection)
+    return Credentials(user=role.username, password=role.secret, options=role.connection)
 
 
 def make_dir(directory: Path) -> None:
@@ -140,9 +141,11 @@ def make_dir(directory: Path) -> None:
 
 
 def build_settings(config: AgentConfig, dynamic: Dcs) -> Settings:
-    own, count = config.pgregent, dynamic.synchronous_node_count
+    own = config.pgregent
+    count = dynamic.synchronous_node_count
     synchronous = dynamic.synchronous_mode != "off"
-    address, api = config.postgresql.address, config.restapi.address
+    address = config.postgresql.address
+    api = config.restapi.address
     return replace(
         member_timing(config, dynamic),
         standby_grace=own.standby_grace,

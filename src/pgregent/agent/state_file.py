@@ -45,7 +45,7 @@ class StateFile:
                     "member",
                     "corrupt_state",
                 )
-            return Durable(Incarnation(name, secrets.token_hex(4)))
+            return Durable(incarnation=Incarnation(name=name, id=secrets.token_hex(4)))
         slot, (self._number, data) = max(valid.items(), key=lambda item: item[1][0])
         durable = decode(Durable, data, str(self._dir / slot))
         if durable.incarnation.name != name:
@@ -81,7 +81,8 @@ class StateFile:
         self._dir_identity = self._dir_identity or _identity(self._dir)
         if _identity(self._dir) != self._dir_identity:
             raise OSError(f"directory {self._dir} has been replaced; was a disk mounted over it?")
-        data, number = encode(durable), b"%d" % (self._number + 1)
+        data = encode(durable)
+        number = b"%d" % (self._number + 1)
         content = b"%s %d %s\n%s" % (number, len(data), _digest(number, data), data)
         content += b"\n" * (-len(content) % BLOCK_BYTES)
         slot = self._dir / SLOTS[int(number) % 2]

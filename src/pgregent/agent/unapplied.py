@@ -37,7 +37,12 @@ async def check_change(
         await wait_until(is_settled, SETTLE_S)
         remedy = "run `pgregent restart --pending`"
         found = [
-            Unapplied("pending_restart", name, f"{name} needs a restart of PostgreSQL", remedy)
+            Unapplied(
+                kind="pending_restart",
+                setting=name,
+                text=f"{name} needs a restart of PostgreSQL",
+                remedy=remedy,
+            )
             for name in await server.pending_restart()
         ]
         found += await find_unapplied(reload, server, state)
@@ -45,17 +50,23 @@ async def check_change(
         raise Unavailable("settings", str(error)) from error
     if has_old_mode():
         text = "replication is still asynchronous"
-        found.append(Unapplied(NOT_APPLIED, "synchronous_mode", text, "see `pgregent why`"))
+        found.append(
+            Unapplied(
+                kind=NOT_APPLIED, setting="synchronous_mode", text=text, remedy="see `pgregent why`"
+            )
+        )
     timing = state.settings
     is_fast = not timing.synchronous and not timing.silence_timeout
     if is_fast and replaced_after(timing) < timing.damped_timeout:
         # `config check` has this warning too, but knows only the mode in bootstrap.dcs.
         text = "suspect_after or lease in the member's file lets short network faults lose commits"
         remedy = "set primary_silence_timeout with `pgregent edit-config`"
-        found.append(Unapplied(LOCAL, "synchronous_mode", text, remedy))
+        found.append(Unapplied(kind=LOCAL, setting="synchronous_mode", text=text, remedy=remedy))
     if reload.file_is_rejected and not is_dynamic:
         text = "the agent could not reload its file"
-        found.append(Unapplied("config_invalid", "", text, "see the agent's log"))
+        found.append(
+            Unapplied(kind="config_invalid", setting="", text=text, remedy="see the agent's log")
+        )
     return found
 
 
@@ -65,26 +76,31 @@ async def find_unapplied(reload: Reload, server: LocalServer, state: State) -> l
     if reload.failure is not None:
         text = f"the agent could not apply the dynamic configuration: {reload.failure[1]}"
         remedy = "correct it with `pgregent edit-config`, or remove the cause and restart the agent"
-        found.append(Unapplied(NOT_APPLIED, "", text, remedy))
+        found.append(Unapplied(kind=NOT_APPLIED, setting="", text=text, remedy=remedy))
     if not state.running:
         text = "PostgreSQL is not running, and gets the settings when it starts"
         remedy = "run `pgregent resume`" if state.settings.paused else "see `pgregent why`"
-        return [*found, Unapplied("postgres_down", "", text, remedy)]
+        return [*found, Unapplied(kind="postgres_down", setting="", text=text, remedy=remedy)]
     return found + await in_effect.compare(server.config)
 
 
 def _overridden_by_file(config: AgentConfig, dynamic: Dcs) -> Iterator[Unapplied]:
-    own, shared, used = config.postgresql, dynamic.postgresql, config.server_parameters(dynamic)
+    own = config.postgresql
+    shared = dynamic.postgresql
+    used = config.server_parameters(dynamic)
     names = [n for n, value in shared.parameters.items() if not in_effect.is_same(used[n], value)]
     for key in ("pg_hba", "pg_ident", "recovery_conf", "basebackup", "pg_ctl_timeout"):
-        ours, theirs = getattr(own, key), key in shared.model_fields_set and getattr(shared, key)
+        ours = getattr(own, key)
+        theirs = key in shared.model_fields_set and getattr(shared, key)
         if ours and theirs and ours != theirs and not (key == "pg_hba" and DYNAMIC_HBA in ours):
             names.append(key)
     for name in names:
         text = f"{name} in the member's file overrides the dynamic configuration"
         if name == "pg_hba":
             remedy = f'add the entry "{DYNAMIC_HBA}" there; see docs/operations.md'
-            yield Unapplied(OVERRIDDEN, name, text, f"{remedy}#admit-an-application")
+            yield Unapplied(
+                kind=OVERRIDDEN, setting=name, text=text, remedy=f"{remedy}#admit-an-application"
+            )
         else:
             remedy = "unless that is intended, remove it there, then run `pgregent reload`"
-            yield Unapplied(LOCAL, name, text, remedy)
+            yield Unapplied(kind=LOCAL, setting=name, text=text, remedy=remedy)

@@ -109,11 +109,14 @@ def _with_verdict(status: Status) -> Status:
     """Return the status with the verdict that follows from the fields of older releases."""
     states = {name: member.get("state") for name, member in _members(status).items()}
     register: Mapping[str, Any] = status.get("register") or {}
-    condition, why, reason = "writable", status.get("why"), ""
+    condition = "writable"
+    why = status.get("why")
+    reason = ""
     if leader := status.get("standby_leader"):
         condition = "standby_cluster"
         if states.get(leader) not in ("running", "streaming"):
-            condition, why = "no_primary", f"the standby leader {leader} is not running"
+            condition = "no_primary"
+            why = f"the standby leader {leader} is not running"
     elif not _is_serving(status):
         condition = "no_primary"
         if status.get("serving"):
@@ -126,7 +129,8 @@ def _with_verdict(status: Status) -> Status:
         last = rules[-1]
         count = sum(member["name"] in able for member in last.get("members", ()))
         if last.get("strict") or count < last.get("k", 0):
-            condition, reason = "commits_blocked", "too few synchronous standbys stream"
+            condition = "commits_blocked"
+            reason = "too few synchronous standbys stream"
     verdict = VerdictStatus(
         condition=condition, summary=why, reason=reason, since=None, code="", needed=[], remedy=""
     )
@@ -149,7 +153,8 @@ async def with_checked_dcs(
 ) -> Statuses:
     """Have the agent with the best status check the DCS's servers, so that its forecasts count
     those that are down. Without its answer within `seconds`, `statuses` stays as it is."""
-    name, best = statuses.best_name, statuses.best
+    name = statuses.best_name
+    best = statuses.best
     if name is None or best is None or not best.get("hosts") or not best["dcs"]["ok"]:
         return statuses
     status = await _get_json(*agents[name], FORECAST_PATH, tls, seconds)

@@ -22,8 +22,10 @@ class DcsSurvey:
         configured: Ensemble | None = None,
         ask: Callable[[], Awaitable[Ensemble]] | None = None,
     ) -> None:
-        self._configured, self._ask = configured, ask
-        self._found, self._valid_until = configured, 0.0
+        self._configured = configured
+        self._ask = ask
+        self._found = configured
+        self._valid_until = 0.0
         self._asking = Shared(self._survey, SHARED_S)
 
     @property

@@ -23,7 +23,9 @@ class Events:
     """Serves this member's events, and caches those of the others."""
 
     def __init__(self, node: Node, newest: RecentEvents, tls: ssl.SSLContext | None) -> None:
-        self._node, self._newest, self._tls = node, newest, tls
+        self._node = node
+        self._newest = newest
+        self._tls = tls
         self._others: dict[str, list[Event]] = {}
 
     def routes(self) -> list[web.RouteDef]:

@@ -61,9 +61,10 @@ class SignedClient:
 
     async def post(self, api_url: str, path: str, fields: Mapping[str, object]) -> Reply:
         """Send a signed request and return the response. Raises Unavailable."""
-        body, url = json.dumps(fields).encode(), URL(api_url).with_path(path)
+        body = json.dumps(fields).encode()
+        url = URL(api_url).with_path(path)
         await dns.resolve_first([url.raw_host or ""])
-        reply = Reply(401, {}, b"", b"")
+        reply = Reply(status=401, headers={}, body=b"", key=b"")
         for key in accepted(self.key):
             headers = {HEADER: sign(key, path, body)}
             try:
@@ -73,7 +74,12 @@ class SignedClient:
                         url, data=body, headers=headers, allow_redirects=False
                     ) as response,
                 ):
-                    reply = Reply(response.status, response.headers, await response.read(), key)
+                    reply = Reply(
+                        status=response.status,
+                        headers=response.headers,
+                        body=await response.read(),
+                        key=key,
+                    )
             except (aiohttp.ClientError, OSError, ValueError) as error:
                 raise Unavailable("peer", f"no response from {url}: {error!r}") from None
             if reply.status != 401:

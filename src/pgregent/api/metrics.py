@@ -91,7 +91,8 @@ def _version(version: str) -> str:
 
 
 def _patroni(node: Node) -> Iterator[Metric]:
-    running, state = node.pg_state == "running", node.pg_state
+    running = node.pg_state == "running"
+    state = node.pg_state
     replica = running and node.role == "replica"
     sync = node.is_synchronous and node.synchronous_mode == "on"
     quorum = node.is_synchronous and not sync
@@ -122,7 +123,8 @@ def _patroni(node: Node) -> Iterator[Metric]:
 
 def _positions(node: Node) -> Iterator[Metric]:
     postgres = node.state.postgres
-    running, end = node.pg_state == "running", postgres.position
+    running = node.pg_state == "running"
+    end = postgres.position
     primary = running and postgres.state is PgState.PRIMARY
     standby = running and postgres.state is PgState.STANDBY
     lsn = end.lsn if end is not None else 0
@@ -145,7 +147,8 @@ def _positions(node: Node) -> Iterator[Metric]:
 
 
 def _cluster(node: Node) -> Iterator[Metric]:
-    found, seen = verdict(node.state, record_of(node.state)), node.dcs_last_seen
+    found = verdict(node.state, record_of(node.state))
+    seen = node.dcs_last_seen
     blocked = found.condition is Condition.COMMITS_BLOCKED
     yield "pgregent_commits_blocked", "gauge", "1 if the primary's commits are blocked.", blocked
     # Under Patroni, a primary keeps its lock while it restarts.
@@ -160,7 +163,8 @@ def _cluster(node: Node) -> Iterator[Metric]:
 
 
 def _own(node: Node) -> Iterator[Metric]:
-    state, register = node.state, node.state.register
+    state = node.state
+    register = node.state.register
     left = node.lease_left
     yield "pgregent_up", "gauge", "1 if the agent's main loop is running.", node.alive
     yield "pgregent_serving", "gauge", "1 if this member accepts writes.", node.serving

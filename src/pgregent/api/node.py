@@ -22,7 +22,7 @@ SILENT_S = 2.0
 """Seconds without a message after which a peer is shown as not responding."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Node:
     """`clock` is the source of `state.now`. `server_version` returns PostgreSQL's version as a
     number (150004).
@@ -94,7 +94,8 @@ class Node:
     def is_expired(self, name: str) -> bool:
         """True if this peer has sent no heartbeat for more than `ttl`, over the channel or in the
         DCS, so that Patroni's key would have expired. False while the DCS is unreachable."""
-        state, peer = self.state, self.state.peers.get(name)
+        state = self.state
+        peer = self.state.peers.get(name)
         if peer is None or name == state.me.name or not state.dcs.ok:
             return False
         return state.now - max(peer.heard_at, peer.beat_changed_at, state.started_at) > self.ttl
@@ -163,7 +164,8 @@ class Node:
     def is_replica(self) -> bool:
         """True if PostgreSQL is running as a standby of this cluster, has not diverged, and follows
         another member."""
-        state, register = self.state, self.state.register
+        state = self.state
+        register = self.state.register
         ours = register.system_id if register is not None else ""
         is_other_cluster = bool(ours) and state.postgres.system_id not in ("", ours)
         running = self.pg_state == "running" and state.postgres.state is PgState.STANDBY
@@ -224,7 +226,8 @@ class Node:
     @property
     def primary_lsn(self) -> int | None:
         """The last known end of the primary's WAL (bytes)."""
-        state, record = self.state, primary_record(self.state)
+        state = self.state
+        record = primary_record(self.state)
         position = record.position if record is not None else None
         if state.is_primary or state.is_standby_leader:
             position = state.postgres.position
@@ -235,7 +238,8 @@ class Node:
 
         The replay lag is also None while replay is paused, because it then grows without limit.
         """
-        postgres, end = self.state.postgres, self.primary_lsn
+        postgres = self.state.postgres
+        end = self.primary_lsn
         if end is None or postgres.position is None or (postgres.replay_paused and not received):
             return None
         return max(0, end - (postgres.position.lsn if received else postgres.replay_lsn))

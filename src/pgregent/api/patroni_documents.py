@@ -169,7 +169,8 @@ def cluster(node: Node, reported: Mapping[str, Mapping[str, Any]]) -> dict[str, 
 
 
 def _member(node: Node, record: Record, reported: Mapping[str, Any]) -> dict[str, Any]:
-    leader, register = _is_leader(node, record), node.state.register
+    leader = _is_leader(node, record)
+    register = node.state.register
     title = "standby_leader" if register is not None and register.is_standby_cluster else "leader"
     fields: dict[str, Any] = {
         "name": record.incarnation.name,

@@ -126,7 +126,8 @@ class RestartService:
         return text_response(200, "scheduled restart deleted")
 
     async def _restart(self, request: web.Request) -> web.Response:
-        body, state = await read_object(request, optional=True), self.node.state
+        body = await read_object(request, optional=True)
+        state = self.node.state
         if "schedule" in body:
             self.schedule(body)
             await self.publish_schedule()
@@ -167,7 +168,8 @@ class RestartService:
 
 def pop_due_restart(node: Node) -> bool:
     """True if the scheduled restart must start now. Removes it once it is due or obsolete."""
-    scheduled, started_at = node.scheduled_restart, node.state.postgres.started_at
+    scheduled = node.scheduled_restart
+    started_at = node.state.postgres.started_at
     if scheduled is None:
         return False
     at = scheduled.at.isoformat()

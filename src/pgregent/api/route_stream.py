@@ -52,7 +52,8 @@ class RouteStream:
         if not self._gates:
             self._urgent = None
             return
-        urgent, now = urgent_part(record), self._node.state.now
+        urgent = urgent_part(record)
+        now = self._node.state.now
         if urgent != self._urgent or now >= self._due_at:
             self._due_at = now + KEEP_ALIVE_S
             self._due.set()
@@ -65,7 +66,8 @@ class RouteStream:
                 await self._due.wait()
                 await asyncio.sleep(_DELAY_S)
                 self._due.clear()
-                before, self._line = self._line, self._encode()
+                before = self._line
+                self._line = self._encode()
                 chunk = _chunk(b"" if self._line == before else self._line)
                 for number, transport in enumerate(tuple(self._gates), 1):
                     self._send(transport, chunk)
@@ -76,19 +78,33 @@ class RouteStream:
                 ended.set()
 
     def _encode(self) -> bytes:
-        node, state = self._node, self._node.state
-        own, primary = state.heartbeats.published, primary_record(state)
+        node = self._node
+        state = self._node.state
+        own = state.heartbeats.published
+        primary = primary_record(state)
         if own is None or own.register is None:
             return b""
         relayed = None
         if primary is not None and primary.register is not None and not is_silent(state, primary):
             is_current = primary.register.term == own.register.term
             relayed = routing_record(primary) if is_current else None
-        register, urls = routing_register(own.register), state.durable.api_urls
+        register = routing_register(own.register)
+        urls = state.durable.api_urls
         records = (own, *(peer.record for peer in state.peers.values() if peer.record))
         identities = tuple(sorted({record.incarnation.base for record in records} - {""}))
-        member, hold = routing_record(own), node.hold_timeout
-        return encode(RouteReport(node.scope, register, member, urls, hold, relayed, identities))
+        member = routing_record(own)
+        hold = node.hold_timeout
+        return encode(
+            RouteReport(
+                scope=node.scope,
+                register=register,
+                member=member,
+                api_urls=urls,
+                hold_timeout=hold,
+                primary=relayed,
+                identities=identities,
+            )
+        )
 
     def _send(self, transport: asyncio.Transport, chunk: bytes) -> None:
         if (ended := self._gates.get(transport)) is None:

@@ -27,7 +27,7 @@ class ScheduledRestart:
         return {**self.body, "schedule": self.at.isoformat()}
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ScheduledSwitchover:
     """A switchover at `at`. The others are empty if they were not given."""
 

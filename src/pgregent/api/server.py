@@ -70,7 +70,8 @@ class _Site(web.BaseSite):
         self, app_runner: web.AppRunner, host: str, port: int, tls: ssl.SSLContext | None
     ) -> None:
         super().__init__(app_runner, ssl_context=tls, backlog=BACKLOG)
-        self._host, self._port = host, port
+        self._host = host
+        self._port = port
 
     @property
     def name(self) -> str:

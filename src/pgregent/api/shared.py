@@ -12,7 +12,8 @@ class Shared:
     """Does some work once for all who ask while it runs, or up to `fresh_s` seconds later."""
 
     def __init__(self, work: Work, fresh_s: float) -> None:
-        self._work, self._fresh_s = work, fresh_s
+        self._work = work
+        self._fresh_s = fresh_s
         self._task: asyncio.Task[object] | None = None
         self._stale_at = 0.0
 

@@ -72,7 +72,8 @@ def status(node: Node, processes: Processes) -> Status:
     primary = register.primary.name if register and register.term else None
     primary_record = records.get(register.primary.name) if register else None
     end = primary_record.position.lsn if primary_record and primary_record.position else 0
-    restart, switchover = node.scheduled_restart, node.scheduled_switchover
+    restart = node.scheduled_restart
+    switchover = node.scheduled_switchover
     return {
         "v": VERSION,
         "version": __version__,
@@ -167,7 +168,8 @@ def _work(state: State) -> WorkStatus:
 
 def _upgrade(node: Node) -> UpgradeStatus | None:
     """Return the last major upgrade, and this member's part in it."""
-    register, own = node.state.register, node.state.operations.upgrade_work
+    register = node.state.register
+    own = node.state.operations.upgrade_work
     if register is None or (upgrade := register.upgrade) is None:
         return None
     pending = register.pending_upgrade is not None
@@ -268,7 +270,8 @@ def routes(node: Node, processes: Processes) -> list[web.RouteDef]:
 
 def estimate_loss(state: State) -> LossStatus | None:
     """Estimate the lost commits if this member became the primary; None without a cluster."""
-    register, own = state.register, replayable_end(state.postgres)
+    register = state.register
+    own = replayable_end(state.postgres)
     if register is None or register.term == 0:
         return None
     return {
@@ -311,14 +314,18 @@ def verdict_fields(node: Node, own: Record) -> VerdictFields:
     found = verdict(state, own)
     has_primary = found.condition in (Condition.WRITABLE, Condition.COMMITS_BLOCKED)
     expected = forecasts(state, own, node.dcs_survey.ensemble)
-    succession, hosts, sites = expected.failover, expected.hosts, expected.sites
+    succession = expected.failover
+    hosts = expected.hosts
+    sites = expected.sites
     names = sorted(explain.all_records(state, own))
     if found.reason is None:
         if_dies = {name: hosts[name].text if name in hosts else succession for name in names}
     else:
         if not has_primary:
             succession = "; ".join(filter(None, (found.reason, found.remedy)))
-        if_dies, hosts, sites = dict.fromkeys(names, "no forecast during an outage"), {}, {}
+        if_dies = dict.fromkeys(names, "no forecast during an outage")
+        hosts = {}
+        sites = {}
     return {
         "verdict": {
             "condition": found.condition.value,

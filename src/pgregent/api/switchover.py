@@ -30,7 +30,7 @@ ForwardToPrimary = Callable[[str, Switchover], Awaitable[None]]
 Unavailable."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SwitchoverRequest:
     """`action` is "switchover" or "failover". The others are empty if not given."""
 
@@ -50,10 +50,10 @@ def parse_request(body: dict[str, Any], action: str) -> SwitchoverRequest:
     candidate = _name(body, "candidate") or _name(body, "member")
     return SwitchoverRequest(
         # Patroni treats a failover with a leader as a switchover.
-        "switchover" if body.get("leader") else action,
-        _name(body, "leader"),
-        candidate,
-        "" if candidate else _name(body, "site"),
+        action="switchover" if body.get("leader") else action,
+        leader=_name(body, "leader"),
+        candidate=candidate,
+        site="" if candidate else _name(body, "site"),
     )
 
 
@@ -95,9 +95,10 @@ class SwitchoverService:
         if scheduled:
             await self.schedule(wanted, scheduled)
             return text_response(202, "Switchover scheduled")
-        register, ended = self._check(wanted), self.state.operations.last.switchovers
+        register = self._check(wanted)
+        ended = self.state.operations.last.switchovers
         try:
-            event = Switchover(register.term, wanted.candidate, site=wanted.site)
+            event = Switchover(term=register.term, candidate=wanted.candidate, site=wanted.site)
             await self._start_on_primary(register, event)
         except Refused as refused:
             return text_response(412, f"{wanted.action} is not possible: {refused}", refused.code)
@@ -117,7 +118,9 @@ class SwitchoverService:
             raise _leader_mismatch(primary)
         self._check_site(wanted)
         try:
-            later = ScheduledSwitchover(at, wanted.leader, wanted.candidate, wanted.site)
+            later = ScheduledSwitchover(
+                at=at, leader=wanted.leader, candidate=wanted.candidate, site=wanted.site
+            )
             await self.store.schedule(later)
         except Unavailable as unavailable:
             raise Unavailable("failed to write failover key into DCS", str(unavailable)) from None
@@ -129,7 +132,8 @@ class SwitchoverService:
 
     def _check(self, wanted: SwitchoverRequest) -> Register:
         """Return the register whose primary has to decide about the request. Raises Rejected."""
-        state, register = self.state, self.state.register
+        state = self.state
+        register = self.state.register
         impossible = f"{wanted.action} is not possible"
         if register is None or not _has_leader(register) or register.electing:
             raise Rejected(412, f"{impossible}: there is no primary: {state.why}", "no_primary")
@@ -164,7 +168,9 @@ class SwitchoverService:
     ) -> web.Response:
         """Wait for the new primary and return the response. `ended` is the number of switchovers
         that had ended on this member before the request."""
-        state, action, stopped = self.state, wanted.action.title(), False
+        state = self.state
+        action = wanted.action.title()
+        stopped = False
         async for _ in polls(time_limit(WAIT_S)):
             serves = self._register_if_serving()
             if serves is None:
@@ -185,7 +191,8 @@ class SwitchoverService:
 
     def _register_if_serving(self) -> Register | None:
         """Return the register if its primary accepts writes, or if this is a standby cluster."""
-        state, register = self.state, self.state.register
+        state = self.state
+        register = self.state.register
         if register is None or register.electing:
             return None
         if register.is_standby_cluster:

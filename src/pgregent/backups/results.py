@@ -10,7 +10,7 @@ from pgregent.utilities import state_files
 _FILE = "backup-tests.json"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class BackupTest:
     """`finished_at` is a Unix time. `failure` is empty if the test has succeeded."""
 
@@ -23,7 +23,7 @@ class BackupTest:
     restore_seconds: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class BackupTests:
     last: BackupTest | None = None
     last_success: BackupTest | None = None
@@ -47,4 +47,6 @@ def add_tests(config: ServerConfig, system_id: str, new: BackupTests) -> BackupT
 def _newest(tests: Iterable[BackupTest | None], system_id: str) -> BackupTests:
     own = [test for test in tests if test is not None and test.system_id == system_id]
     own.sort(key=lambda test: test.finished_at, reverse=True)
-    return BackupTests(next(iter(own), None), next((t for t in own if not t.failure), None))
+    return BackupTests(
+        last=next(iter(own), None), last_success=next((t for t in own if not t.failure), None)
+    )

@@ -38,7 +38,8 @@ class BackupConfig:
     ) -> Self:
         """Return one that is called before each start, and after each change."""
         made = cls(dynamic, server, state, apply)
-        server.before_start, dynamic.on_saved = made.before_start, made.save
+        server.before_start = made.before_start
+        dynamic.on_saved = made.save
         return made
 
     async def save(self) -> None:
@@ -70,7 +71,7 @@ class BackupConfig:
             kept = self.server.config.state_dir / "dynamic.rejected.json"
             await asyncio.to_thread(write_file, kept, text)
             why = f"the backup's dynamic configuration was not restored, and is in {kept}: {error}"
-            incidents.add(kept.parent, Problem(WORK_FAILING, why))
+            incidents.add(kept.parent, Problem(kind=WORK_FAILING, text=why))
             try:
                 await self._merge(only_archiving(backup))
             except Refused as again:

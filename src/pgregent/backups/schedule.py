@@ -24,7 +24,8 @@ log = logging.getLogger("pgregent")
 
 _CHECK_S = 5.0
 _EXCHANGE_S = 300.0
-_FIRST_RETRY_S, _LAST_RETRY_S = 15.0, 3600.0
+_FIRST_RETRY_S = 15.0
+_LAST_RETRY_S = 3600.0
 DueTimes = Mapping[str, float]
 
 
@@ -49,7 +50,9 @@ class BackupScheduler:
         self, name: str, keys: tuple[str, ...], work: Callable[[DueTimes], Awaitable[None]]
     ) -> None:
         """Call `work` when a job becomes due or PostgreSQL has changed, and until it succeeds."""
-        seen, next_at, delay = None, 0.0, _FIRST_RETRY_S
+        seen = None
+        next_at = 0.0
+        delay = _FIRST_RETRY_S
         while True:
             await asyncio.sleep(_CHECK_S)
             due = {k: at for k, at in self.schedule().due_times(time.time()).items() if k in keys}
@@ -58,7 +61,9 @@ class BackupScheduler:
                 continue
             command = self.server.config.parameters.get("archive_command")
             if (situation := (due, command, self.node.state.process.started_at)) != seen:
-                seen, next_at, delay = situation, 0.0, _FIRST_RETRY_S
+                seen = situation
+                next_at = 0.0
+                delay = _FIRST_RETRY_S
             if time.monotonic() < next_at:
                 continue
             try:
@@ -68,7 +73,8 @@ class BackupScheduler:
                 log.warning(
                     "the scheduled %s failed, and is retried in %d s: %s", name, delay, error
                 )
-                next_at, delay = time.monotonic() + delay, min(2 * delay, _LAST_RETRY_S)
+                next_at = time.monotonic() + delay
+                delay = min(2 * delay, _LAST_RETRY_S)
 
     async def _stanza(self) -> Stanza:
         read = partial(read_own_stanza, self.server.config, self.jobs.system_id)
@@ -95,7 +101,8 @@ class BackupScheduler:
             await self.jobs.remove_leftovers()
         except (Refused, Unavailable, OSError) as error:
             log.warning("could not remove the copy of an interrupted backup test: %s", error)
-        was_primary, exchange_at = True, 0.0
+        was_primary = True
+        exchange_at = 0.0
         while True:
             if self.node.state.is_primary and not was_primary:
                 self.jobs.cancel_tests()

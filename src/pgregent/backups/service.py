@@ -45,7 +45,7 @@ _TICKETS_KEPT = 100
 Answer = dict[str, Any]
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class _Job:
     action: str
     step: str = ""
@@ -59,9 +59,12 @@ class SignedBackup:
     """Methods raise Refused and Unavailable."""
 
     def __init__(self, node: Node, server: LocalServer, client: SignedClient) -> None:
-        self._node, self._server, self._client = node, server, client
+        self._node = node
+        self._server = server
+        self._client = client
         self._jobs: dict[str, _Job | None] = {}
-        self._saving, self._copy = asyncio.Lock(), asyncio.Lock()
+        self._saving = asyncio.Lock()
+        self._copy = asyncio.Lock()
         self._work: Mapping[str, Callable[[Progress], Awaitable[Answer]]] = {
             "list": self._list,
             "archive": self._archive,
@@ -77,7 +80,8 @@ class SignedBackup:
         return self._node.state.register.system_id if self._node.state.register else ""
 
     async def _handle(self, body: Body) -> web.Response | None:
-        action, ticket = body["action"], str(body.get("ticket"))
+        action = body["action"]
+        ticket = str(body.get("ticket"))
         if action == "ticket":
             unused = [key for key, job in self._jobs.items() if job is None or job.task.done()]
             for key in unused[:-_TICKETS_KEPT]:
@@ -95,7 +99,7 @@ class SignedBackup:
         if ticket not in self._jobs or (job is None and action == "cancel"):
             raise Unavailable("backup", "the agent was restarted: repeat the command")
         if job is None:
-            job = self._jobs[ticket] = _Job(action)
+            job = self._jobs[ticket] = _Job(action=action)
             job.task = asyncio.create_task(self._run(job))
         if action == "cancel" and not job.task.cancelling():
             job.task.cancel()
@@ -155,7 +159,8 @@ class SignedBackup:
             return await asyncio.to_thread(add_tests, self._server.config, self.system_id, new)
 
     async def _list(self, progress: Progress) -> Answer:
-        config, own = self._server.config, self.system_id
+        config = self._server.config
+        own = self.system_id
 
         async def work() -> Answer:
             stanza = await read_stanza(config)
@@ -199,7 +204,9 @@ class SignedBackup:
         return {"lsn": lsn, "failure": await in_own_loop(config.data_dir, work)}
 
     async def _test(self, progress: Progress) -> Answer:
-        config, own, primary = self._server.config, self.system_id, primary_record(self._node.state)
+        config = self._server.config
+        own = self.system_id
+        primary = primary_record(self._node.state)
         require_call(config)
         if self._copy.locked():
             raise Refused(f"another backup test is in progress on {config.name}")
@@ -216,7 +223,9 @@ class SignedBackup:
                 log.info("the backup %s has passed its test", test.backup)
             except (Refused, Unavailable, OSError) as error:
                 log.warning("the backup test failed: %s", error)
-                test = BackupTest(own, config.name, time.time(), str(error))
+                test = BackupTest(
+                    system_id=own, member=config.name, finished_at=time.time(), failure=str(error)
+                )
         await self._save({"last": test})
         await self.exchange_results()
         return asdict(test)

@@ -16,7 +16,7 @@ from pgregent.backups.restore.route import Archive
 from pgregent.backups.restore.wal_search import WalSearch
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Span:
     """It reaches from the end of a backup to the last archived commit, which is None if no commit
     follows the backup. `gap` is the missing segment at which it ends, if the archive continues."""
@@ -31,7 +31,8 @@ class Span:
 async def restorable_spans(config: ServerConfig, system_id: str, progress: Progress) -> list[Span]:
     """Judge by the names of the archived files. Blocks. Raises Refused, Unavailable."""
     async with scratch_dir(config) as scratch:
-        repository, spans = sources.repository(config, RestoreRequest(), scratch), list[Span]()
+        repository = sources.repository(config, RestoreRequest(), scratch)
+        spans = list[Span]()
         backups = [b for b in await repository.backups() if str(b.system_id) == system_id]
         if not backups:
             return []
@@ -51,8 +52,17 @@ async def restorable_spans(config: ServerConfig, system_id: str, progress: Progr
                     continue
                 if (route := archive.route(backup, timeline)).end < backup.end_lsn:
                     continue
-                covered, start = route.end, backup.time + timedelta(seconds=1)
+                covered = route.end
+                start = backup.time + timedelta(seconds=1)
                 last = await search.last_commit(route.segments, route.end)
-                times = format_time(start), format_time(last) if last and last > start else None
-                spans.append(Span(timeline, *times, format_lsn(route.end), route.gap or None))
+                last_commit = format_time(last) if last and last > start else None
+                spans.append(
+                    Span(
+                        timeline=timeline,
+                        start=format_time(start),
+                        last_commit=last_commit,
+                        end_lsn=format_lsn(route.end),
+                        gap=route.gap or None,
+                    )
+                )
         return spans

@@ -44,7 +44,8 @@ async def take_backup(
 
     progress("waiting for the checkpoint with which the backup starts")
     argv = [*require_call(config, "detail"), f"--type={kind}", "backup"]
-    env, timeout = script_environment(config.owner), tools.LONG_TIMEOUT_S
+    env = script_environment(config.owner)
+    timeout = tools.LONG_TIMEOUT_S
     ended = await tools.run(argv, owner=config.owner, timeout=timeout, env=env, on_line=on_line)
     if ended.code:
         errors = " ".join(line for line in ended.lines if not re.search("(INFO|DETAIL): ", line))

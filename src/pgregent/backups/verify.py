@@ -60,7 +60,15 @@ async def verify_backup(
         progress("removing the copy")
         await remove_copy(config)
     last = copy.last_commit
-    return BackupTest(system_id, config.name, time.time(), "", copy.backup, last, seconds)
+    return BackupTest(
+        system_id=system_id,
+        member=config.name,
+        finished_at=time.time(),
+        failure="",
+        backup=copy.backup,
+        last_commit=last,
+        restore_seconds=seconds,
+    )
 
 
 async def _run_amcheck(
@@ -76,8 +84,14 @@ async def _run_amcheck(
 
     progress("checking the tables and indexes with pg_amcheck")
     argv = [
-        *(str(config.bin_dir / "pg_amcheck"), "--all", "--install-missing", "--progress"),
-        *(f"--host={copy.socket_dir}", f"--port={copy.port}", f"--username={copy.user}", "-w"),
+        str(config.bin_dir / "pg_amcheck"),
+        "--all",
+        "--install-missing",
+        "--progress",
+        f"--host={copy.socket_dir}",
+        f"--port={copy.port}",
+        f"--username={copy.user}",
+        "-w",
     ]
     env = {**server_environment(config.owner), "LC_ALL": "C", "PGOPTIONS": _SESSION}
     timeout = tools.LONG_TIMEOUT_S

@@ -17,8 +17,11 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.ports.time_limits import time_limit
 
-FIRST_AFTER_S, ARCHIVER_EVERY_S, REPOSITORY_EVERY_S = 10.0, 60.0, 300.0
-WAIT_S, TIMEOUT_S = 4.0, 60.0
+FIRST_AFTER_S = 10.0
+ARCHIVER_EVERY_S = 60.0
+REPOSITORY_EVERY_S = 300.0
+WAIT_S = 4.0
+TIMEOUT_S = 60.0
 """After the first, the repository's previous answer is used. After the second, it is unreadable."""
 
 
@@ -26,7 +29,9 @@ class BackupWatch:
     """A playground, whose DCS is a file, is not expected to have backups."""
 
     def __init__(self, server: LocalServer, node: Node, *, is_playground: bool) -> None:
-        self._server, self._node, self._is_playground = server, node, is_playground
+        self._server = server
+        self._node = node
+        self._is_playground = is_playground
         self._reading: asyncio.Task[None] | None = None
         self._began = float("-inf")
         self._found = BackupStatus()
@@ -56,12 +61,14 @@ class BackupWatch:
         return None, None
 
     async def _ask_repository(self, max_age: float) -> BackupStatus:
-        config, register = self._server.config, self._node.state.register
+        config = self._server.config
+        register = self._node.state.register
         if not uses_pgbackrest(config) or register is None:
             return BackupStatus()
         age = time.monotonic() - self._began
         if self._reading is None or (self._reading.done() and age >= max_age):
-            self._began, age = time.monotonic(), 0.0
+            self._began = time.monotonic()
+            age = 0.0
             self._reading = asyncio.create_task(self._read(config, register.system_id))
         # A reading that hangs in a lost mount cannot be cancelled, and no second one is started.
         _, hangs = await asyncio.wait({self._reading}, timeout=time_limit(WAIT_S))

@@ -50,7 +50,8 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
             if status["serving"]:
                 break
         elif (loss := status["loss"]) and promotion.has_ended(loss["under_way"]):
-            why, code = loss.get("given_up") or state_message(status), loss.get("given_up_code", "")
+            why = loss.get("given_up") or state_message(status)
+            code = loss.get("given_up_code", "")
             raise Unavailable(f"member {candidate}", f"promotion was canceled: {why}", code)
     require_commits(target, f"{candidate} is promoted")
     click.echo(f"Successfully failed over to {candidate!r} after {promotion.seconds:.1f} s")

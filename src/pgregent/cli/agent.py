@@ -38,7 +38,8 @@ def agent(config: str | None) -> None:
     from pgregent.config.environment import forget_secrets
     from pgregent.config.load import load
 
-    path, environ = Path(config).absolute() if config else None, dict(os.environ)
+    path = Path(config).absolute() if config else None
+    environ = dict(os.environ)
     loaded = load(path, environ)
     forget_secrets(os.environ)
     memory.share_one_heap()

@@ -98,7 +98,8 @@ def test(target: Target, member: str | None) -> None:
 
 def _run_job(target: Target, name: str, action: str) -> dict[str, Any]:
     """Show the steps of an agent's job, and return its result. Ctrl-C cancels the job."""
-    ticket, steps = call_agent(target, name, BACKUP, {"action": "ticket"}, _ANSWER_S), Steps()
+    ticket = call_agent(target, name, BACKUP, {"action": "ticket"}, _ANSWER_S)
+    steps = Steps()
     asked = {**ticket, "action": action}
     try:
         while "result" not in (answer := call_agent(target, name, BACKUP, asked, _ANSWER_S)):
@@ -115,7 +116,8 @@ def _run_job(target: Target, name: str, action: str) -> dict[str, Any]:
 def _row(backup: dict[str, Any], system_id: str) -> dict[str, object]:
     note = "page checksum errors" if backup["has_checksum_errors"] else ""
     note = note if backup["system_id"] == system_id else "another cluster or major version"
-    finished, size = _time(backup["finished_at"]), f"{backup['size'] >> 20:,} MB"
+    finished = _time(backup["finished_at"])
+    size = f"{backup['size'] >> 20:,} MB"
     values = (backup["label"], backup["type"], finished, backup["timeline"], size, note)
     return dict(zip(_COLUMNS, values, strict=True))
 

@@ -112,7 +112,8 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
             f"nothing to restore: {chosen} has detected no data loss in the DCS",
             "nothing_to_restore",
         )
-    cluster, unreachable = Succession.of(statuses, status), _unreachable_members(status, statuses)
+    cluster = Succession.of(statuses, status)
+    unreachable = _unreachable_members(status, statuses)
     _print_possible_loss(chosen, status, cluster, unreachable)
     if cluster.register.term:
         _print_next_primary(status, cluster, unreachable)

@@ -21,7 +21,9 @@ if TYPE_CHECKING:
     from pgregent.drill.rounds import Round
     from pgregent.drill.run import Drill
 
-_EXIT_NOT_HEALTHY, _EXIT_LOST, _EXIT_INTERRUPTED = 1, 3, 130
+_EXIT_NOT_HEALTHY = 1
+_EXIT_LOST = 3
+_EXIT_INTERRUPTED = 130
 
 
 @click.command("drill")

@@ -73,7 +73,7 @@ def _one_member(statuses: Statuses, role: str, wanted: str | None) -> Destinatio
         name = member["name"]
         in_role = has_role(name, statuses.primary, role, statuses.standby_leader)
         if wanted in (None, name) and in_role:
-            return Destination(((member["host"], member["port"]),))
+            return Destination(addresses=((member["host"], member["port"]),))
     known = ", ".join(m["name"] for m in members) or "none"
     asked = f"--member {wanted}" if wanted else f"--role {role}"
     raise Refused(
@@ -84,7 +84,7 @@ def _one_member(statuses: Statuses, role: str, wanted: str | None) -> Destinatio
 def _all_members(statuses: Statuses, read_only: bool) -> Destination:
     members = [m for m in (statuses.best or {}).get("members") or () if m.get("host")]
     return Destination(
-        tuple((member["host"], member["port"]) for member in members),
+        addresses=tuple((member["host"], member["port"]) for member in members),
         target_session_attrs="prefer-standby" if read_only else "read-write",
     )
 
@@ -97,4 +97,10 @@ def _installed_proxies(target: Target, read_only: bool) -> Destination | None:
         return None
     port = READ_ONLY_PORT if read_only else READ_WRITE_PORT
     addresses = tuple((host, port) for _, (host, _) in sorted(target.agents.items()))
-    return Destination(addresses, "postgres", "postgres", sslmode="verify-full", sslrootcert=CA)
+    return Destination(
+        addresses=addresses,
+        dbname="postgres",
+        user="postgres",
+        sslmode="verify-full",
+        sslrootcert=CA,
+    )

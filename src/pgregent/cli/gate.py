@@ -88,12 +88,13 @@ def command(
     if math.isnan(options["hold_timeout"] or 0):
         raise Refused("--hold-timeout: found nan, expected 0 to 600 seconds")
     if listen is None:
-        listen, listen_read_only = "5432", listen_read_only or "5433"
+        listen = "5432"
+        listen_read_only = listen_read_only or "5433"
     read_write = _address("--listen", listen)
     read_only = _address("--listen-read-only", listen_read_only) if listen_read_only else None
     from pgregent.watchers.gate import GateOptions, run_gate
 
-    checked = GateOptions(agents, read_write, read_only, **options)
+    checked = GateOptions(agents=agents, listen=read_write, listen_read_only=read_only, **options)
     if install:
         from pgregent.hosts import gate_service
 

@@ -17,8 +17,16 @@ from pgregent.up.cluster_dir import HOST
 Rows = Sequence[dict[str, Any]]
 
 _COLUMNS = (
-    *("Cluster", "Member", "Host", "Role", "State", "TL"),
-    *("Receive LSN", "Receive Lag", "Replay LSN", "Replay Lag"),
+    "Cluster",
+    "Member",
+    "Host",
+    "Role",
+    "State",
+    "TL",
+    "Receive LSN",
+    "Receive Lag",
+    "Replay LSN",
+    "Replay Lag",
 )
 _OPTIONAL_COLUMNS = ("Pending restart", "Pending restart reason", "Scheduled restart", "Tags")
 NO_ANSWER = "its agent does not answer"
@@ -176,7 +184,8 @@ def topology(target: Target, every: float | None) -> None:
 
 
 def _show_tree(target: Target, statuses: Statuses) -> None:
-    rows, best = member_rows(target, statuses), statuses.best or {}
+    rows = member_rows(target, statuses)
+    best = statuses.best or {}
     if (root := statuses.primary or statuses.standby_leader) is not None:
         upstreams = {m["name"]: m.get("upstream") for m in best.get("members") or ()}
         rows = [

@@ -37,7 +37,9 @@ def confirm(question: str, force: bool) -> None:
 def format_option(*formats: str, default: str = "pretty") -> Any:
     """Return the option -f with these formats."""
     return click.option(
-        *("-f", "--format", "form"),
+        "-f",
+        "--format",
+        "form",
         type=click.Choice(formats),
         default=default,
         show_default=True,

@@ -34,7 +34,8 @@ def command(directory: str | None, form: str, quiet: str | None) -> None:
         click.echo(" ".join(str(pid) for pid in _postgres_pids(cluster, quiet)))
         return
     members = {n.name: asdict(processes.member_processes(cluster, n.name)) for n in cluster.nodes}
-    gate, up = processes.gate_pid(cluster), processes.up_pid(cluster)
+    gate = processes.gate_pid(cluster)
+    up = processes.up_pid(cluster)
     others = {
         "gate": gate,
         **(processes.pooler_pids(cluster) if cluster.pooler_port else {}),

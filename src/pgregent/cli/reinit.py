@@ -51,7 +51,8 @@ def command(
 def _outcome(status: Status, old: str, wait: bool) -> str:
     """Return how the rebuild of incarnation `old` has ended; empty while there is more to wait for.
     Raises Unavailable if it has failed."""
-    name, failure = status["name"], status.get("clone_failure")
+    name = status["name"]
+    failure = status.get("clone_failure")
     is_replaced = _incarnation(status) != old
     is_canceled = not is_replaced and not status["reinitializing"]
     if is_canceled or (is_replaced and failure):

@@ -79,7 +79,8 @@ def command(
     --pending and --pg-version are evaluated then. A member can have one scheduled restart; --force
     replaces it.
     """
-    at, limit = parse_scheduled(scheduled, terminate), _parse("--timeout", timeout, duration)
+    at = parse_scheduled(scheduled, terminate)
+    limit = _parse("--timeout", timeout, duration)
     below = None if pg_version is None else _parse("--pg-version", pg_version, version_number)
     statuses = poll_agents_or_fail(target)
     members = select_members(target, statuses, names, role)

@@ -26,7 +26,8 @@ def run(
     target: Target, request: RestoreRequest, directory: str, *, member: str | None, check: bool
 ) -> None:
     """Make and start the copy, and say how to use it. No agent has to run."""
-    config, place = local_server(target, member), Path(os.path.realpath(directory))
+    config = local_server(target, member)
+    place = Path(os.path.realpath(directory))
     data = config.data_dir.resolve()
     for suffix in (".new", ".pgregent", "-backup-test"):
         if place.is_relative_to(reserved := f"{data}{suffix}"):
@@ -48,7 +49,8 @@ def local_server(target: Target, member: str | None) -> ServerConfig:
         config = load(target.origin if isinstance(target.origin, Path) else None, os.environ).config
     if member not in (None, config.name):
         raise Refused(f"--member: this host has {config.name}; run the command on {member}'s host")
-    data, dynamic = config.postgresql.data_dir, config.bootstrap.dcs
+    data = config.postgresql.data_dir
+    dynamic = config.bootstrap.dcs
     with file_errors(f"could not read {data} as this user"), suppress(FileNotFoundError):
         dynamic = parse_stored((data / COPY_FILE).read_text(), str(data / COPY_FILE)).dcs
     bin_dir = upgraded_bin_dir.find(config.postgresql.bin_dir, data)
@@ -56,7 +58,8 @@ def local_server(target: Target, member: str | None) -> ServerConfig:
 
 
 async def _make(config: ServerConfig, request: RestoreRequest, place: Path, check: bool) -> None:
-    steps, task = Steps(), asyncio.current_task()
+    steps = Steps()
+    task = asyncio.current_task()
     for number in (signal.SIGTERM, signal.SIGHUP):
         if task is not None and signal.getsignal(number) != signal.SIG_IGN:  # As under nohup.
             asyncio.get_running_loop().add_signal_handler(number, task.cancel)

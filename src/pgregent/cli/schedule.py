@@ -72,7 +72,8 @@ def schedule_switchover(
     target: Target, statuses: Statuses, at: datetime, candidate: str, site: str
 ) -> None:
     """Schedule a switchover on the primary. Raises Refused, Unavailable."""
-    when, primary = at.isoformat(), str(statuses.primary or statuses.standby_leader)
+    when = at.isoformat()
+    primary = str(statuses.primary or statuses.standby_leader)
     payload = {"leader": primary, "candidate": candidate, "site": site, "scheduled_at": when}
     _schedule(target, primary, statuses.by_node.get(primary), "switchover", payload)
     click.echo(f"{target.scope}: switchover scheduled for {when}")

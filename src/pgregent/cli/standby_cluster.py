@@ -92,10 +92,12 @@ def _set_standby_cluster(target: Target, section: dict[str, Any]) -> None:
 
 def _wait_for_role(target: Target, role: Literal["primary", "standby_leader"]) -> None:
     """Wait until a member has the role, and print its name. Raises Unavailable."""
-    last_message, began = "", time.monotonic()
+    last_message = ""
+    began = time.monotonic()
     for statuses in polls(target, _WAIT_S):
         best = statuses.judged
-        name, why = best.get(role), str(best.get("why") or "")
+        name = best.get(role)
+        why = str(best.get("why") or "")
         runs = find_member(best, name or "").get("state") in ("running", "streaming")
         if name and runs and (best.get("serving") or role != "primary"):
             register: dict[str, Any] = best.get("register") or {}

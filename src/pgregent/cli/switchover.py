@@ -61,7 +61,8 @@ def switchover(
     """
     if candidate and site:
         raise Refused("--candidate cannot be used with --site: omit one of them")
-    at, statuses = parse_scheduled(scheduled, terminate), poll_agents_or_fail(target)
+    at = parse_scheduled(scheduled, terminate)
+    statuses = poll_agents_or_fail(target)
     status = statuses.judged
     primary = status.get("primary") or status.get("standby_leader")
     if primary is None:

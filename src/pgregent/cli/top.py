@@ -112,7 +112,9 @@ def _downtime_bar(downtime: Event) -> Iterator[Text]:
     parts: dict[str, int] = downtime.get("parts_ms") or {}
     head = f"{_clock(downtime)}  write downtime {total} ms; {downtime['member']} became the primary"
     yield Text(head, style="bold")
-    bar, legend, done = Text("          "), Text("          "), 0
+    bar = Text("          ")
+    legend = Text("          ")
+    done = 0
     for (name, took), colour in zip(parts.items(), _COLOURS, strict=False):
         done, before = done + took, done
         bar.append("█" * (done * _BAR // total - before * _BAR // total), style=colour)

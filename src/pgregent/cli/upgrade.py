@@ -109,5 +109,6 @@ def _bin_dir(target: Target, given: str) -> str:
         path = installation.find_bin_dir(path)
     except Refused as refused:
         raise Refused(f"--to: {refused}") from None
-    owner, copies = installation.service_owner(), target.directory.nodes_dir.parent
+    owner = installation.service_owner()
+    copies = target.directory.nodes_dir.parent
     return str(installation.reachable_bin_dir(path, owner, copies))

@@ -31,7 +31,8 @@ def command(target: Target, form: str) -> None:
 def _summary(statuses: Statuses) -> dict[str, Any]:
     best = statuses.judged
     keys = ("primary", "serving", "term", "why", "succession", "tolerance", "if_dies", "dcs")
-    problems, primary = statuses.problems, statuses.by_node.get(statuses.primary or "") or {}
+    problems = statuses.problems
+    primary = statuses.by_node.get(statuses.primary or "") or {}
     members = {
         m["name"]: {
             "state": m.get("state"),

@@ -58,12 +58,18 @@ def find_unapplied(
     files. Return what is not in effect, or could not be checked, and on which members."""
 
     def ask(name: str) -> list[Unapplied]:
-        why, remedy = "the agent does not answer", "run `pgregent doctor` later"
+        why = "the agent does not answer"
+        remedy = "run `pgregent doctor` later"
         try:
             if answering[name]:
                 found = call_agent(target, name, UNAPPLIED, {"dynamic": dynamic}, _CHECK_S)
                 return [
-                    Unapplied(one["kind"], one["setting"], one["text"], one["remedy"])
+                    Unapplied(
+                        kind=one["kind"],
+                        setting=one["setting"],
+                        text=one["text"],
+                        remedy=one["remedy"],
+                    )
                     for one in found["unapplied"]
                 ]
         except Unavailable as error:
@@ -71,7 +77,14 @@ def find_unapplied(
         except Refused:
             why = "the agent is of an older release, or denies access"
             remedy = "look at pg_settings and pg_hba_file_rules there"
-        return [Unapplied("not_checked", "", f"could not check the result: {why}", remedy)]
+        return [
+            Unapplied(
+                kind="not_checked",
+                setting="",
+                text=f"could not check the result: {why}",
+                remedy=remedy,
+            )
+        ]
 
     members: dict[Unapplied, list[str]] = {}
     names = sorted(answering)

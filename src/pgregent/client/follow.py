@@ -39,7 +39,8 @@ class IdleClock:
     such as a checkpoint or crash recovery. Agents of older releases report no such work."""
 
     def __init__(self, matters: Matters = lambda _: True) -> None:
-        self.seconds, self._matters = 0.0, matters
+        self.seconds = 0.0
+        self._matters = matters
         self._counted_until = time.monotonic()
         self._replayed: dict[str, int] = {}
 
@@ -54,7 +55,8 @@ class IdleClock:
                     self._counted_until = max(self._counted_until, now)
                 self._replayed[name] = work["replayed"]
         if now > self._counted_until:
-            self.seconds, self._counted_until = self.seconds + now - self._counted_until, now
+            self.seconds = self.seconds + now - self._counted_until
+            self._counted_until = now
         return self.seconds
 
 
@@ -75,7 +77,8 @@ def polls(
 def remaining_problem(target: Target, timeout: float, find: Callable[[Statuses], str]) -> str:
     """Wait until `find` returns no problem, and print what it is waiting for after a second. Return
     the problem that is left after `timeout` seconds in which no member works, or nothing."""
-    steps, problem = Steps(), ""
+    steps = Steps()
+    problem = ""
     for statuses in polls(target, time_limit(timeout), matters=lambda _: True):
         if not (problem := find(statuses) if statuses.best else "no agent answers: start them"):
             break
@@ -107,7 +110,10 @@ class Operation(Steps):
         self, target: Target, name: str, timeout: float = math.inf, *, limit: float = math.inf
     ) -> None:
         super().__init__()
-        self._target, self.name, self._timeout, self._limit = target, name, timeout, limit
+        self._target = target
+        self.name = name
+        self._timeout = timeout
+        self._limit = limit
         self._begun = False
 
     def __iter__(self) -> Iterator[Status]:
@@ -119,7 +125,8 @@ class Operation(Steps):
     def answers(self, patience: float = _NO_ANSWER_S, every: float = _POLL_S) -> Iterator[Status]:
         """Yield the member's status until the caller stops. Raises Unavailable at the timeout, or
         if the agent does not answer for `patience` seconds."""
-        name, answered_at = self.name, time.monotonic()
+        name = self.name
+        answered_at = time.monotonic()
         for statuses in polls(self._target, self._timeout, every, lambda s: s["name"] == name):
             if (status := statuses.by_node.get(name)) is not None:
                 answered_at = time.monotonic()

@@ -36,7 +36,8 @@ def recreate_register(target: Target, name: str, seq: int, steps: Steps) -> None
     """Have member `name` write its copy `seq` to the DCS. Raises Refused, Unavailable."""
     call_agent(target, name, RESTORE_DCS, {"seq": seq})
     steps.show(f"{name} is restoring the DCS keys")
-    asked_at, why = steps.seconds, ""
+    asked_at = steps.seconds
+    why = ""
     while steps.seconds < _RESTORE_S:
         time.sleep(_POLL_S)
         status = poll_agents(target).by_node.get(name)
@@ -60,7 +61,7 @@ def recreate_register(target: Target, name: str, seq: int, steps: Steps) -> None
     )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class _Wait:
     """What the command is waiting for, and what the operator can do if that does not come."""
 
@@ -76,7 +77,9 @@ class PrimarySearch:
     """
 
     def __init__(self, target: Target, given_up: Collection[str], steps: Steps) -> None:
-        self._target, self._given_up, self._steps = target, frozenset(given_up), steps
+        self._target = target
+        self._given_up = frozenset(given_up)
+        self._steps = steps
         self._promoting: Operation | None = None
         self._canceled = ""
         self._outranked: dict[str, str] = {}
@@ -84,21 +87,26 @@ class PrimarySearch:
 
     def run(self) -> Succession:
         """Return the cluster once its primary accepts writes. Raises Unavailable."""
-        steps, lease, has_promoted = self._steps, 0.0, False
-        clock, hopeful_at = IdleClock(leads_or_may_lead), steps.seconds
+        steps = self._steps
+        lease = 0.0
+        has_promoted = False
+        clock = IdleClock(leads_or_may_lead)
+        hopeful_at = steps.seconds
         while True:
             statuses = self._poll()
             best = statuses.best
             if best is None or not best.get("register"):
-                wait = _Wait("no agent answers", "start the agents", is_stuck=True)
+                wait = _Wait(cause="no agent answers", remedy="start the agents", is_stuck=True)
             else:
-                cluster, lease = Succession.of(statuses, best), max(lease, longest_lease(best))
+                cluster = Succession.of(statuses, best)
+                lease = max(lease, longest_lease(best))
                 if cluster.is_served and cluster.condition != "commits_blocked":
                     return cluster
                 wait = self._advance(cluster, statuses.judged)
                 if self._promoting and not has_promoted:
                     # A promotion gets the full time.
-                    clock, has_promoted = IdleClock(leads_or_may_lead), True
+                    clock = IdleClock(leads_or_may_lead)
+                    has_promoted = True
             steps.show(wait.cause)
             if not wait.is_stuck:
                 hopeful_at = steps.seconds
@@ -122,8 +130,9 @@ class PrimarySearch:
         name = cluster.register.primary.name
         if cluster.is_served:
             return _Wait(
-                f"{name} is the primary, but its commits are blocked: {best['verdict']['reason']}",
-                best["verdict"]["remedy"] or "start a standby, or turn off synchronous_mode_strict",
+                cause=f"{name} is the primary, but its commits are blocked: {best['verdict']['reason']}",
+                remedy=best["verdict"]["remedy"]
+                or "start a standby, or turn off synchronous_mode_strict",
                 is_stuck=len(cluster.members) == 1,
             )
         if wait := self._follow_promotion(cluster):
@@ -134,23 +143,25 @@ class PrimarySearch:
             return _wait_for_primary(cluster, best)
         if best.get("paused") and not cluster.register.electing:
             cause = "the cluster is paused, so no election begins"
-            return _Wait(cause, "run `pgregent resume`", is_stuck=True)
+            return _Wait(cause=cause, remedy="run `pgregent resume`", is_stuck=True)
         return _wait_for_election(cluster, best)
 
     def _follow_promotion(self, cluster: Succession) -> _Wait | None:
         if self._promoting is None:
             return None
         name = self._promoting.name
-        status, loss = cluster.answers.get(name), cluster.losses.get(name)
+        status = cluster.answers.get(name)
+        loss = cluster.losses.get(name)
         if status is None or loss is None:
-            return _Wait(f"the agent of {name} does not answer", "start it")
+            return _Wait(cause=f"the agent of {name} does not answer", remedy="start it")
         if not self._promoting.has_ended(loss["under_way"]):
-            return _Wait(f"promoting {name}: {state_message(status)}")
+            return _Wait(cause=f"promoting {name}: {state_message(status)}")
         self._promoting = None
         if status["primary"] == name:
             return None
         self._given_up = self._given_up.difference(cluster.members)
-        code, why = loss_failure_code(loss), loss.get("given_up") or "its agent gives no reason"
+        code = loss_failure_code(loss)
+        why = loss.get("given_up") or "its agent gives no reason"
         canceled = f"the promotion of {name} was canceled: {why}"
         if code == "better_candidate":  # The votes can show what the statuses did not.
             self._outranked[name] = canceled
@@ -163,33 +174,34 @@ class PrimarySearch:
         """Request the promotion of the best member, if nothing forbids it."""
         if not cluster.candidates:
             return _Wait(
-                f"no member can be promoted ({describe_refusals(cluster)})",
-                f"correct that, then run {_PROMOTE.format('NAME')}",
+                cause=f"no member can be promoted ({describe_refusals(cluster)})",
+                remedy=f"correct that, then run {_PROMOTE.format('NAME')}",
             )
         name = cluster.candidates[0]
-        status, command = cluster.answers[name], _PROMOTE.format(name)
+        status = cluster.answers[name]
+        command = _PROMOTE.format(name)
         missing = [member["name"] for member in cluster.losses[name]["missing"]]
         if canceled := self._canceled or self._outranked.get(name):
             remedy = f"make sure that the old primary is stopped, then run {command}"
-            return _Wait(canceled, remedy, is_stuck=True)
+            return _Wait(cause=canceled, remedy=remedy, is_stuck=True)
         # One that answers by now is not stopped, as the operator was asked to ensure.
         if others := sorted(set(missing) - self._given_up.difference(cluster.answers)):
             return _Wait(
-                f"{name} does not hear from {' and '.join(others)}, which may have more commits",
-                f"bring that back, or give up its commits too, with {command}",
+                cause=f"{name} does not hear from {' and '.join(others)}, which may have more commits",
+                remedy=f"bring that back, or give up its commits too, with {command}",
             )
         if cluster.refusals[name]:
             cause = f"{name} cannot be promoted yet ({describe_refusals(cluster)})"
-            return _Wait(cause, f"correct that, then run {command}")
+            return _Wait(cause=cause, remedy=f"correct that, then run {command}")
         payload = {"seq": status["register"]["seq"], "missing": missing}
         try:
             call_agent(self._target, name, ACCEPT_LOSS, payload)
         except NoAnswer:
             pass  # The agent may have begun, so this counts as an attempt.
         except (Refused, Unavailable) as error:
-            return _Wait(f"{name} cannot be promoted yet ({error})", f"run {command}")
+            return _Wait(cause=f"{name} cannot be promoted yet ({error})", remedy=f"run {command}")
         self._promoting = Operation(self._target, name)
-        return _Wait(f"no election can succeed: promoting {name}, which has the most WAL")
+        return _Wait(cause=f"no election can succeed: promoting {name}, which has the most WAL")
 
 
 def describe_refusals(cluster: Succession) -> str:
@@ -207,12 +219,14 @@ def _wait_for_primary(cluster: Succession, best: Status) -> _Wait:
     member = cluster.members[name]
     cause = f"waiting for {name}: {member['why']}"
     if best.get("paused") and member["state"] == "stopped":
-        return _Wait(cause, "the cluster is paused: run `pgregent resume`", is_stuck=True)
+        return _Wait(
+            cause=cause, remedy="the cluster is paused: run `pgregent resume`", is_stuck=True
+        )
     if not cluster.register.term:
-        return _Wait(cause)
+        return _Wait(cause=cause)
     return _Wait(
-        cause,
-        f"check the disks and PostgreSQL's log on {name}; "
+        cause=cause,
+        remedy=f"check the disks and PostgreSQL's log on {name}; "
         f"if it cannot be repaired, stop the agent of {name}, and "
         f"only if no standby then takes over, run {_PROMOTE.format('NAME')}",
     )
@@ -220,11 +234,11 @@ def _wait_for_primary(cluster: Succession, best: Status) -> _Wait:
 
 def _wait_for_election(cluster: Succession, best: Status) -> _Wait:
     if not cluster.register.term:
-        return _Wait(f"waiting for a leader: {state_message(best)}")
+        return _Wait(cause=f"waiting for a leader: {state_message(best)}")
     if not cluster.candidates:
         cause = f"no member can be elected ({describe_refusals(cluster)})"
-        return _Wait(cause, "correct that, and the agents elect a primary")
+        return _Wait(cause=cause, remedy="correct that, and the agents elect a primary")
     name = cluster.candidates[0]
     if not cluster.register.electing:
-        return _Wait(f"waiting for an election to replace {cluster.register.primary.name}")
-    return _Wait(f"{name}: {state_message(cluster.answers[name])}")
+        return _Wait(cause=f"waiting for an election to replace {cluster.register.primary.name}")
+    return _Wait(cause=f"{name}: {state_message(cluster.answers[name])}")

@@ -23,7 +23,8 @@ class Steps:
     """Prints each new step with the seconds since the request."""
 
     def __init__(self) -> None:
-        self._began, self.last = time.monotonic(), ""
+        self._began = time.monotonic()
+        self.last = ""
         self._last_of: dict[str, str] = {}
 
     @property

@@ -19,7 +19,7 @@ class NoAnswer(Unavailable):
     """The request or its response was lost, so the agent may have received it."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Reply:
     """The response of the agent of member `name`."""
 
@@ -77,7 +77,7 @@ def send(
         code, answer, refusal = asyncio.run(exchange())
     except (OSError, TimeoutError, ValueError, asyncio.IncompleteReadError) as error:
         raise NoAnswer(f"agent {name}", f"no answer from {host}:{port}: {error!r}") from None
-    return Reply(name, code, answer.decode(errors="replace"), refusal)
+    return Reply(name=name, code=code, text=answer.decode(errors="replace"), refusal=refusal)
 
 
 def call_rest(

@@ -49,7 +49,10 @@ class Succession:
     def voters(self) -> WalEnds:
         """The members that have data, even if their PostgreSQL has yet to start."""
         with_data = (m for m in self.members.values() if m["state"] != PgState.ABSENT.value)
-        return {Incarnation(m["name"], m["incarnation"]): self._end(m["name"]) for m in with_data}
+        return {
+            Incarnation(name=m["name"], id=m["incarnation"]): self._end(m["name"])
+            for m in with_data
+        }
 
     @property
     def losses(self) -> dict[str, LossStatus]:

@@ -25,7 +25,8 @@ def is_asynchronous_election(statuses: Statuses) -> bool:
 def wait_for_election(target: Target, before: Statuses, steps: Steps) -> Statuses:
     """Return the statuses once the election has led to a primary that serves. Raises Unavailable
     if it takes too long, or cannot end without an accepted loss."""
-    timeout, statuses = _TIMEOUT_S + longest_lease(before.judged), before
+    timeout = _TIMEOUT_S + longest_lease(before.judged)
+    statuses = before
     for statuses in polls(target, timeout, _POLL_S):
         if (status := statuses.best) is not None and status.get("register"):
             cluster = Succession.of(statuses, status)
@@ -54,7 +55,8 @@ def switch_over(
     """Request a switchover to `candidate` ("": the best standby, in `site` if given), and wait for
     it. `done` is the verb for the final message, such as "switched over". Raises Refused,
     Unavailable."""
-    primary, term = str(status["primary"] or status["standby_leader"]), int(status["term"])
+    primary = str(status["primary"] or status["standby_leader"])
+    term = int(status["term"])
     steps = Steps()
     payload = {"term": term, "candidate": candidate, "terminate": terminate, "site": site}
     answer = call_agent(target, primary, SWITCHOVER, payload)
@@ -82,7 +84,8 @@ def _wait_for_new_primary(
         idle = clock.advance(statuses)
         status = statuses.judged
         of_primary = statuses.by_node.get(primary)
-        now, serving = status.get("term", term), status.get("serving")
+        now = status.get("term", term)
+        serving = status.get("serving")
         leader = str(status.get("primary") or primary)
         own = statuses.by_node.get(leader)
         if now <= term + 1 and own and own.get("state_code") == "script":

@@ -36,7 +36,7 @@ class Source:
     insecure: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Target:
     """How commands reach a cluster. `directory` is None if `up` did not create the cluster."""
 
@@ -83,7 +83,13 @@ def find_target(directory: str | None, config_file: str | None, named: str | Non
         path = Path(chosen).absolute()
         return target_from(Source(path), None if _has_scope(path) else named)
     cluster = open_cluster(resolve_dir(None, directory))
-    return Target(cluster.scope, cluster.path, cluster.agents, cluster.cluster_secret, cluster)
+    return Target(
+        scope=cluster.scope,
+        origin=cluster.path,
+        agents=cluster.agents,
+        secret=cluster.cluster_secret,
+        directory=cluster,
+    )
 
 
 def _file_from_environment() -> str | None:
@@ -128,10 +134,10 @@ def target_from(source: Source, cluster: str | None) -> Target:
     # An unreachable or wiped DCS lists no members, but the agents that answer know the others.
     agents = {**known_agents(asyncio.run(fetch_statuses(agents, tls))), **agents}
     return Target(
-        config.scope,
-        source.path or "the environment",
-        agents,
-        lambda: config.secret,
+        scope=config.scope,
+        origin=source.path or "the environment",
+        agents=agents,
+        secret=lambda: config.secret,
         tls=tls,
         has_secret=client.is_member or bool(config.secret),
         login=_login_header(config),

@@ -62,7 +62,7 @@ def load_client(
         if member is not None and cluster in (None, member.scope):
             return ClientConfig(member, is_member=True)
     where = str(path or "the environment")
-    given = read_document(path) if path is not None else Document({})
+    given = read_document(path) if path is not None else Document(value={})
     rename_etcd(given)
     apply_environment(given, environ)
     if given.errors:
@@ -80,7 +80,7 @@ def load_client(
 
 def _completed(given: Document, cluster: str | None, dcs_url: str | None) -> dict[str, Any]:
     """Return the placeholder member with the keys of `given` that commands use."""
-    whole = Document(yaml.safe_load(_PLACEHOLDER))
+    whole = Document(value=yaml.safe_load(_PLACEHOLDER))
     is_its_cluster = cluster is None or str(given.at(("scope",)) or cluster) == cluster
     for keys in (*_USED, *(_OF_ITS_CLUSTER if is_its_cluster else ())):
         if given.at(keys) is not None:
@@ -99,7 +99,8 @@ def _parse_dcs_url(url: str) -> dict[str, Any]:
     with suppress(ValueError, KeyError):
         parts = urlsplit(url if "//" in url else f"//{url}")
         by_port = (name for name, port in _DCS_PORTS.items() if port == parts.port)
-        dcs, host = parts.scheme or next(by_port, "etcd3"), parts.hostname or "localhost"
+        dcs = parts.scheme or next(by_port, "etcd3")
+        host = parts.hostname or "localhost"
         default = _DCS_PORTS[dcs]
         address = f"{f'[{host}]' if ':' in host else host}:{parts.port or default}"
         section = {"hosts": [address]} if dcs == "zookeeper" else {"host": address}

@@ -29,7 +29,7 @@ TAKE_PASSFILE = ("libpq", "asyncpg")
 """The other drivers take the path of a password file only from $PGPASSFILE."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Destination:
     """Where and how to connect, in libpq's terms. Empty values are left to the driver."""
 

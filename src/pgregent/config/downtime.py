@@ -36,7 +36,7 @@ HAPROXY_NOTE = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Downtime:
     """The write downtime of one fault. `seconds` is 0 for none, and None if it is unbounded."""
 
@@ -57,13 +57,15 @@ class Downtime:
 
 
 _SWITCHOVER = Downtime(
-    "planned switchover", "takeover, after a checkpoint and a clean shutdown", TAKEOVER_S
+    fault="planned switchover",
+    formula="takeover, after a checkpoint and a clean shutdown",
+    seconds=TAKEOVER_S,
 )
 
 _STANDBY_AND_DCS = Downtime(
-    "a standby fails while the DCS is unavailable",
-    "if that outlasts the lease, until one of them responds again",
-    None,
+    fault="a standby fails while the DCS is unavailable",
+    formula="if that outlasts the lease, until one of them responds again",
+    seconds=None,
 )
 
 
@@ -121,35 +123,39 @@ def estimate_downtime(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
     silence = own.suspect_after
     return (
         Downtime(
-            "primary's PostgreSQL or host crashes, and its connections are closed",
-            f"probe {PROBE_TIMEOUT:g} s + takeover",
-            PROBE_TIMEOUT + TAKEOVER_S,
+            fault="primary's PostgreSQL or host crashes, and its connections are closed",
+            formula=f"probe {PROBE_TIMEOUT:g} s + takeover",
+            seconds=PROBE_TIMEOUT + TAKEOVER_S,
         ),
         Downtime(
-            "primary's host freezes, loses power or is cut off",
-            f"suspect_after {silence:g} s + takeover",
-            silence + TAKEOVER_S,
+            fault="primary's host freezes, loses power or is cut off",
+            formula=f"suspect_after {silence:g} s + takeover",
+            seconds=silence + TAKEOVER_S,
         ),
         Downtime(
-            "primary's PostgreSQL hangs, its agent still runs",
-            "3 × max(suspect_after, 1 s) + takeover",
-            hung + TAKEOVER_S,
+            fault="primary's PostgreSQL hangs, its agent still runs",
+            formula="3 × max(suspect_after, 1 s) + takeover",
+            seconds=hung + TAKEOVER_S,
         ),
         Downtime(
-            "primary's PostgreSQL hangs, in a cluster of two members",
-            f"{STEP_TIMEOUT:g} × max(suspect_after, 1 s) until its agent stops it + takeover",
-            stop_server_after(own.suspect_after) + TAKEOVER_S,
+            fault="primary's PostgreSQL hangs, in a cluster of two members",
+            formula=f"{STEP_TIMEOUT:g} × max(suspect_after, 1 s) until its agent stops it + takeover",
+            seconds=stop_server_after(own.suspect_after) + TAKEOVER_S,
         ),
         _disk_hang(own),
         Downtime(
-            "primary crashes, and no standby can be promoted",
-            f"{FAILOVER_TIME:g} s + crash recovery; a start that exceeds primary_start_timeout "
+            fault="primary crashes, and no standby can be promoted",
+            formula=f"{FAILOVER_TIME:g} s + crash recovery; a start that exceeds primary_start_timeout "
             f"({dcs.primary_start_timeout:g} s) is retried",
-            None,
+            seconds=None,
         ),
         *_standby_lost(own, dcs),
         _SWITCHOVER,
-        Downtime("DCS is unavailable", "writes continue; no failover until the DCS is back", 0),
+        Downtime(
+            fault="DCS is unavailable",
+            formula="writes continue; no failover until the DCS is back",
+            seconds=0,
+        ),
     )
 
 
@@ -168,38 +174,46 @@ def _asynchronous(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
     lost = f"suspect_after {silence:g} s + {lease}" if silence else lease
     return (
         Downtime(
-            "primary's PostgreSQL crashes, its agent still runs",
-            "takeover, after a standby has fetched the missing WAL from the primary's disk",
-            TAKEOVER_S,
+            fault="primary's PostgreSQL crashes, its agent still runs",
+            formula="takeover, after a standby has fetched the missing WAL from the primary's disk",
+            seconds=TAKEOVER_S,
         ),
         Downtime(
-            "primary's host crashes, freezes or is cut off",
-            f"{lost} + takeover",
-            silence + stopped_after + TAKEOVER_S,
+            fault="primary's host crashes, freezes or is cut off",
+            formula=f"{lost} + takeover",
+            seconds=silence + stopped_after + TAKEOVER_S,
         ),
         _disk_hang(own, f" + {lease}", stopped_after),
-        Downtime("a standby fails", "commits do not wait for standbys", 0),
+        Downtime(fault="a standby fails", formula="commits do not wait for standbys", seconds=0),
         _STANDBY_AND_DCS,
         _SWITCHOVER,
-        Downtime("DCS is unavailable", "writes continue while all standbys respond", 0),
+        Downtime(
+            fault="DCS is unavailable",
+            formula="writes continue while all standbys respond",
+            seconds=0,
+        ),
     )
 
 
 def _disk_hang(own: Pgregent, lease: str = "", lease_seconds: float = 0.0) -> Downtime:
     limit = DISK_PROBE_EVERY + give_up_fault_after(own.suspect_after)
     return Downtime(
-        "primary's disk hangs",
-        f"probe {DISK_PROBE_EVERY:g} s + 4 × max(suspect_after, 1 s){lease} + takeover",
-        limit + lease_seconds + TAKEOVER_S,
+        fault="primary's disk hangs",
+        formula=f"probe {DISK_PROBE_EVERY:g} s + 4 × max(suspect_after, 1 s){lease} + takeover",
+        seconds=limit + lease_seconds + TAKEOVER_S,
     )
 
 
 def _standby_lost(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
     k = dcs.synchronous_node_count
     others = "another one streams" if k == 1 else f"{k} others stream"
-    another = Downtime(f"a standby fails while {others}", "the other standbys confirm commits", 0)
+    another = Downtime(
+        fault=f"a standby fails while {others}",
+        formula="the other standbys confirm commits",
+        seconds=0,
+    )
     text = "synchronous_mode_strict: writes wait until a standby streams again"
-    waits = Downtime("the only standby fails", text, None)
+    waits = Downtime(fault="the only standby fails", formula=text, seconds=None)
     if dcs.synchronous_mode_strict and k == 1:
         return (another, waits)
     one = "the only standby" if k == 1 else f"one of the last {k} standbys"
@@ -207,13 +221,13 @@ def _standby_lost(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
         another,
         *((waits,) if dcs.synchronous_mode_strict else ()),
         Downtime(
-            f"{one} crashes",
-            f"probe {PROBE_TIMEOUT:g} s + change of synchronous_standby_names",
-            PROBE_TIMEOUT + SYNC_SET_CHANGE_S,
+            fault=f"{one} crashes",
+            formula=f"probe {PROBE_TIMEOUT:g} s + change of synchronous_standby_names",
+            seconds=PROBE_TIMEOUT + SYNC_SET_CHANGE_S,
         ),
         Downtime(
-            f"{one} freezes or is cut off",
-            f"suspect_after {own.suspect_after:g} s + change of synchronous_standby_names",
-            own.suspect_after + SYNC_SET_CHANGE_S,
+            fault=f"{one} freezes or is cut off",
+            formula=f"suspect_after {own.suspect_after:g} s + change of synchronous_standby_names",
+            seconds=own.suspect_after + SYNC_SET_CHANGE_S,
         ),
     )

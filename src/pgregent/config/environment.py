@@ -36,7 +36,7 @@ _SECRET_FILE_BYTES_MAX = 1 << 16
 _SIMILARITY = 0.8
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class _Setting:
     """The key that a variable sets: `keys` is its path, `older_names` its older spellings."""
 
@@ -55,18 +55,18 @@ def _settings() -> Mapping[str, _Setting]:
     found: dict[str, _Setting] = {}
     for prefix in PREFIXES:
         found[f"{prefix}TAGS"] = _Setting(
-            ("tags",), is_collection=True, is_mapping=True, merges=True
+            keys=("tags",), is_collection=True, is_mapping=True, merges=True
         )
         for name, key in _LOG_NAMES.items():
-            found[prefix + name] = _Setting(("log", key))
+            found[prefix + name] = _Setting(keys=("log", key))
     for keys, info in all_keys(AgentConfig).items():
         current, *older = spellings(str(keys[-1]), info)
         if section_in(info) is not None or keys[-1] != current or current == ANY_OTHER:
             continue
         kind = plain_type(info)
         setting = _Setting(
-            keys,
-            tuple(older),
+            keys=keys,
+            older_names=tuple(older),
             is_collection=get_origin(kind) in (tuple, Mapping),
             is_mapping=get_origin(kind) is Mapping,
             is_secret=_holds_secret(kind),
@@ -143,7 +143,9 @@ def _reject_unsupported(document: Document, given: Mapping[str, str]) -> None:
                 continue
             reported.add(dcs)
             text = f"not supported yet: {UNSUPPORTED_KEYS[(dcs,)]}"
-        document.errors.append(Finding(0, "", text, name, code="unsupported_key"))
+        document.errors.append(
+            Finding(line=0, key="", text=text, variable=name, code="unsupported_key")
+        )
 
 
 def _apply_variable(
@@ -152,7 +154,9 @@ def _apply_variable(
     file = name + _FILE if setting.is_secret else ""
     if file in given and name in given:
         text = f"{file} is also set: unset one of the two"
-        document.errors.append(Finding(0, "", text, name, code="conflicting_keys"))
+        document.errors.append(
+            Finding(line=0, key="", text=text, variable=name, code="conflicting_keys")
+        )
     elif file in given:
         content = _read_secret_file(document, file, given[file])
         if content is not None:
@@ -173,7 +177,9 @@ def _read_secret_file(document: Document, variable: str, path: str) -> str | Non
     except UnicodeDecodeError:
         reason = "not UTF-8 text"
     text = f"could not read the secret from file {path}: {reason}"
-    document.errors.append(Finding(0, "", text, variable, code="unreadable_file"))
+    document.errors.append(
+        Finding(line=0, key="", text=text, variable=variable, code="unreadable_file")
+    )
     return None
 
 
@@ -228,13 +234,19 @@ def _is_known(name: str) -> bool:
 
 def _warning_for(name: str, given: Mapping[str, str]) -> Finding | None:
     if name in _FULL_CONFIG_NAMES:
-        return Finding(0, "", "ignored, because a configuration file is given", name)
+        return Finding(
+            line=0, key="", text="ignored, because a configuration file is given", variable=name
+        )
     if _is_known(name) or _is_unsupported(name):
         return None
     role = name.removesuffix("_PASSWORD")
     if f"{role}_OPTIONS" in given:
-        return Finding(0, "", f"{NO_EFFECT}: {IGNORED_KEYS['bootstrap.users']}", name)
+        return Finding(
+            line=0, key="", text=f"{NO_EFFECT}: {IGNORED_KEYS['bootstrap.users']}", variable=name
+        )
     suggestion = nearest(name, _settings(), cutoff=_SIMILARITY)
     if suggestion is None:
         return None
-    return Finding(0, "", f"unknown variable; did you mean {suggestion}?", name)
+    return Finding(
+        line=0, key="", text=f"unknown variable; did you mean {suggestion}?", variable=name
+    )

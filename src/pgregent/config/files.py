@@ -29,7 +29,8 @@ def _read_directory(path: Path) -> Document:
         raise Refused(
             f"configuration directory {path} contains no *.yml or *.yaml file", "no_configuration"
         )
-    merged, values = Document(), dict[Any, Any]()
+    merged = Document()
+    values = dict[Any, Any]()
     for file in files:
         part = parse_yaml(_read_text(file))
         merged.lines |= part.lines

@@ -9,8 +9,21 @@ from pgregent.config.closest_name import did_you_mean
 
 _TYPES = ("local", "host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc")
 _METHODS = (
-    *("trust", "reject", "scram-sha-256", "md5", "password", "gss", "sspi", "ident", "peer"),
-    *("ldap", "radius", "cert", "pam", "bsd", "oauth"),
+    "trust",
+    "reject",
+    "scram-sha-256",
+    "md5",
+    "password",
+    "gss",
+    "sspi",
+    "ident",
+    "peer",
+    "ldap",
+    "radius",
+    "cert",
+    "pam",
+    "bsd",
+    "oauth",
 )
 _FIELD = re.compile(r'#.*|((?:"[^"]*"?|,\s*|[^\s"#])+)')
 
@@ -29,7 +42,8 @@ def hba_errors(lines: Iterable[str]) -> Iterator[tuple[int, str]]:
 
 
 def _expected(fields: list[str]) -> str:
-    kind, rest = fields[0], fields[3:]
+    kind = fields[0]
+    rest = fields[3:]
     if kind.startswith(("include", "@")):
         return ""
     if kind not in _TYPES:

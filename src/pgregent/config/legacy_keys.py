@@ -43,7 +43,8 @@ _COMMIT = (
 def rename_etcd(document: Document) -> None:
     """Rename the `etcd` section to `etcd3`. Call this before the environment is applied, because
     its variables set the keys of `etcd3`."""
-    old, new = ("etcd",), ("etcd3",)
+    old = ("etcd",)
+    new = ("etcd3",)
     if not isinstance(document.value, dict) or document.at(old) is None:
         return
     if document.at(new) is None:
@@ -59,7 +60,7 @@ def rewrite_legacy_keys(document: Document) -> None:
     """Rewrite all other legacy keys. Call this after the environment is applied."""
     used = sorted(name for name in document.variables.values() if name.startswith(ETCD))
     if used and not any(remark.key == "etcd" for remark in document.warnings):
-        document.warnings.append(Finding(0, "", _ETCD, used[0]))
+        document.warnings.append(Finding(line=0, key="", text=_ETCD, variable=used[0]))
     _apply_etcd_port(document)
     _drop_redundant_hosts(document, "etcd3", ("url", "hosts", "host"))
     _drop_redundant_hosts(document, "consul", ("url", "host"))
@@ -137,7 +138,8 @@ def _move_per_member_keys(document: Document) -> None:
     Patroni merges the two sections; pgregent does not."""
     own = key_names(Postgresql).keys() - key_names(DcsPostgresql).keys() - _NEVER_SHARED
     for key in sorted(own):
-        old, new = (*_SHARED, key), (*_POSTGRESQL, key)
+        old = (*_SHARED, key)
+        new = (*_POSTGRESQL, key)
         if document.at(old) is not None and not document.has(new):
             text = f"read as {dotted(new)}: in pgregent, each member sets this in its own file"
             document.warn(old, text)
@@ -160,8 +162,10 @@ def _complete_addresses(document: Document) -> None:
 def _derive_connect_address(document: Document, section: str, other: str) -> None:
     """If a section has no usable connect address, take the host from the other section: both
     describe the same machine."""
-    address, listen = (section, "connect_address"), document.at((section, "listen"))
-    given, port = document.at(address), str(listen).rpartition(":")[2]
+    address = (section, "connect_address")
+    listen = document.at((section, "listen"))
+    given = document.at(address)
+    port = str(listen).rpartition(":")[2]
     if not _is_wildcard(given or listen) or not port.isdigit():
         return
     for key in ("connect_address", "listen"):

@@ -30,7 +30,7 @@ FINDINGS_MAX = 30
 similar key is slow."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Loaded:
     """A valid configuration, its warnings (one line each), and the environment variables that were
     used."""
@@ -48,7 +48,7 @@ class LoadedDynamic:
     warnings: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ParsedConfig:
     """The result of reading a configuration. `config` is None if there are errors. `valid_part` is
     the configuration without the erroneous keys, or None if that is incomplete."""
@@ -74,7 +74,7 @@ def read(path: Path | None, environ: Mapping[str, str]) -> ParsedConfig:
             f"no configuration: name a file, or put its text into PGREGENT_{FULL_CONFIG}",
             "no_configuration",
         )
-    return _validate_document("the environment", Document({}), environ)
+    return _validate_document("the environment", Document(value={}), environ)
 
 
 def _validate_document(where: str, document: Document, environ: Mapping[str, str]) -> ParsedConfig:
@@ -84,7 +84,13 @@ def _validate_document(where: str, document: Document, environ: Mapping[str, str
     rest = document if config is not None else _without_errors(document)
     valid_part = config if config is not None else _validate_schema(rest)
     file_findings = document.warnings if valid_part is None else file_warnings(rest, valid_part)
-    return ParsedConfig(where, document, config, valid_part, (*warnings, *file_findings))
+    return ParsedConfig(
+        where=where,
+        document=document,
+        config=config,
+        valid_part=valid_part,
+        warnings=(*warnings, *file_findings),
+    )
 
 
 def _without_errors(document: Document) -> Document:
@@ -103,7 +109,11 @@ def load(path: Path | None, environ: Mapping[str, str]) -> Loaded:
     if found.config is None:
         raise refusal(found.where, found.document.errors)
     variables = tuple(sorted(set(found.document.variables.values())))
-    return Loaded(found.config, tuple(w.format(found.where) for w in found.warnings), variables)
+    return Loaded(
+        config=found.config,
+        warnings=tuple(w.format(found.where) for w in found.warnings),
+        variables=variables,
+    )
 
 
 def load_config(path: Path) -> AgentConfig:
@@ -126,7 +136,7 @@ def parse_dynamic(text: str, where: str, stored: object = None) -> LoadedDynamic
     and `stored` is ignored with a warning: members of a newer release may use it.
     """
     document = _parse_json(text, where)
-    return _validate_dynamic(document, where, _ignore_stored(document, Document(stored)))
+    return _validate_dynamic(document, where, _ignore_stored(document, Document(value=stored)))
 
 
 def _validate_dynamic(document: Document, where: str, ignored: list[Finding]) -> LoadedDynamic:
@@ -245,7 +255,7 @@ def _expect_one_dcs(document: Document) -> None:
             "`etcd3: {hosts: [HOST:2379]}`, `consul: {host: HOST:8500}`, "
             "`kubernetes: {namespace: NAME}`, or `local: {path: /…/dcs.sqlite}` on one machine"
         )
-        document.errors.append(Finding(0, "zookeeper", text, code="missing_key"))
+        document.errors.append(Finding(line=0, key="zookeeper", text=text, code="missing_key"))
 
 
 def _describe_error(

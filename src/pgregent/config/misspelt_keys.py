@@ -15,7 +15,8 @@ def suggest_key(keys: Keys, *, guess: bool = False) -> Keys | None:
     """Return a known key of the same section that resembles the unknown key `keys`, or else a key
     of the same name in the nearest other section, or None. With `guess`, a weaker resemblance is
     accepted as a last resort."""
-    around, name = keys[:-1], str(keys[-1])
+    around = keys[:-1]
+    name = str(keys[-1])
     siblings = {known[-1]: known for known in _known() if known[:-1] == around}
     if match := nearest(name, map(str, siblings), _SIMILARITY):
         return siblings[match]

@@ -15,7 +15,8 @@ restore passes on the backup's only if its cluster is gone."""
 
 def with_backup(present: Mapping[str, Any], backup: Mapping[str, Any]) -> dict[str, Any]:
     """Return the backup's configuration, completed by the present one."""
-    ours, theirs = _section(present, "postgresql"), _section(backup, "postgresql")
+    ours = _section(present, "postgresql")
+    theirs = _section(backup, "postgresql")
     parameters = _section(ours, "parameters")
     is_off = str(parameters.get("archive_mode")).lower() in ("off", "false", "no", "0")
     own = _without(parameters, "archive_mode") if is_off else parameters

@@ -257,7 +257,9 @@ class Postgresql(_Listening):
 
     @model_validator(mode="after")
     def _check_paths(self) -> Self:
-        data, folder, custom = self.data_dir, self.config_dir or self.data_dir, self.custom_conf
+        data = self.data_dir
+        folder = self.config_dir or self.data_dir
+        custom = self.custom_conf
         if folder != data and folder.is_relative_to(data):
             raise config_error("config_dir", "a directory outside data_dir")
         if (
@@ -572,15 +574,17 @@ class AgentConfig(Section):
 
     def replica_methods(self, dcs: Dcs) -> tuple[ReplicaMethod, ...]:
         """Return the methods for cloning this member, in order; () means pg_basebackup."""
-        own, wanted = self.postgresql.create_replica_methods, dcs.standby_cluster
+        own = self.postgresql.create_replica_methods
+        wanted = dcs.standby_cluster
         if not wanted.is_configured or not wanted.create_replica_methods:
             return own
-        known = {method.name: method for method in (ReplicaMethod("basebackup"), *own)}
+        known = {method.name: method for method in (ReplicaMethod(name="basebackup"), *own)}
         return tuple(known[name] for name in wanted.create_replica_methods if name in known)
 
     def server_hba(self, dcs: Dcs) -> tuple[str, ...]:
         """Return the lines of this member's pg_hba.conf; () if none are configured."""
-        own, shared = self.postgresql.pg_hba, dcs.postgresql.pg_hba
+        own = self.postgresql.pg_hba
+        shared = dcs.postgresql.pg_hba
         if DYNAMIC_HBA not in own:
             return own or shared
         at = own.index(DYNAMIC_HBA) + 1

@@ -7,7 +7,9 @@ from pgregent.config.schema import AgentConfig, Pgregent
 from pgregent.core.timing import RECONNECT_TIME
 from pgregent.core.types.settings import Settings
 
-PATRONI_MIN_TTL, PATRONI_MIN_LOOP_WAIT, PATRONI_MIN_RETRY_TIMEOUT = 20.0, 1.0, 3.0
+PATRONI_MIN_TTL = 20.0
+PATRONI_MIN_LOOP_WAIT = 1.0
+PATRONI_MIN_RETRY_TIMEOUT = 3.0
 
 
 def patroni_timers(dcs: Dcs) -> tuple[float, float, float]:
@@ -32,7 +34,7 @@ def timing_settings(own: Pgregent, dcs: Dcs) -> Settings:
     ttl, loop_wait, retry_timeout = patroni_timers(dcs)
     like_patroni = default_silence_timeout(dcs)
     settings = Settings(
-        "",
+        name="",
         suspect_after=own.suspect_after,
         lease=own.lease,
         short_lease=own.short_lease,

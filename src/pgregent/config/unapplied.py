@@ -20,7 +20,8 @@ def unapplied_changes(started: AgentConfig, before: AgentConfig, after: AgentCon
 
 
 def _changes(before: AgentConfig, after: AgentConfig) -> Iterator[tuple[str, Needs]]:
-    old, new = dict(_leaves(before, "", None)), dict(_leaves(after, "", None))
+    old = dict(_leaves(before, "", None))
+    new = dict(_leaves(after, "", None))
     return (key for key in old.keys() | new.keys() if old.get(key) != new.get(key))
 
 

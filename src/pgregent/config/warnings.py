@@ -98,7 +98,8 @@ def _log(document: Document) -> Iterator[Finding]:
 
 
 def _site(document: Document, config: AgentConfig) -> Iterator[Finding]:
-    dcs, mode = config.bootstrap.dcs, ("bootstrap", "dcs", "synchronous_cross_site")
+    dcs = config.bootstrap.dcs
+    mode = ("bootstrap", "dcs", "synchronous_cross_site")
     if dcs.synchronous_cross_site != "any" and dcs.synchronous_mode == "off":
         yield document.finding(mode, f"{NO_EFFECT}: it needs `synchronous_mode: on` or `quorum`")
     elif dcs.synchronous_cross_site != "any" and not config.site:

@@ -11,14 +11,15 @@ import yaml
 NO_EFFECT = "no effect"
 """The description of a key that is accepted but ignored begins with these words."""
 
-_DEPTH_MAX, _VALUES_MAX = 30, 100_000
+_DEPTH_MAX = 30
+_VALUES_MAX = 100_000
 _NO_BREAK_SPACE = "\xa0"
 
 T = TypeVar("T")
 Keys = tuple[str | int, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
     """One error or warning about a configuration.
 
@@ -44,7 +45,7 @@ class Finding:
         return f"{place}: {self.key}: {self.text}" if self.key else f"{place}: {self.text}"
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Document:
     """A configuration as it was read. `variables` maps a key to the environment variable that set
     it, `files` to its file if there are several. `duplicates` are keys that occur twice in a
@@ -63,9 +64,10 @@ class Document:
     def finding(self, keys: Keys, text: str, code: str = "") -> Finding:
         """Return a finding located at the key's line or variable, or else at its section's."""
         if variable := _nearest_around(self.variables, keys):
-            return Finding(0, dotted(keys), text, variable, code=code)
-        line, file = _nearest_around(self.lines, keys), _nearest_around(self.files, keys)
-        return Finding(line or 0, dotted(keys), text, file=file or "", code=code)
+            return Finding(line=0, key=dotted(keys), text=text, variable=variable, code=code)
+        line = _nearest_around(self.lines, keys)
+        file = _nearest_around(self.files, keys)
+        return Finding(line=line or 0, key=dotted(keys), text=text, file=file or "", code=code)
 
     def at(self, keys: Keys) -> Any:
         """Return the value at the path `keys`, or None."""
@@ -143,22 +145,25 @@ def parse_yaml(text: str) -> Document:
     try:
         loader = yaml.SafeLoader(text)
         node = loader.get_single_node()  # pyright: ignore[reportUnknownMemberType, reportUnknownVariableType]
-        line, why = 0, "the file is empty"
+        line = 0
+        why = "the file is empty"
         if node is not None:
             _record_lines(document, node, ())  # pyright: ignore[reportUnknownArgumentType]
             document.value = loader.construct_document(node)  # pyright: ignore
             if isinstance(document.at(()), dict):
                 return document
             kind = "a list" if isinstance(document.at(()), list) else "a single value"
-            line, why = 1, f"found {kind}, expected a mapping of sections"
+            line = 1
+            why = f"found {kind}, expected a mapping of sections"
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         line = mark.line + 1 if mark else 0
         why = f"not valid YAML: {error.problem}{_no_break_space_hint(text, line)}"
     except (yaml.YAMLError, ValueError, RecursionError) as error:
         reason = "nested too deeply" if isinstance(error, RecursionError) else str(error)
-        line, why = 0, f"not valid YAML: {reason}"
-    document.errors.append(Finding(line, "", why, code="invalid_yaml"))
+        line = 0
+        why = f"not valid YAML: {reason}"
+    document.errors.append(Finding(line=line, key="", text=why, code="invalid_yaml"))
     return document
 
 
@@ -187,11 +192,12 @@ def _record_lines(document: Document, node: yaml.Node, path: Keys) -> None:
         return
     seen: dict[str, int] = {}
     for key, value in node.value:
-        name, line = str(key.value), key.start_mark.line + 1
+        name = str(key.value)
+        line = key.start_mark.line + 1
         if name in seen and name != "<<":
             text = f"given twice, first in line {seen[name]}"
             document.duplicates.append(
-                Finding(line, dotted((*path, name)), text, code="duplicate_key")
+                Finding(line=line, key=dotted((*path, name)), text=text, code="duplicate_key")
             )
         seen[name] = line
         document.lines[(*path, name)] = line

@@ -2,12 +2,13 @@
 
 from dataclasses import dataclass
 
-ERROR_HEAD, ERROR_TAIL = 150, 650
+ERROR_HEAD = 150
+ERROR_TAIL = 650
 """How many characters are kept from the start and the end of a long error message. The message is
 shortened because every heartbeat repeats it."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Backoff:
     """A pause of `first` seconds after each of the first `steady` failures, which then doubles with
     each failure, up to `limit`."""
@@ -22,7 +23,7 @@ class Backoff:
         return min(self.limit, self.first * (1 << doublings))
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Retry:
     """The retry state of one kind of work, such as a clone, whose last attempt has failed."""
 

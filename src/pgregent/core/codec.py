@@ -91,7 +91,8 @@ class HeartbeatEncoder:
             self._register_line = _REGISTER_LINE + _to_json(plain(record.register)).encode()
         lines: list[bytes] = []
         for number, (names, values_of) in enumerate(self._groups):
-            values, last = values_of(record), self._last.get(number)
+            values = values_of(record)
+            last = self._last.get(number)
             if last is None or last[0] != values:
                 items = zip((self._fields[name] for name in names), values, strict=True)
                 fields = {key: plain(v) for (key, default), v in items if v != default}
@@ -190,7 +191,8 @@ def _reader(kind: Any) -> Callable[[Any], Any]:
         return lambda value: _position(value["timeline"], value["lsn"])
     if dataclasses.is_dataclass(kind):
         return _dataclass_reader(cast(type, kind))
-    origin, arguments = typing.get_origin(kind), typing.get_args(kind)
+    origin = typing.get_origin(kind)
+    arguments = typing.get_args(kind)
     if origin is tuple:
         item = _reader(arguments[0])
         return lambda value: tuple(item(v) for v in value)
@@ -239,7 +241,8 @@ def _read_fields(found: Mapping[str, Any], readers: _Readers) -> dict[str, Any]:
 
 
 def _dataclass_reader(cls: type) -> Callable[[Any], Any]:
-    readers, keeps = _field_readers(cls), issubclass(cls, Stored)
+    readers = _field_readers(cls)
+    keeps = issubclass(cls, Stored)
 
     def read(fields: Any) -> Any:
         known = _read_fields(fields, readers)

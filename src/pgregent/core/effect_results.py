@@ -133,17 +133,21 @@ def _apply_result(
         case Start(term, sync_set, upstream, deadline):
             state.server.confirmed_deadline = deadline
             state.server.closed_to_clients = sync_set is not None
-            state.process.is_own, state.process.started_at = True, state.now
-            state.operations.restart, state.process.start_error = None, ""
+            state.process.is_own = True
+            state.process.started_at = state.now
+            state.operations.restart = None
+            state.process.start_error = ""
             # The guard ignored any deadline while nothing ran: send it again.
             state.server.deadline = float("-inf")
             _note_applied(state, sync_set)
             if upstream is not None:
                 why = f"following {upstream.name} in term {term}"
                 state.announce("follow", why, how="follow")
-            state.server.upstream, state.server.upstream_term = upstream, term if upstream else 0
+            state.server.upstream = upstream
+            state.server.upstream_term = term if upstream else 0
         case Follow(upstream, term):
-            state.server.upstream, state.server.upstream_term = upstream, term
+            state.server.upstream = upstream
+            state.server.upstream_term = term
             state.announce("follow", f"following {upstream.name} in term {term}", how="follow")
         case Seal() | CatchUp() | CompleteWal() | ReadWalEnd():
             state.server.archive_read = isinstance(effect, Seal) and effect.read_archive
@@ -155,7 +159,7 @@ def _apply_result(
             state.server.closed_to_clients = False
             if isinstance(result, Promoted):
                 _note_promoted(state, effect, result)
-        case ApplySyncSet(sync_set):
+        case ApplySyncSet(sync_set=sync_set):
             _note_applied(state, sync_set)
         case RepairWal():
             pass  # The next observations show whether replay continues.
@@ -172,11 +176,13 @@ def _note_new_data(
     match effect:
         case Rewind(term=term):
             state.durable = replace(state.durable, stage=Stage.REWOUND, rewound=term)
-            rejoining.cannot_follow, state.process.start_failures = None, 0
+            rejoining.cannot_follow = None
+            state.process.start_failures = 0
         case Clone(backup_of=backup_of):
             state.durable = replace(state.durable, stage=Stage.NONE, promoted=0)
             rejoining.cannot_follow = rejoining.clone_ready = None
-            rejoining.clone_unproven, rejoining.clone_from_primary = not backup_of, False
+            rejoining.clone_unproven = not backup_of
+            rejoining.clone_from_primary = False
         case SetAside():
             note_set_aside(state, effect)
         case Initdb():
@@ -184,7 +190,8 @@ def _note_new_data(
 
 
 def _note_sealed(state: State, result: Sealed | Promoted | Created | None) -> None:
-    state.server.upstream, state.server.upstream_term = None, 0
+    state.server.upstream = None
+    state.server.upstream_term = 0
     if isinstance(result, Sealed):
         # The end that was seen before may be too low, and lie before a fork that the WAL has passed
         # since.
@@ -210,7 +217,8 @@ def _note_stopped(state: State) -> None:
     state.process.exited_at = state.now
     state.allow_start(True)
     if state.operations.restart is not None:
-        state.operations.restart.stopped, state.operations.restart.holding = True, False
+        state.operations.restart.stopped = True
+        state.operations.restart.holding = False
     if state.operations.upgrade is not None and state.operations.upgrade.holding:
         state.operations.upgrade.stopped = True
     _forget_server(state)
@@ -227,7 +235,8 @@ def _note_created(state: State, created: Sealed | Promoted | Created | None) -> 
 
 
 def _note_applied(state: State, sync_set: SyncSet | None) -> None:
-    state.server.applied, state.server.confirmed = sync_set, None
+    state.server.applied = sync_set
+    state.server.confirmed = None
     state.process.names_were_empty = sync_set is not None and not synchronous_standby_names(
         sync_set
     )
@@ -235,12 +244,19 @@ def _note_applied(state: State, sync_set: SyncSet | None) -> None:
 
 def _vote(state: State, sealed: Sealed) -> None:
     eligible, reason = vote_is_eligible(state)
-    state.server.voted_at, state.server.catching_up = state.now, False
+    state.server.voted_at = state.now
+    state.server.catching_up = False
     state.server.highest_vote = max(state.server.highest_vote, sealed.position)
     own = state.postgres.system_id
     history = sealed.newest_history
     state.server.vote = Vote(
-        sealed.round, sealed.position, history, eligible, reason, own, state.priority
+        round=sealed.round,
+        position=sealed.position,
+        newest_history=history,
+        eligible=eligible,
+        reason=reason,
+        system_id=own,
+        priority=state.priority,
     )
 
 
@@ -256,9 +272,11 @@ def _note_promoted(state: State, effect: Promote, promoted: Promoted) -> None:
     _note_applied(state, None)
     position = Position(promoted.timeline, promoted.start)
     state.postgres = replace(state.postgres, state=PgState.PRIMARY, position=position)
-    state.process.is_own, state.process.promotions_failed = True, 0
+    state.process.is_own = True
+    state.process.promotions_failed = 0
     if isinstance(state.role, Primary):
-        state.role.promotion, state.role.fenced_on = promoted, -1
+        state.role.promotion = promoted
+        state.role.fenced_on = -1
 
 
 def handle_failed(state: State, answer: Failed) -> None:

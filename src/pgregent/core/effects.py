@@ -36,7 +36,7 @@ class AdmitClients:
     standbys can connect, since the server may show commits that were never acknowledged."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Stop:
     """Stop PostgreSQL, and wait until all its processes are gone. Unless `immediate` is set, use a
     fast shutdown for as long as that makes progress."""
@@ -69,7 +69,7 @@ class Seal:
     timelines."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class CatchUp:
     """During an election, stream the missing WAL up to the LSN `until` from `source`, another
     voter, and then stop receiving WAL again. Answer: Sealed. Neither member is connected to the old
@@ -91,7 +91,7 @@ class ReadWalEnd:
     round: int
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class CompleteWal:
     """During an election, copy the missing WAL up to the LSN `until` from the disk of `source`, a
     voter that cannot stream because its server is stopped or blocked by a lock. Answer: Sealed."""
@@ -112,7 +112,7 @@ class RepairWal:
     until: Position
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Promote:
     """Finish WAL replay, and promote this standby onto timeline number `term`. Commits stay blocked
     until the agent has checked the timeline and set synchronous_standby_names; the first commit
@@ -128,7 +128,7 @@ class Promote:
     """Whether the operator has accepted the loss of commits, which consumers may have received."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ApplySyncSet:
     """Set synchronous_standby_names for `sync_set`, and verify it on a new connection. With
     `all_walsenders`, terminate each walsender that has not loaded the new value, since it could
@@ -139,7 +139,7 @@ class ApplySyncSet:
     all_walsenders: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Barrier:
     """Commit a transaction on a new connection, and wait until the standbys of `sync_set` confirm
     it, which proves that they have all earlier WAL. `number` tells repeated barriers apart."""
@@ -162,7 +162,7 @@ class Initdb:
     """Create the cluster's first data directory."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Rewind:
     """Run pg_rewind from `source`, after a CHECKPOINT there. Unless `lost_from` is 0, first save
     the local WAL from that LSN on: it may hold acknowledged commits that nobody else has."""
@@ -172,7 +172,7 @@ class Rewind:
     lost_from: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PrepareClone:
     """Take a base backup into a directory next to the data directory, to rebuild this member as a
     standby of `source` later. PostgreSQL and other actions may run meanwhile. A complete backup
@@ -186,7 +186,7 @@ class PrepareClone:
     """Whether to use pg_basebackup even if create_replica_methods names other methods."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Clone:
     """Rebuild this stopped member as a standby of `source`: move its data directory aside, and put
     a base backup in its place. If no backup was prepared in advance, first take one from `donor`
@@ -202,7 +202,7 @@ class Clone:
     the system identifier that the backup must have."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SetAside:
     """When the cluster switches to data restored from a backup, rename this stopped server's old
     data directory, and keep it permanently. With `install`, the restored directory takes its place.
@@ -277,7 +277,7 @@ class RevertUpgrade:
     the old version's data directory usable again. Answer: UpgradeEnded."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Slots:
     """On a primary, keep physical slots for `members`, and drop those of others. On a standby, keep
     those of `downstreams`, and drop the slots left from its time as a primary."""
@@ -324,7 +324,7 @@ class Probe:
     name: str
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Deadline:
     """Tell the guard, PostgreSQL's parent process, to suspend the server at time `at` (None:
     never), when its lease to serve as the primary ends. The guard kills the suspended server after
@@ -372,7 +372,7 @@ class RemoveMember:
     name: str
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Announce:
     """Log an event for operators. `event` names what happened, and `why` explains it."""
 

@@ -116,7 +116,7 @@ class ScriptEnded:
     failure: str
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LossesFound:
     """The result of checking what an automatic switchover back to the preferred member would
     destroy. `backup` names the member and process of a running backup, if any. `failure` says why a
@@ -129,7 +129,7 @@ class LossesFound:
     """Whether an unlogged table has rows; None if the search is incomplete."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Probed:
     """How a new connection to a peer's PostgreSQL, begun at `asked_at`, ended. `refused`: the
     peer's kernel said that nobody listens. If it neither answered nor refused, it was silent."""
@@ -140,7 +140,7 @@ class Probed:
     asked_at: float
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class DeadlineConfirmed:
     """The guard, PostgreSQL's parent process, confirms that it lets the server run only until time
     `at` (None: without limit). The agent sent that request at `asked_at`."""
@@ -188,7 +188,7 @@ class PostgresExited:
     starting, and `why` says what is wrong."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Sealed:
     """The server receives no more WAL in this election `round`, and its WAL ends at `position`.
     `newest_history` is the highest timeline for which it has a history file."""
@@ -200,7 +200,7 @@ class Sealed:
     """Whether `position` is known to be the end of a complete WAL record."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Promoted:
     """The result of a promotion: the server now writes `timeline`, which forked from the timeline
     `parent` at the LSN `start`."""
@@ -265,7 +265,7 @@ class UpgradeEnded:
     postgres: Postgres | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class StartUpgrade:
     """The operator requests an upgrade to PostgreSQL version `major`, with the binaries in
     `bin_dir`. The request applies only if the cluster's state in the DCS still has the version
@@ -280,7 +280,7 @@ class StartUpgrade:
     """The standby that stays on the old version to allow a rollback; empty if none does."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RollBackUpgrade:
     """The operator wants a major upgrade undone, and gives up all commits since. The standby that
     was kept on the old version, `major`, takes over with the binaries in `bin_dir`."""
@@ -319,7 +319,7 @@ class RestartAgent:
     """The operator wants this agent to end, and another one to take over the running server."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Switchover:
     """A request to replace the primary of `term` by `candidate`. Without a candidate, the best
     standby is chosen, from `site` if that is given."""
@@ -374,7 +374,7 @@ class AcceptLoss:
     missing: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class CutOver:
     """The operator wants the cluster's data replaced by a backup that this member has restored into
     a separate directory. `after` is the id of the last such restore that the operator saw, or 0."""

@@ -35,7 +35,8 @@ def wal_ends(records: Iterable[Record]) -> dict[Incarnation, Position | None]:
 def unsatisfied(register: Register, ends: WalEnds) -> tuple[SyncSet, ...]:
     """The register's synchronous standby sets for which the members in `ends` cannot prove that
     they have every acknowledged commit."""
-    holders, proved = frozenset(ends), register.acknowledged_end
+    holders = frozenset(ends)
+    proved = register.acknowledged_end
     lacking = [r for r in register.sync_sets if not r.satisfied_by(holders)]
     if proved is not None and _reaches(max(filter(None, ends.values()), default=None), proved):
         lacking = [r for r in lacking if not _is_retired(register, r)]

@@ -19,7 +19,8 @@ def write_register(state: State, register: Register) -> None:
     expected = state.register.seq if state.register is not None else 0
     if state.now - state.dcs.cas_failed_at < TICK and expected == state.dcs.cas_expected:
         return
-    state.dcs.cas, state.dcs.cas_expected = WriteRegister(expected, register), expected
+    state.dcs.cas = WriteRegister(expected, register)
+    state.dcs.cas_expected = expected
     state.out.append(state.dcs.cas)
 
 

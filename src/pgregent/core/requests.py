@@ -58,7 +58,8 @@ def request(state: State, effect: PostgresEffect, *, preempt: bool = False) -> b
     if isinstance(effect, Stop):
         state.server.checkpoint = None  # Its session ends, which is no failure to report.
     if isinstance(effect, Seal | CatchUp | Follow | Promote):
-        state.server.upstream, state.server.upstream_term = None, 0
+        state.server.upstream = None
+        state.server.upstream_term = 0
     if isinstance(effect, Start | Follow):
         term = state.server.requested_term = effect.term if effect.upstream is not None else 0
         state.server.application_name = effect.application_name
@@ -120,9 +121,10 @@ def commit_barrier(state: State, sync_set: SyncSet, term: int) -> None:
     pending barrier for another set or term, whose result is then ignored."""
     barrier = state.server.barrier
     if barrier is None or barrier.sync_set != sync_set or barrier.term != term:
-        barrier = Barrier(sync_set, term, state.process.barriers + 1)
+        barrier = Barrier(sync_set=sync_set, term=term, number=state.process.barriers + 1)
         if may_attempt(state, barrier):
-            state.process.barriers, state.server.barrier = barrier.number, barrier
+            state.process.barriers = barrier.number
+            state.server.barrier = barrier
             state.out.append(barrier)
 
 
@@ -144,7 +146,8 @@ def probe(state: State, name: str) -> None:
     peer = state.peer(name)
     every = FAILOVER_TICK if state.now - peer.closed_at < LATE_AFTER else HEARTBEAT
     if not peer.probing and state.now - peer.probe_asked_at >= every:
-        peer.probing, peer.probe_asked_at = True, state.now
+        peer.probing = True
+        peer.probe_asked_at = state.now
         state.out.append(Probe(name))
 
 
@@ -161,7 +164,7 @@ def new_incarnation(durable: Durable, stage: Stage) -> Durable:
     count = max(durable.incarnation_count + 1, seq)
     return replace(
         durable,
-        incarnation=Incarnation(durable.incarnation.name, f"{base}.{count}"),
+        incarnation=Incarnation(name=durable.incarnation.name, id=f"{base}.{count}"),
         stage=stage,
         incarnation_count=count,
         cascaded_from=NOBODY,
@@ -176,7 +179,8 @@ def renew_incarnation(state: State) -> None:
     relies on it for earlier commits. The term of its last promotion is kept, or the member would
     seem to have been promoted manually."""
     renewed = new_incarnation(state.durable, state.durable.stage)
-    state.durable, state.server.vote = replace(renewed, promoted=state.durable.promoted), None
+    state.durable = replace(renewed, promoted=state.durable.promoted)
+    state.server.vote = None
 
 
 def restart_if_sessions_fail(state: State) -> bool:

@@ -69,7 +69,7 @@ def _target(effect: Work) -> object:
 def _backoff(state: State, effect: Work) -> Backoff:
     match effect:
         case Stop():
-            return Backoff(0.0, 0.0)  # A stop fences a primary.
+            return Backoff(first=0.0, limit=0.0)  # A stop fences a primary.
         case Start() | UpgradeStep() | RevertUpgrade() | RepairWal() | SetAside():
             return STARTING
         case Initdb():
@@ -98,10 +98,14 @@ def may_attempt(state: State, effect: Work) -> bool:
 
 def note_failure(state: State, effect: Work, error: str) -> None:
     """Record that `effect` has failed, and schedule its next attempt."""
-    retry = state.retries.failed.setdefault(_kind(effect), Retry(_target(effect), state.now))
+    retry = state.retries.failed.setdefault(
+        _kind(effect), Retry(target=_target(effect), since=state.now)
+    )
     backoff = _backoff(state, effect)
-    retry.failures, retry.lasted = retry.failures + 1, state.now - retry.since
-    retry.error, retry.wanted_at = shortened(error), state.now
+    retry.failures = retry.failures + 1
+    retry.lasted = state.now - retry.since
+    retry.error = shortened(error)
+    retry.wanted_at = state.now
     retry.earliest = state.now + backoff.first
     _schedule(state, retry, state.now + backoff.pause(retry.failures))
 
@@ -120,7 +124,8 @@ def reset_pauses(state: State) -> None:
 
 
 def _schedule(state: State, retry: Retry, due: float) -> None:
-    retry.due, retry.due_epoch = due, state.epoch + due - state.now
+    retry.due_epoch = state.epoch + due - state.now
+    retry.due = due
 
 
 def review_retries(state: State) -> None:
@@ -168,7 +173,10 @@ def explain_retries(state: State) -> str:
 def failing_work(state: State) -> tuple[Problem, ...]:
     """A problem to report for each kind of work that keeps failing and is still needed."""
     return tuple(
-        Problem(WORK_FAILING, f"{kind} keeps failing: {retry.error}" + _next_attempt(state, retry))
+        Problem(
+            kind=WORK_FAILING,
+            text=f"{kind} keeps failing: {retry.error}" + _next_attempt(state, retry),
+        )
         for kind, retry in state.retries.failed.items()
         if retry.lasted >= STEP_TIMEOUT and state.now - retry.wanted_at < 3 * STEP_TIMEOUT
     )

@@ -135,7 +135,9 @@ def step(
         agent.awake_since = now
         # Earlier silence counts, or an agent that often stalls would never report a hung server.
         state.server.silent_since = silent_since(state) + now - state.now
-    state.now, state.epoch, state.out = now, epoch, []
+    state.now = now
+    state.epoch = epoch
+    state.out = []
     agent.has_news = agent.has_news or not is_routine(state, event)
     _apply_event(state, event)
     state.update_role()
@@ -147,7 +149,9 @@ def step(
         return state.out
     acts = agent.has_news or is_beat_due(state)
     if agent.has_news or (acts and is_decision_due(state)):
-        agent.has_news, agent.decided_at, agent.decided_with = False, now, state.settings
+        agent.decided_with = state.settings
+        agent.has_news = False
+        agent.decided_at = now
         if not agent.exiting:
             _decide(state)
     instruct_guard(state)
@@ -298,7 +302,8 @@ def _apply_dcs_event(state: State, event: RegisterRead | DcsFailed | MemberPut |
             note_contact(state)
             handle_register_read(state, register, asked_at, members)
         case DcsFailed(reason):
-            state.dcs.reads, state.dcs.error = False, reason
+            state.dcs.reads = False
+            state.dcs.error = reason
         case MemberPut(failure):
             handle_member_put(state, failure)
         case CasAnswer():
@@ -356,7 +361,8 @@ def _apply_observation(state: State, postgres: Postgres, effects_done: int) -> N
     if postgres.login_error and not state.postgres.login_error:
         state.announce("refused", f"the agent cannot log in to PostgreSQL: {postgres.login_error}")
     state.server.streaming_steadily = postgres.streaming and state.postgres.streaming
-    state.postgres, state.server.observed_at = postgres, state.now
+    state.postgres = postgres
+    state.server.observed_at = state.now
     note_walsenders(state)
     check_standby_names(state)
     note_problems(state)
@@ -370,4 +376,5 @@ def _note_standby(state: State) -> None:
     if state.durable.stage is Stage.REWOUND:
         state.durable = replace(state.durable, stage=Stage.NONE)
     if state.postgres.streaming:
-        state.process.start_failures, state.rejoining.clone_unproven = 0, False
+        state.process.start_failures = 0
+        state.rejoining.clone_unproven = False

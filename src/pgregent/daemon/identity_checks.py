@@ -79,7 +79,8 @@ def check_scope(
 
     `stored` is the register in the DCS.
     """
-    dcs_keys, known = keys(config), stored or durable.register
+    dcs_keys = keys(config)
+    known = stored or durable.register
     if stored is not None:
         check_system_id(config.name, dcs_keys, durable.register, stored)
     if stored is not None and stored.is_released_to_patroni:

@@ -38,7 +38,8 @@ def routes(
     configured_passwords: Callable[[], Mapping[str, str]] = dict,
 ) -> list[web.RouteDef]:
     """Return all routes."""
-    node, key = operations.node, operations.key
+    node = operations.node
+    key = operations.key
     return [
         *status.routes(node, processes),
         *server.routes(node),

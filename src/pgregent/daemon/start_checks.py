@@ -33,7 +33,7 @@ from pgregent.ports import dcs as port
 log = logging.getLogger("pgregent")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class DcsAtStart:
     """The DCS's keys at the agent's start. `register` is the one in the DCS; `known` falls back to
     this member's copy. `patroni_system_id` is the value of Patroni's key `initialize`."""
@@ -65,7 +65,9 @@ async def check_dcs(
     if not guarded:
         check_scope(config, durable, register, patroni)
         check_slot_name_unused(config.name, place, entries, known)
-    return DcsAtStart(entries, register, known, patroni.system_id)
+    return DcsAtStart(
+        entries=entries, register=register, known=known, patroni_system_id=patroni.system_id
+    )
 
 
 def _stored_register(entries: Entries, keys: Keys, durable: Durable) -> Register | None:
@@ -129,7 +131,8 @@ def _check_not_initialized(system_id: str, data_dir: Path) -> None:
 
 
 def _has_missed_upgrade(durable: Durable, stored: Register | None) -> bool:
-    upgrade, known = stored.committed_upgrade if stored else None, durable.register
+    upgrade = stored.committed_upgrade if stored else None
+    known = durable.register
     return upgrade is not None and known is not None and known.system_id == upgrade.old_system_id
 
 

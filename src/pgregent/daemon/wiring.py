@@ -94,7 +94,8 @@ async def serve(
     tls = client_context(config.restapi, config.ctl)
     server = LocalServer(server_config, events.set_aside, config.pgregent.lease)
     forward = SignedClient(key, tls)
-    server.on_address, server.fetch_wal = on_address, partial(fetch_wal, forward)
+    server.fetch_wal = partial(fetch_wal, forward)
+    server.on_address = on_address
     server.upgrade.fetch = partial(fetch_bundle, forward)
     agent = Agent(
         state,
@@ -108,17 +109,19 @@ async def serve(
         check_unused=partial(check_scope_unused, config, dcs),
     )
     channel = PeerChannel(config.name, key, agent.on_peer, tls=tls)
-    agent.introducer = Introducer(Introduction(config.name, state.settings.api_url), key, tls)
+    agent.introducer = Introducer(
+        Introduction(member=config.name, api_url=state.settings.api_url), key, tls
+    )
     agent.set_configured_peers(
         {n: (a.host, a.port) for n, a in config.pgregent.peers.items() if n != config.name}
     )
     node = Node(
-        state,
-        config.scope,
-        clock.now,
-        server.version,
-        lambda: server.slots.kept,
-        lambda: server.upgrade.step,
+        state=state,
+        scope=config.scope,
+        clock=clock.now,
+        server_version=server.version,
+        slots=lambda: server.slots.kept,
+        upgrade_step=lambda: server.upgrade.step,
         dcs_survey=dcs_survey(config),
     )
     access = build_access(config, agent, key, [a.host for a in config.pgregent.peers.values()])
@@ -177,7 +180,8 @@ async def serve(
     runner = await _listen(rest.application([*channel.routes(), *routes], access), config, port_tls)
     await channel.start()
     _set_server_callbacks(server, agent)
-    agent.peers, agent.on_heartbeat = channel, gates.on_heartbeat
+    agent.on_heartbeat = gates.on_heartbeat
+    agent.peers = channel
     _handle_signals(agent, reload)
     tasks = [asyncio.create_task(_finish_start(backup_config))] + [
         _start_task(work)
@@ -286,7 +290,8 @@ def _report_end(task: asyncio.Task[None]) -> None:
 async def _listen(
     application: web.Application, config: AgentConfig, tls: ssl.SSLContext | None
 ) -> web.AppRunner:
-    runner, listen = rest.runner(application), config.restapi.listen
+    runner = rest.runner(application)
+    listen = config.restapi.listen
     await runner.setup()
     try:
         await rest.listen(runner, listen.host, listen.port, tls)

@@ -66,7 +66,8 @@ async def examine(
 async def _fetch(cls: type[T], address: tuple[str, int], key: Key, tls: ssl.SSLContext | None) -> T:
     """Return an agent's answer, or one that says why there is none."""
     path, limit, what = _REQUESTS[cls]
-    body, limit = b"{}", time_limit(limit)
+    body = b"{}"
+    limit = time_limit(limit)
     header = f"{HEADER}: {sign(key, path, body)}\r\n"
     try:
         async with asyncio.timeout(limit):
@@ -82,4 +83,4 @@ async def _fetch(cls: type[T], address: tuple[str, int], key: Key, tls: ssl.SSLC
         why = f"its agent did not answer within {limit:g} s"
     except (OSError, ValueError, asyncio.IncompleteReadError, Refused) as error:
         why = str(error)
-    return cls(unchecked=(Unchecked(what, why),))
+    return cls(unchecked=(Unchecked(what=what, why=why),))

@@ -15,7 +15,7 @@ from pgregent.doctor.unchecked import Unchecked
 from pgregent.messages.status import MemberStatus, Status
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Slot:
     """A row of pg_replication_slots."""
 
@@ -28,7 +28,7 @@ class Slot:
     """Whether the agent uses this replication slot to retain WAL until the WAL is archived."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class HbaLine:
     """A line of pg_hba.conf. `address` and `netmask` are empty for a Unix socket."""
 
@@ -39,7 +39,7 @@ class HbaLine:
     invalid: bool
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ServerFacts:
     """Facts about a running PostgreSQL server. `warnings` has what `pgregent config check` would
     say about its parameters."""
@@ -62,7 +62,7 @@ class ServerFacts:
     """max_connections minus the reserved connections; 0 if an older release sent these facts."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Disk:
     """The size and free bytes of a file system. `directory` is the first of the member's
     directories that lies on it."""
@@ -72,7 +72,7 @@ class Disk:
     free: int
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class CertificateFile:
     """A certificate file, which the setting `key` names. `left` has the seconds until each
     certificate in the file expires."""
@@ -84,7 +84,7 @@ class CertificateFile:
     changed_ago: float
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class DcsServer:
     """One server of the DCS. `error` is empty if the server works. `size` and `quota` are its
     database's bytes and their limit, or 0 if no limit is known."""
@@ -109,7 +109,7 @@ class DcsFacts:
     unchecked: tuple[Unchecked, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class AccessFacts:
     """How an agent's port and its DCS are protected."""
 
@@ -124,7 +124,7 @@ class AccessFacts:
     """The settings that turn off the verification of certificates."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Facts:
     """What one agent has gathered. `unchecked` lists the parts that it tried and failed to
     gather."""

@@ -5,7 +5,11 @@ from dataclasses import dataclass
 
 from pgregent.core.types import problem_kinds as kinds
 
-OK, NOTE, UNKNOWN, WARNING, CRITICAL = "ok", "note", "unknown", "warning", "critical"
+OK = "ok"
+NOTE = "note"
+UNKNOWN = "unknown"
+WARNING = "warning"
+CRITICAL = "critical"
 SEVERITIES = (CRITICAL, WARNING, UNKNOWN, NOTE)
 """The severities of findings, the worst first, as monitoring plugins rank them. A note needs no
 action."""
@@ -13,7 +17,7 @@ DAY = 86400.0
 _LISTED = 5
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Kind:
     """The default severity and remedy of one kind of finding. A `private` finding would help an
     attacker, so it is shown only to callers who have the agents' secret key."""
@@ -28,175 +32,253 @@ def _see(section: str) -> str:
 
 
 KINDS = {
-    "no_agent": Kind(CRITICAL, "start the agents, or check the way to their REST ports"),
-    "no_primary": Kind(CRITICAL, f"run `pgregent why`; {_see('no-primary')}"),
-    "commits_blocked": Kind(CRITICAL, f"bring a standby back; {_see('commits-hang')}"),
-    "no_candidate": Kind(
-        CRITICAL, "resolve the other findings, or add a standby that may be promoted"
+    "no_agent": Kind(
+        severity=CRITICAL, remedy="start the agents, or check the way to their REST ports"
     ),
-    "paused": Kind(WARNING, "run `pgregent resume`"),
+    "no_primary": Kind(severity=CRITICAL, remedy=f"run `pgregent why`; {_see('no-primary')}"),
+    "commits_blocked": Kind(
+        severity=CRITICAL, remedy=f"bring a standby back; {_see('commits-hang')}"
+    ),
+    "no_candidate": Kind(
+        severity=CRITICAL,
+        remedy="resolve the other findings, or add a standby that may be promoted",
+    ),
+    "paused": Kind(severity=WARNING, remedy="run `pgregent resume`"),
     "agent_unreachable": Kind(
-        WARNING,
-        "start the agent and check its REST port; `pgregent remove` only a member that will never "
+        severity=WARNING,
+        remedy="start the agent and check its REST port; `pgregent remove` only a member that will never "
         "return",
     ),
-    "postgres_down": Kind(WARNING, _see("a-standby-does-not-come-back")),
-    "not_streaming": Kind(WARNING, _see("a-standby-does-not-come-back")),
+    "postgres_down": Kind(severity=WARNING, remedy=_see("a-standby-does-not-come-back")),
+    "not_streaming": Kind(severity=WARNING, remedy=_see("a-standby-does-not-come-back")),
     "asynchronous": Kind(
-        NOTE, "to lose none, run `pgregent edit-config --set synchronous_mode=quorum`"
+        severity=NOTE,
+        remedy="to lose none, run `pgregent edit-config --set synchronous_mode=quorum`",
     ),
     "host_critical": Kind(
-        WARNING, "start the DCS's servers that are down, and run at least three on separate hosts"
+        severity=WARNING,
+        remedy="start the DCS's servers that are down, and run at least three on separate hosts",
     ),
-    "site_critical": Kind(WARNING, "see docs/sites.md"),
-    kinds.SITE_UNKNOWN: Kind(WARNING, "see docs/sites.md#set-it-up"),
-    kinds.SITE_UNPROTECTED: Kind(WARNING, "see docs/sites.md#while-a-site-is-missing"),
-    "slow_failover": Kind(WARNING, "docs/design.md#the-short-lease lists the causes"),
+    "site_critical": Kind(severity=WARNING, remedy="see docs/sites.md"),
+    kinds.SITE_UNKNOWN: Kind(severity=WARNING, remedy="see docs/sites.md#set-it-up"),
+    kinds.SITE_UNPROTECTED: Kind(
+        severity=WARNING, remedy="see docs/sites.md#while-a-site-is-missing"
+    ),
+    "slow_failover": Kind(
+        severity=WARNING, remedy="docs/design.md#the-short-lease lists the causes"
+    ),
     "replication_limit": Kind(
-        WARNING, "raise it with `pgregent edit-config --pg`, then run `pgregent restart --pending`"
+        severity=WARNING,
+        remedy="raise it with `pgregent edit-config --pg`, then run `pgregent restart --pending`",
     ),
-    kinds.MEMBER_UNFIT: Kind(WARNING, _see("a-member-is-unfit")),
-    kinds.STANDBY_STUCK: Kind(WARNING, _see("a-standby-gets-no-wal")),
-    kinds.STORAGE_MISSING: Kind(CRITICAL, _see("a-disk-is-missing")),
-    kinds.STORAGE_INCOMPLETE: Kind(CRITICAL, _see("a-member-has-run-without-a-disk")),
-    kinds.TABLESPACE_STALLED: Kind(WARNING, _see("a-tablespace-hangs")),
-    kinds.WORK_FAILING: Kind(WARNING, _see("work-keeps-failing")),
-    kinds.FAILOVER_LAG: Kind(WARNING, _see("lag-prevents-a-failover")),
+    kinds.MEMBER_UNFIT: Kind(severity=WARNING, remedy=_see("a-member-is-unfit")),
+    kinds.STANDBY_STUCK: Kind(severity=WARNING, remedy=_see("a-standby-gets-no-wal")),
+    kinds.STORAGE_MISSING: Kind(severity=CRITICAL, remedy=_see("a-disk-is-missing")),
+    kinds.STORAGE_INCOMPLETE: Kind(
+        severity=CRITICAL, remedy=_see("a-member-has-run-without-a-disk")
+    ),
+    kinds.TABLESPACE_STALLED: Kind(severity=WARNING, remedy=_see("a-tablespace-hangs")),
+    kinds.WORK_FAILING: Kind(severity=WARNING, remedy=_see("work-keeps-failing")),
+    kinds.FAILOVER_LAG: Kind(severity=WARNING, remedy=_see("lag-prevents-a-failover")),
     "replay_lag": Kind(
-        WARNING,
-        f"end long queries on it, and check its disk and network; {_see('replication-lags')}",
+        severity=WARNING,
+        remedy=f"end long queries on it, and check its disk and network; {_see('replication-lags')}",
     ),
-    "replay_paused": Kind(WARNING, "run `SELECT pg_wal_replay_resume()` on this standby"),
-    "no_archive": Kind(NOTE, "see docs/backup.md"),
-    "archive_discarded": Kind(WARNING, "set a real archive_command, then take a base backup"),
+    "replay_paused": Kind(
+        severity=WARNING, remedy="run `SELECT pg_wal_replay_resume()` on this standby"
+    ),
+    "no_archive": Kind(severity=NOTE, remedy="see docs/backup.md"),
+    "archive_discarded": Kind(
+        severity=WARNING, remedy="set a real archive_command, then take a base backup"
+    ),
     "archive_backlog": Kind(
-        WARNING, f"repair archive_command, or make it faster; {_see('archiving-fails')}"
+        severity=WARNING,
+        remedy=f"repair archive_command, or make it faster; {_see('archiving-fails')}",
     ),
-    kinds.ARCHIVE_FAILING: Kind(WARNING, _see("archiving-fails")),
-    kinds.ARCHIVE_GAP: Kind(CRITICAL, f"take a base backup; {_see('the-archive-has-a-gap')}"),
-    "no_backup": Kind(WARNING, "run `pgregent backup run`"),
-    "backup_old": Kind(WARNING, "run `pgregent backup run`, and check the schedule"),
+    kinds.ARCHIVE_FAILING: Kind(severity=WARNING, remedy=_see("archiving-fails")),
+    kinds.ARCHIVE_GAP: Kind(
+        severity=CRITICAL, remedy=f"take a base backup; {_see('the-archive-has-a-gap')}"
+    ),
+    "no_backup": Kind(severity=WARNING, remedy="run `pgregent backup run`"),
+    "backup_old": Kind(
+        severity=WARNING, remedy="run `pgregent backup run`, and check the schedule"
+    ),
     "backup_test_failed": Kind(
-        WARNING, "`pgregent backup list` shows the cause; correct it, and test again"
+        severity=WARNING,
+        remedy="`pgregent backup list` shows the cause; correct it, and test again",
     ),
-    "repository_unreadable": Kind(WARNING, "run `pgbackrest info` on this member's host"),
-    "backup_untested": Kind(NOTE, "run `pgregent backup test`"),
-    "backup_unknown": Kind(NOTE, "monitor the backups with the tool that takes them"),
+    "repository_unreadable": Kind(
+        severity=WARNING, remedy="run `pgbackrest info` on this member's host"
+    ),
+    "backup_untested": Kind(severity=NOTE, remedy="run `pgregent backup test`"),
+    "backup_unknown": Kind(
+        severity=NOTE, remedy="monitor the backups with the tool that takes them"
+    ),
     "slot_retains_wal": Kind(
-        WARNING,
-        f"start its consumer; drop the slot only if nobody needs it; {_see('wal-fills-the-disk')}",
+        severity=WARNING,
+        remedy=f"start its consumer; drop the slot only if nobody needs it; {_see('wal-fills-the-disk')}",
     ),
     "slot_invalidated": Kind(
-        WARNING,
-        "a member recovers by itself; otherwise drop the slot, and set its consumer up again",
+        severity=WARNING,
+        remedy="a member recovers by itself; otherwise drop the slot, and set its consumer up again",
     ),
-    kinds.SLOT_MISSING: Kind(WARNING, _see("a-standby-lacks-a-logical-slot")),
-    kinds.SLOT_LOST: Kind(CRITICAL, _see("a-logical-slot-was-lost")),
-    kinds.SLOT_UNPROTECTED: Kind(NOTE, _see("a-logical-consumer-can-get-ahead")),
-    "disk_space": Kind(WARNING, f"free some space, or grow the disk; {_see('a-disk-is-full')}"),
+    kinds.SLOT_MISSING: Kind(severity=WARNING, remedy=_see("a-standby-lacks-a-logical-slot")),
+    kinds.SLOT_LOST: Kind(severity=CRITICAL, remedy=_see("a-logical-slot-was-lost")),
+    kinds.SLOT_UNPROTECTED: Kind(severity=NOTE, remedy=_see("a-logical-consumer-can-get-ahead")),
+    "disk_space": Kind(
+        severity=WARNING, remedy=f"free some space, or grow the disk; {_see('a-disk-is-full')}"
+    ),
     kinds.WRAPAROUND: Kind(
-        WARNING,
-        "end old transactions, also prepared ones, let slots catch up or drop those that nobody "
+        severity=WARNING,
+        remedy="end old transactions, also prepared ones, let slots catch up or drop those that nobody "
         "needs, then VACUUM that database",
     ),
-    "certificate_expiry": Kind(WARNING, "renew it; see docs/security.md#renew-certificates"),
-    "certificate_not_loaded": Kind(WARNING, "run `pgregent reload`"),
-    "dcs_unreachable": Kind(CRITICAL, _see("the-dcs-is-unreachable")),
-    "dcs_lost": Kind(CRITICAL, _see("the-dcs-was-wiped")),
-    "dcs_server_down": Kind(
-        WARNING, f"start it, or check the way to it; {_see('the-dcs-is-unreachable')}"
+    "certificate_expiry": Kind(
+        severity=WARNING, remedy="renew it; see docs/security.md#renew-certificates"
     ),
-    "dcs_not_redundant": Kind(WARNING, "run three servers on three hosts"),
+    "certificate_not_loaded": Kind(severity=WARNING, remedy="run `pgregent reload`"),
+    "dcs_unreachable": Kind(severity=CRITICAL, remedy=_see("the-dcs-is-unreachable")),
+    "dcs_lost": Kind(severity=CRITICAL, remedy=_see("the-dcs-was-wiped")),
+    "dcs_server_down": Kind(
+        severity=WARNING,
+        remedy=f"start it, or check the way to it; {_see('the-dcs-is-unreachable')}",
+    ),
+    "dcs_not_redundant": Kind(severity=WARNING, remedy="run three servers on three hosts"),
     "dcs_alarm": Kind(
-        CRITICAL,
-        f"remove the cause, then run `etcdctl alarm disarm`; {_see('the-dcs-refuses-writes')}",
+        severity=CRITICAL,
+        remedy=f"remove the cause, then run `etcdctl alarm disarm`; {_see('the-dcs-refuses-writes')}",
     ),
     "dcs_quota": Kind(
-        WARNING,
-        f"compact and defragment etcd, or raise its quota; {_see('the-dcs-refuses-writes')}",
+        severity=WARNING,
+        remedy=f"compact and defragment etcd, or raise its quota; {_see('the-dcs-refuses-writes')}",
     ),
     "agent_version_skew": Kind(
-        WARNING, "upgrade all agents; see docs/operations.md#upgrade-pgregent"
+        severity=WARNING, remedy="upgrade all agents; see docs/operations.md#upgrade-pgregent"
     ),
     "postgres_version_skew": Kind(
-        WARNING, "install the same version on all members, then run `pgregent upgrade --to`"
+        severity=WARNING,
+        remedy="install the same version on all members, then run `pgregent upgrade --to`",
     ),
-    "command_differs": Kind(WARNING, "copy the setting to all members, then run `pgregent reload`"),
+    "command_differs": Kind(
+        severity=WARNING, remedy="copy the setting to all members, then run `pgregent reload`"
+    ),
     "setting_differs": Kind(
-        WARNING, "set it with `pgregent edit-config --pg`, and remove it from the members' files"
+        severity=WARNING,
+        remedy="set it with `pgregent edit-config --pg`, and remove it from the members' files",
     ),
-    "setting_not_applied": Kind(WARNING, "run `pgregent reload`"),
-    "setting_overridden": Kind(WARNING, "remove what overrides it"),
-    "setting_local": Kind(NOTE, "unless that is intended, remove what overrides it"),
-    "file_unreadable": Kind(WARNING, "move them elsewhere, or chown them to PostgreSQL's user"),
-    "postgres_outdated": Kind(WARNING, "run `pgregent upgrade --to BIN_DIR`"),
-    "upgrade_unfinished": Kind(NOTE, "take a base backup, then run `pgregent upgrade --finish`"),
+    "setting_not_applied": Kind(severity=WARNING, remedy="run `pgregent reload`"),
+    "setting_overridden": Kind(severity=WARNING, remedy="remove what overrides it"),
+    "setting_local": Kind(
+        severity=NOTE, remedy="unless that is intended, remove what overrides it"
+    ),
+    "file_unreadable": Kind(
+        severity=WARNING, remedy="move them elsewhere, or chown them to PostgreSQL's user"
+    ),
+    "postgres_outdated": Kind(severity=WARNING, remedy="run `pgregent upgrade --to BIN_DIR`"),
+    "upgrade_unfinished": Kind(
+        severity=NOTE, remedy="take a base backup, then run `pgregent upgrade --finish`"
+    ),
     "member_kept": Kind(
-        WARNING, "once you no longer need a rollback, run `pgregent upgrade --finish`"
+        severity=WARNING,
+        remedy="once you no longer need a rollback, run `pgregent upgrade --finish`",
     ),
-    "pending_restart": Kind(WARNING, "run `pgregent restart --pending`"),
-    "config_invalid": Kind(WARNING, "run `pgregent config check` on this member's file"),
+    "pending_restart": Kind(severity=WARNING, remedy="run `pgregent restart --pending`"),
+    "config_invalid": Kind(
+        severity=WARNING, remedy="run `pgregent config check` on this member's file"
+    ),
     "config_warnings": Kind(
-        NOTE, "run `pgregent config check` on this member's file", private=True
+        severity=NOTE, remedy="run `pgregent config check` on this member's file", private=True
     ),
-    "start_would_fail": Kind(CRITICAL, "correct this before PostgreSQL stops"),
-    "reload_would_fail": Kind(WARNING, "correct the line, then run `pgregent reload`"),
-    "file_not_loaded": Kind(WARNING, "run `pgregent reload`, then `pgregent doctor` again"),
-    "program_missing": Kind(WARNING, "install it on this member, or correct the setting"),
-    "library_missing": Kind(WARNING, "install the same packages on all members"),
-    kinds.LOCALE_MISSING: Kind(WARNING, "install the same locales on all members"),
+    "start_would_fail": Kind(severity=CRITICAL, remedy="correct this before PostgreSQL stops"),
+    "reload_would_fail": Kind(
+        severity=WARNING, remedy="correct the line, then run `pgregent reload`"
+    ),
+    "file_not_loaded": Kind(
+        severity=WARNING, remedy="run `pgregent reload`, then `pgregent doctor` again"
+    ),
+    "program_missing": Kind(
+        severity=WARNING, remedy="install it on this member, or correct the setting"
+    ),
+    "library_missing": Kind(severity=WARNING, remedy="install the same packages on all members"),
+    kinds.LOCALE_MISSING: Kind(severity=WARNING, remedy="install the same locales on all members"),
     "tablespace_missing": Kind(
-        CRITICAL,
-        "check that its disk is mounted; only if its data is lost, `pgregent reinit` the member",
+        severity=CRITICAL,
+        remedy="check that its disk is mounted; only if its data is lost, `pgregent reinit` the member",
     ),
     "login_failed": Kind(
-        CRITICAL, "correct the role, pg_hba or postgresql.authentication, while connections last"
+        severity=CRITICAL,
+        remedy="correct the role, pg_hba or postgresql.authentication, while connections last",
     ),
-    "role_expiry": Kind(WARNING, "run `ALTER ROLE … VALID UNTIL` on the primary"),
-    "database_unusable": Kind(CRITICAL, "install what is missing, or correct the setting"),
+    "role_expiry": Kind(severity=WARNING, remedy="run `ALTER ROLE … VALID UNTIL` on the primary"),
+    "database_unusable": Kind(
+        severity=CRITICAL, remedy="install what is missing, or correct the setting"
+    ),
     "checksum_failure": Kind(
-        CRITICAL,
-        "check the disk, and that another member can read the table; only then `pgregent reinit` "
+        severity=CRITICAL,
+        remedy="check the disk, and that another member can read the table; only then `pgregent reinit` "
         "the member, after a switchover if it is the primary; pg_stat_reset() in the database "
         "clears the count",
     ),
     "collation_mismatch": Kind(
-        WARNING,
-        "use the same C and ICU libraries on all members; REINDEX, then run `ALTER DATABASE … "
+        severity=WARNING,
+        remedy="use the same C and ICU libraries on all members; REINDEX, then run `ALTER DATABASE … "
         "REFRESH COLLATION VERSION` or `ALTER COLLATION … REFRESH VERSION`",
     ),
-    "read_only": Kind(CRITICAL, "unless that is intended, reset the parameter where it is set"),
+    "read_only": Kind(
+        severity=CRITICAL, remedy="unless that is intended, reset the parameter where it is set"
+    ),
     "slot_plugin_refused": Kind(
-        WARNING, "install the plugin on all members, and list it in output_plugin_libraries"
+        severity=WARNING,
+        remedy="install the plugin on all members, and list it in output_plugin_libraries",
     ),
     "pooler_blocked": Kind(
-        CRITICAL, "run RESUME or ENABLE in PgBouncer's admin console, or start PgBouncer"
+        severity=CRITICAL,
+        remedy="run RESUME or ENABLE in PgBouncer's admin console, or start PgBouncer",
     ),
-    kinds.CATALOG_LOCKED: Kind(WARNING, _see("a-system-catalog-is-locked")),
-    kinds.CPU_THROTTLED: Kind(WARNING, _see("a-cpu-limit-is-used-up")),
-    "hba_invalid": Kind(WARNING, "correct the line, then run `pgregent reload`"),
+    kinds.CATALOG_LOCKED: Kind(severity=WARNING, remedy=_see("a-system-catalog-is-locked")),
+    kinds.CPU_THROTTLED: Kind(severity=WARNING, remedy=_see("a-cpu-limit-is-used-up")),
+    "hba_invalid": Kind(severity=WARNING, remedy="correct the line, then run `pgregent reload`"),
     "unsafe_setting": Kind(
-        WARNING, "change it with `pgregent edit-config --pg`, or where else it is set"
+        severity=WARNING,
+        remedy="change it with `pgregent edit-config --pg`, or where else it is set",
     ),
-    kinds.DURABILITY_REDUCED: Kind(WARNING, _see("a-setting-lets-commits-be-lost")),
-    "rest_without_authentication": Kind(WARNING, "set restapi.authentication", private=True),
-    "rest_without_tls": Kind(WARNING, "set restapi.certfile on all members", private=True),
-    "no_key": Kind(WARNING, "set pgregent.key; see docs/security.md#the-agents-key", private=True),
-    "tls_unverified": Kind(WARNING, "remove that setting, and name the CA file", private=True),
-    "dcs_without_authentication": Kind(WARNING, "see docs/security.md#dcs", private=True),
+    kinds.DURABILITY_REDUCED: Kind(severity=WARNING, remedy=_see("a-setting-lets-commits-be-lost")),
+    "rest_without_authentication": Kind(
+        severity=WARNING, remedy="set restapi.authentication", private=True
+    ),
+    "rest_without_tls": Kind(
+        severity=WARNING, remedy="set restapi.certfile on all members", private=True
+    ),
+    "no_key": Kind(
+        severity=WARNING,
+        remedy="set pgregent.key; see docs/security.md#the-agents-key",
+        private=True,
+    ),
+    "tls_unverified": Kind(
+        severity=WARNING, remedy="remove that setting, and name the CA file", private=True
+    ),
+    "dcs_without_authentication": Kind(
+        severity=WARNING, remedy="see docs/security.md#dcs", private=True
+    ),
     "remote_trust": Kind(
-        WARNING, "write scram-sha-256 instead, then run `pgregent reload`", private=True
+        severity=WARNING,
+        remedy="write scram-sha-256 instead, then run `pgregent reload`",
+        private=True,
     ),
     "weak_passwords": Kind(
-        WARNING, "set password_encryption, then set the passwords again", private=True
+        severity=WARNING,
+        remedy="set password_encryption, then set the passwords again",
+        private=True,
     ),
-    "drill_enabled": Kind(WARNING, "unless this is a staging cluster, remove pgregent.drill"),
-    "not_checked": Kind(UNKNOWN, "remove the cause, or check this manually"),
+    "drill_enabled": Kind(
+        severity=WARNING, remedy="unless this is a staging cluster, remove pgregent.drill"
+    ),
+    "not_checked": Kind(severity=UNKNOWN, remedy="remove the cause, or check this manually"),
 }
-_OF_NEWER_RELEASE = Kind(WARNING, "run `pgregent doctor` of this member's release")
+_OF_NEWER_RELEASE = Kind(severity=WARNING, remedy="run `pgregent doctor` of this member's release")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
     """One problem that `pgregent doctor` reports. `member` is None if it concerns the whole
     cluster."""
@@ -213,7 +295,13 @@ def finding(
 ) -> Finding:
     """Return a finding; its severity and remedy default to those of its kind."""
     usual = KINDS.get(kind, _OF_NEWER_RELEASE)
-    return Finding(kind, severity or usual.severity, member, text, remedy or usual.remedy)
+    return Finding(
+        kind=kind,
+        severity=severity or usual.severity,
+        member=member,
+        text=text,
+        remedy=remedy or usual.remedy,
+    )
 
 
 def format_size(size: int) -> str:

@@ -41,12 +41,20 @@ from pgregent.doctor.unchecked import Unchecked
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.threads import start_thread
 
-SERVER_S, FILES_S, DCS_S = 3.0, 2.0, 5.0
+SERVER_S = 3.0
+FILES_S = 2.0
+DCS_S = 5.0
 """Time limits. The files are read after the server has answered, and the DCS is asked meanwhile."""
 _THREAD = "doctor"
 _PARAMETERS = (
-    *("archive_mode", "max_wal_senders", "max_replication_slots", "recovery_min_apply_delay"),
-    *("ssl", *SERVER_FILES, *UNSAFE, *COMPARED),
+    "archive_mode",
+    "max_wal_senders",
+    "max_replication_slots",
+    "recovery_min_apply_delay",
+    "ssl",
+    *SERVER_FILES,
+    *UNSAFE,
+    *COMPARED,
 )
 _WARNED_OF = ("archive_command", "password_encryption")
 _ARCHIVER = ("archive_command", "archive_library")
@@ -67,7 +75,8 @@ async def gather_facts(
 
     async def on_this_host() -> Facts:
         what = "PostgreSQL's settings, certificates, slots and archive"
-        running, archiver = None, dict[str, str]()
+        running = None
+        archiver = dict[str, str]()
         if not state.is_kept:
             answer = await attempt(what, _ask_server(server), SERVER_S, unchecked)
             running, archiver = answer or (None, archiver)
@@ -106,9 +115,9 @@ async def attempt(
         async with asyncio.timeout(limit):
             return await work
     except TimeoutError:
-        unchecked.append(Unchecked(what, f"no answer within {limit:g} s"))
+        unchecked.append(Unchecked(what=what, why=f"no answer within {limit:g} s"))
     except (OSError, Refused, Unavailable) as error:
-        unchecked.append(Unchecked(what, str(error)))
+        unchecked.append(Unchecked(what=what, why=str(error)))
     return None
 
 
@@ -158,12 +167,16 @@ async def _ask_dcs(config: AgentConfig) -> DcsFacts:
         from pgregent.adapters.dcs.kubernetes.connection import Link
 
         options = kubernetes_options(config.kubernetes)
-        return await examine("kubernetes", Link(options.url, options, config.scope))
+        return await examine(
+            "kubernetes", Link(url=options.url, options=options, scope=config.scope)
+        )
     return DcsFacts("local")
 
 
 def access_facts(config: AgentConfig, access: Access) -> AccessFacts:
-    rest, zookeeper, consul = access.rest, config.zookeeper, config.consul
+    rest = access.rest
+    zookeeper = config.zookeeper
+    consul = config.consul
     unverified = {
         "ctl.insecure": config.ctl.insecure and rest.certfile is not None,
         "zookeeper.verify: false": zookeeper and zookeeper.use_ssl and not zookeeper.verify,
@@ -208,7 +221,8 @@ def _read_files(
     running: ServerFacts | None,
     load_config: Callable[[], Loaded],
 ) -> Facts:
-    facts, unchecked = Facts(), list[Unchecked]()
+    facts = Facts()
+    unchecked = list[Unchecked]()
     try:
         facts = replace(facts, config_warnings=len(load_config().warnings))
     except Refused:
@@ -216,24 +230,31 @@ def _read_files(
     try:
         facts = replace(facts, disks=disk_space(server.data_dir))
     except OSError as error:
-        unchecked.append(Unchecked("disk space", f"{error.filename}: {error.strerror}"))
+        unchecked.append(Unchecked(what="disk space", why=f"{error.filename}: {error.strerror}"))
     try:
         version = postgres_version(server.bin_dir, server.owner)
         facts = replace(facts, installed_version=version.major * 10000 + version.minor)
     except Refused as error:
-        unchecked.append(Unchecked("the installed PostgreSQL", str(error)))
+        unchecked.append(Unchecked(what="the installed PostgreSQL", why=str(error)))
     certificates: list[CertificateFile] = []
     parameters: Mapping[str, str] = (
         running.settings if running and running.settings["ssl"] == "on" else {}
     )
     for key, path in certificate_files(config, server, parameters):
         try:
-            now, is_ca = time.time(), is_ca_setting(key)
+            now = time.time()
+            is_ca = is_ca_setting(key)
             left = tuple(at - now for at in expiry_times(path))
             certificates.append(
-                CertificateFile(key, str(path), is_ca, left, now - path.stat().st_mtime)
+                CertificateFile(
+                    key=key,
+                    path=str(path),
+                    is_ca=is_ca,
+                    left=left,
+                    changed_ago=now - path.stat().st_mtime,
+                )
             )
         except (OSError, ValueError) as error:
             why = error.strerror if isinstance(error, OSError) else error
-            unchecked.append(Unchecked(f"{key} ({path})", str(why)))
+            unchecked.append(Unchecked(what=f"{key} ({path})", why=str(why)))
     return replace(facts, certificates=tuple(certificates), unchecked=tuple(unchecked))

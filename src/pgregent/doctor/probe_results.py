@@ -11,7 +11,7 @@ from pgregent.core.types.unapplied import Unapplied
 from pgregent.doctor.unchecked import Unchecked
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class FailedLogin:
     """A trial login that failed. `role` is a key of postgresql.authentication, such as replication.
     `member` is the login's target, and is empty for an upstream cluster."""
@@ -25,7 +25,7 @@ class FailedLogin:
     agent has not loaded yet."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ReadOnly:
     """A place where default_transaction_read_only is turned on. An empty `database` or `role` means
     all databases or all roles."""
@@ -35,7 +35,7 @@ class ReadOnly:
     source: str
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Catalog:
     """What the server's shared catalogs, statistics and configuration files say."""
 
@@ -56,7 +56,7 @@ class Catalog:
     """Whether archive_command or archive_library is set."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Databases:
     """The problems that the agent found by connecting to each database."""
 
@@ -67,7 +67,7 @@ class Databases:
     unusable_collations: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Probes:
     """The results of one agent's trials for `pgregent doctor`. For each trial that could not run,
     `unchecked` has the reason."""

@@ -46,10 +46,12 @@ def reset_damping(target: Target) -> None:
 def inject(target: Target, what: str, member: str) -> AbstractContextManager[object]:
     """Inject a fault into a member, or its site. Leaving the context ends the fault; in a staging
     cluster, a frozen member resumes by itself."""
-    statuses, hit = poll_agents(target), [member]
+    statuses = poll_agents(target)
+    hit = [member]
     if what == "site":
         sites = (site["members"] for site in (statuses.best or {})["sites"].values())
-        what, hit = "freeze", next((names for names in sites if member in names), hit)
+        what = "freeze"
+        hit = next((names for names in sites if member in names), hit)
     if what == "switchover":
         term = (statuses.best or {}).get("term")
         call_agent(target, member, SWITCHOVER, {"term": term, "candidate": ""})

@@ -8,7 +8,7 @@ from itertools import pairwise
 from pgregent.drill.history import Attempt, acknowledged
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Downtime:
     """The longest gap between acknowledgements, and the time from the fault to the end of that gap,
     in seconds."""
@@ -25,7 +25,7 @@ def measure_downtime(history: Iterable[Attempt], path: str, fault: float, until:
     if not gaps:
         raise ValueError(f"no acknowledgements on both sides of the fault ({len(ends)} in all)")
     gap, end = max(gaps)
-    return Downtime(gap, end - fault)
+    return Downtime(gap=gap, resumed_after=end - fault)
 
 
 def percentile(values: Sequence[float], percent: float) -> float:
@@ -35,7 +35,7 @@ def percentile(values: Sequence[float], percent: float) -> float:
     return ordered[max(0, int(rank) - 1)]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Figures:
     """Summary statistics of several measurements."""
 
@@ -46,4 +46,4 @@ class Figures:
 
 def figures(values: Sequence[float]) -> Figures:
     """Summarise one or more values."""
-    return Figures(statistics.median(values), percentile(values, 95), max(values))
+    return Figures(median=statistics.median(values), p95=percentile(values, 95), worst=max(values))

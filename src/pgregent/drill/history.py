@@ -8,7 +8,7 @@ Outcome = Literal["ok", "fail", "unknown"]
 """`ok`: acknowledged without a warning. `fail`: definitely not committed. `unknown`: in doubt."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Attempt:
     """One insert of one key. `path` is the entry point, or the member that was contacted directly.
 

@@ -156,7 +156,8 @@ def chart(drill: Drill) -> Element:
     length = max(ends, default=1.0)
     width = max(_BIN_MIN_S, length / _BINS_MAX)
     counts = Counter(int(end / width) for end in ends if end >= 0)
-    most, bins = max(counts.values(), default=1), int(length / width)
+    most = max(counts.values(), default=1)
+    bins = int(length / width)
     points = " ".join(f"{n},{_HEIGHT * (1 - counts[n] / most):.1f}" for n in range(bins))
     area = make("path", {"class": "area", "d": f"M0,{_HEIGHT} L{points} L{bins - 1},{_HEIGHT}Z"})
     line = make("polyline", {"class": "line line-0", "points": points})
@@ -164,7 +165,8 @@ def chart(drill: Drill) -> Element:
     svg = make("svg", {**box, "aria-hidden": "true"}, area, line)
     bands: list[Element] = []
     for played in drill.rounds:
-        begins, lasts = (played.at - drill.began) / length, played.whole_s / length
+        begins = (played.at - drill.began) / length
+        lasts = played.whole_s / length
         place = f"left: {begins:.2%}; width: {min(lasts, 1 - begins):.2%}"
         name = played.fault if len(drill.rounds) <= _NAMED_MAX else ""
         bands.append(make("div", {"class": "band", "style": place}, make("span", {}, name)))

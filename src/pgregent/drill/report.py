@@ -18,7 +18,7 @@ VERSION = 1
 _VIOLATIONS_MAX = 100
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Rows:
     """How many rows clients inserted, and what became of them."""
 
@@ -34,7 +34,7 @@ class Rows:
     in_doubt_there: int
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class FaultSummary:
     """All rounds of one fault."""
 
@@ -54,7 +54,7 @@ class PreviousReport:
     faults: Mapping[str, float]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
     """One drill with at least one round."""
 

@@ -21,7 +21,7 @@ _WRITE_TIMEOUT_S = 60.0
 _POLL_S = 0.1
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Round:
     """One fault and its measured effects."""
 
@@ -53,13 +53,15 @@ class RoundRunner:
     def run_round(self, name: str) -> Round:
         """Inject a fault into the primary, and wait until the cluster is fully redundant again.
         Raises Unavailable on timeout."""
-        fault, self._fault = FAULTS[name], name
+        fault = FAULTS[name]
+        self._fault = name
         self._started.clear()
         self.wait_until_redundant()
         reset_damping(self.target)
         before = time.monotonic()
         self._wait_for_commit()
-        at, moment = time.time(), time.monotonic()
+        at = time.time()
+        moment = time.monotonic()
         hit = [self._inject(strike, fault.duration_s) for strike in fault.injections]
         if not fault.restarts:
             self._started.clear()
@@ -79,7 +81,8 @@ class RoundRunner:
     def _inject(self, what: str, lasts: float) -> str:
         """Inject a fault, wait until a row is acknowledged again, and return the affected
         member."""
-        primary, start = "", None
+        primary = ""
+        start = None
 
         def pending() -> str:
             nonlocal primary, start
@@ -103,7 +106,8 @@ class RoundRunner:
         began = since = time.monotonic()
         clock = IdleClock()
         while True:
-            statuses, now = poll_agents(self.target), time.monotonic()
+            statuses = poll_agents(self.target)
+            now = time.monotonic()
             if why := why_not_redundant(statuses) or _why_not_restarted(statuses, self._started):
                 since = now
             elif now - since > _STEADY_S:

@@ -17,7 +17,7 @@ INTERRUPTED = "interrupted"
 _INITIAL_TIMEOUT_S = 30.0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Drill:
     """The record of a drill. `trouble` says why it ended early; it is empty if all rounds ran."""
 
@@ -49,13 +49,19 @@ def run(
     round. Raises Refused or Unavailable before the first fault, and Unavailable if the rows cannot
     be read at the end.
     """
-    writers = Writers(TABLE, [Client(number, conninfo) for number in range(CLIENTS)])
+    writers = Writers(
+        TABLE, [Client(number=number, conninfo=conninfo) for number in range(CLIENTS)]
+    )
     runner = RoundRunner(target, writers, progress)
     runner.wait_until_redundant(_INITIAL_TIMEOUT_S)
-    table, register = Table(conninfo), (poll_agents(target).best or {})["register"]
+    table = Table(conninfo)
+    register = (poll_agents(target).best or {})["register"]
     table.check(register["system_id"])
     table.create()
-    began, moment, rounds, trouble = time.time(), time.monotonic(), list[Round](), ""
+    began = time.time()
+    moment = time.monotonic()
+    rounds = list[Round]()
+    trouble = ""
     with writers:
         try:
             for fault in faults:

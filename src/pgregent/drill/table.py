@@ -17,7 +17,8 @@ APPLICATION = "pgregent drill"
 MARK = "pgregent drill made this schema, and removes it"
 """The comment on the schema, by which a drill recognises what a killed drill left behind."""
 
-_CONNECT_S, _ANSWER_S = 5.0, 10.0
+_CONNECT_S = 5.0
+_ANSWER_S = 10.0
 _RETRY_S = 30.0
 _PAUSE_S = 0.2
 

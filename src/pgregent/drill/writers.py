@@ -13,7 +13,7 @@ _KEYS_PER_WRITER = 10_000_000
 _PAUSE_S = 0.005
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Pace:
     """A client's rate in rows per second, its timeouts, and its pause after an error (seconds)."""
 
@@ -23,7 +23,7 @@ class Pace:
     pause_when_refused: float = _PAUSE_S
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Client:
     """One client. `number` selects its range of keys; `path` names the server it writes to."""
 
@@ -48,7 +48,8 @@ class _Writer:
     session: Session | None = None
 
     def run(self) -> None:
-        pace, next_start = self.client.pace, time.monotonic()
+        pace = self.client.pace
+        next_start = time.monotonic()
         while not self.stop.is_set():
             next_start = max(time.monotonic(), next_start + 1 / pace.rate)
             if not self.attempt():
@@ -73,14 +74,29 @@ class _Writer:
             rows = self.session.execute(self.insert, values, client.pace.query_timeout)
         except (DefiniteError, InDoubtError) as error:
             outcome = "fail" if isinstance(error, DefiniteError) else "unknown"
-            end, detail = time.monotonic(), str(error)
+            end = time.monotonic()
+            detail = str(error)
             if outcome == "unknown" or client.path == ENTRY:
                 self.close()
-            self.history.append(Attempt(key, client.path, start, end, outcome, None, detail))
+            self.history.append(
+                Attempt(
+                    key=key,
+                    path=client.path,
+                    start=start,
+                    end=end,
+                    outcome=outcome,
+                    timeline=None,
+                    detail=detail,
+                )
+            )
             return False
         timeline = int(rows[0][0] or "0", 16)
         end = time.monotonic()
-        self.history.append(Attempt(key, client.path, start, end, "ok", timeline))
+        self.history.append(
+            Attempt(
+                key=key, path=client.path, start=start, end=end, outcome="ok", timeline=timeline
+            )
+        )
         return True
 
 
@@ -89,7 +105,8 @@ class Writers:
     `history` is safe to read at any time."""
 
     def __init__(self, table: str, clients: Sequence[Client]) -> None:
-        self._stop, self._began = threading.Event(), time.monotonic()
+        self._stop = threading.Event()
+        self._began = time.monotonic()
         insert = (
             f"INSERT INTO {table} VALUES ($1, $2)"
             " RETURNING left(pg_walfile_name(pg_current_wal_insert_lsn()), 8)"

@@ -40,7 +40,7 @@ _EXPIRED = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Change:
     """The last change of the CA. It stays after step 3, so that every step can be repeated."""
 
@@ -55,10 +55,12 @@ class Change:
     @property
     def files(self) -> Ca:
         both = self.old.certificates + self.new.certificates
-        return Ca(self.new.certificates if self.step == 3 else both, self.issuer.key)
+        return Ca(
+            certificates=self.new.certificates if self.step == 3 else both, key=self.issuer.key
+        )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Authority:
     """`files` is what ca.crt and ca.key will contain. A host keeps a certificate that the CAs in
     `issuer` verify. `advice` says what the operator has to do next."""
@@ -74,7 +76,8 @@ class Authority:
         Changes nothing. Raises Refused."""
         if begin and step:
             raise Refused("--new-ca is step 1: install its folders before you use --ca-step")
-        present, change = _read_files(directory), _read_change(directory)
+        present = _read_files(directory)
+        change = _read_change(directory)
         known = [in_use, change.files.certificates if change else ""]
         is_foreign = bool(in_use) and not certificates.have_common(
             "".join(known), present.certificates
@@ -82,11 +85,12 @@ class Authority:
         advice = ""
         if begin and (change is None or change.step == 3 or is_foreign):
             # An operator who has a CA of their own puts it in the place of the old one.
-            old = Ca(in_use, "") if is_foreign else present
+            old = Ca(certificates=in_use, key="") if is_foreign else present
             new = present if is_foreign else certificates.new_ca(f"{name} {secrets.token_hex(4)}")
             certificates.find_issuer(new, directory / CA_KEY)
             is_expired = certificates.have_expired(old.certificates)
-            change, advice = Change(old, new, 3 if is_expired else 1), _EXPIRED * is_expired
+            change = Change(old=old, new=new, step=3 if is_expired else 1)
+            advice = _EXPIRED * is_expired
         elif is_foreign:
             raise Refused(
                 f"{directory / CA} has none of the CAs that the hosts trust, so a host that got it "
@@ -102,11 +106,11 @@ class Authority:
                 raise Refused(
                     "--ca-step 3: the hosts' certificates need the old CA: do step 2 first"
                 )
-            change = Change(change.old, change.new, step)
+            change = Change(old=change.old, new=change.new, step=step)
         elif change is None or change.step == 3:
-            return cls(present, present)
+            return cls(files=present, issuer=present)
         advice = (advice or _NEXT[change.step]).format(ca=directory / CA)
-        return cls(change.files, change.issuer, change, advice)
+        return cls(files=change.files, issuer=change.issuer, change=change, advice=advice)
 
     def write(self, directory: Path) -> None:
         """Raises Refused."""
@@ -132,7 +136,7 @@ def _read_files(directory: Path) -> Ca:
         raise Refused(f"{directory / CA} is missing: copy it back from any host's folder")
     if not certificates.have_common(text, text):
         raise Refused(f"{directory / CA} has no valid certificate: copy it from any host's folder")
-    return Ca(text.removesuffix("\n") + "\n", read_text(directory / CA_KEY) or "")
+    return Ca(certificates=text.removesuffix("\n") + "\n", key=read_text(directory / CA_KEY) or "")
 
 
 def _read_change(directory: Path) -> Change | None:

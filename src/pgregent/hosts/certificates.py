@@ -13,12 +13,13 @@ from pgregent.adapters.certificates import expiry_times, fingerprints
 from pgregent.adapters.dns import is_address
 from pgregent.core.errors import Refused
 
-CA_DAYS, HOST_DAYS = 20 * 365, 5 * 365
+CA_DAYS = 20 * 365
+HOST_DAYS = 5 * 365
 _NEW = "req -config /dev/null -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -keyout -"
 _CERTIFICATE = "-----BEGIN CERTIFICATE-----"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Ca:
     """Texts in PEM: one or more certificates, and the key of one of them; empty if it is lost."""
 
@@ -59,12 +60,18 @@ def new_ca(name: str) -> Ca:
     """Raises Refused."""
     text = _openssl(
         "could not create a CA, which needs OpenSSL 3",
-        *(*_NEW.split(), "-days", str(CA_DAYS), "-subj", f"/O=pgregent/CN={name[-64:]}"),
-        *("-addext", "basicConstraints=critical,CA:TRUE,pathlen:0"),
-        *("-addext", "keyUsage=critical,keyCertSign,cRLSign"),
+        *_NEW.split(),
+        "-days",
+        str(CA_DAYS),
+        "-subj",
+        f"/O=pgregent/CN={name[-64:]}",
+        "-addext",
+        "basicConstraints=critical,CA:TRUE,pathlen:0",
+        "-addext",
+        "keyUsage=critical,keyCertSign,cRLSign",
     )
     key, _, certificate = text.partition(_CERTIFICATE)
-    return Ca(_CERTIFICATE + certificate, key)
+    return Ca(certificates=_CERTIFICATE + certificate, key=key)
 
 
 def have_common(one: str, other: str) -> bool:
@@ -109,12 +116,24 @@ def issue(ca: Ca, key_file: Path, host: str, names: Iterable[str], previous: str
         # No common name: with authentication, etcd's gateway rejects a client that has one.
         return header + _openssl(
             f"could not issue a certificate with {key_file}",
-            *(*_NEW.split(), "-days", str(HOST_DAYS), "-subj", f"/O=pgregent/OU={host}"),
-            *("-CA", file, "-CAkey", "/dev/stdin"),
+            *_NEW.split(),
+            "-days",
+            str(HOST_DAYS),
+            "-subj",
+            f"/O=pgregent/OU={host}",
+            "-CA",
+            file,
+            "-CAkey",
+            "/dev/stdin",
             # ::1 is not in the header, so that the certificates of earlier releases are kept.
-            *("-addext", f"subjectAltName={alternatives},IP:::1"),
-            *("-addext", "basicConstraints=CA:FALSE", "-addext", "keyUsage=digitalSignature"),
-            *("-addext", "extendedKeyUsage=serverAuth,clientAuth"),
+            "-addext",
+            f"subjectAltName={alternatives},IP:::1",
+            "-addext",
+            "basicConstraints=CA:FALSE",
+            "-addext",
+            "keyUsage=digitalSignature",
+            "-addext",
+            "extendedKeyUsage=serverAuth,clientAuth",
             text=ca.key,
         )
 
@@ -133,5 +152,8 @@ def verify(ca: Path, certificate: Path) -> None:
     """Raise Refused unless the certificate is valid now."""
     _openssl(
         f"{certificate} is not valid: check this host's clock, or run `pgregent init --renew`",
-        *("verify", "-CAfile", ca.absolute(), certificate.absolute()),
+        "verify",
+        "-CAfile",
+        ca.absolute(),
+        certificate.absolute(),
     )

@@ -55,7 +55,8 @@ def _segment_megabytes(agent: str) -> int | None:
 
 def _check_segment_size(document: Document, cluster: Cluster, agent: str, directory: Path) -> None:
     """A change is only a warning, because the folders may not be installed yet."""
-    keys, size = ("wal_segment_size",), _segment_megabytes(agent)
+    keys = ("wal_segment_size",)
+    size = _segment_megabytes(agent)
     if document.has(keys) and size != cluster.wal_segment_size:
         entry = f"`wal-segsize: {cluster.wal_segment_size}`"
         text = f"agent.bootstrap.initdb overrides this key: put {entry} into that list"
@@ -76,7 +77,8 @@ def _check_pgbackrest(document: Document, cluster: Cluster, directory: Path) -> 
     base = next((path for path in bases if path.exists()), None)
     before = pgbackrest.parse_options((base and read_text(base)) or "")
     for key, value in cluster.pgbackrest.items():
-        keys, line = ("pgbackrest", key), pgbackrest.option_lines(key, value)
+        keys = ("pgbackrest", key)
+        line = pgbackrest.option_lines(key, value)
         old = f"{key}={before[key]}\n" if key in before else ""
         keep = f"copy the value that is in use from {base}, and put it in quotes"
         if keys in document.reinterpreted and (type(value) is not bool or _SECRET.fullmatch(key)):
@@ -103,7 +105,8 @@ def check_folders(directory: Path, cluster: Cluster) -> Iterator[str]:
         if errors := read(file, {}).document.errors:
             yield from (error.format(str(file)) for error in errors)
             continue
-        own, generated = read_document(file), read_document(directory / BASES / name / file.name)
+        own = read_document(file)
+        generated = read_document(directory / BASES / name / file.name)
         for keys in shared:
             if not isinstance(generated.at(keys), dict) and own.at(keys) != generated.at(keys):
                 yield own.finding(keys, "your edit here overrides cluster.yml").format(str(file))

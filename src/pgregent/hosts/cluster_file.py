@@ -35,8 +35,15 @@ _HEADER = """\
 #   agent: {pgregent: {hold_timeout: 60}}
 """
 _NOT_SHARED = (
-    *("scope", "name", "restapi.listen", "restapi.connect_address", "restapi.authentication"),
-    *("postgresql.listen", "postgresql.connect_address", "pgregent.key", "pgregent.peers"),
+    "scope",
+    "name",
+    "restapi.listen",
+    "restapi.connect_address",
+    "restapi.authentication",
+    "postgresql.listen",
+    "postgresql.connect_address",
+    "pgregent.key",
+    "pgregent.peers",
     "postgresql.authentication.superuser.password",
     "postgresql.authentication.replication.password",
 )
@@ -183,7 +190,7 @@ class Cluster(BaseModel):
         return _HEADER + yaml.safe_dump(values, sort_keys=False, allow_unicode=True)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
     """The command line of `init`."""
 
@@ -220,7 +227,8 @@ def apply(request: Request, before: Cluster | None, file: Path) -> Cluster:
     given, sites = _parse_hosts(request.hosts, before.hosts if before else {})
     values = _new(request, given, sites) if before is None else before.model_dump()
     for key in ("scope", "dcs", "witness", "layout", "wal_segment_size"):
-        value, option = getattr(request, key), key.replace("_", "-")
+        value = getattr(request, key)
+        option = key.replace("_", "-")
         if value not in (None, values[key]):
             raise Refused(
                 f"--{option}: found {value}, but {file} has {values[key] or 'none'}: for another "
@@ -258,7 +266,7 @@ def apply(request: Request, before: Cluster | None, file: Path) -> Cluster:
         options = values.get("pgbackrest") or {"repo1-retention-full": 2, "start-fast": True}
         values["pgbackrest"] = {**options, "repo1-path": request.pgbackrest}
     values["aliases"] = [*dict.fromkeys((*values["aliases"], *request.aliases))]
-    return _validate(Document(values), "the command line")
+    return _validate(Document(value=values), "the command line")
 
 
 def _parse_hosts(
@@ -376,8 +384,10 @@ def _validate(document: Document, where: str) -> Cluster:
         # Pydantic's own text would show the passwords.
         found = [document.finding(e["loc"], _describe(e)) for e in error.errors()]
         raise Refused(format_errors(where, found).replace("Value error,", "expected")) from None
-    addresses, servers = list(cluster.hosts.values()), cluster.dcs_hosts
-    shared, sites = cluster.virtual_ip, cluster.host_sites
+    addresses = list(cluster.hosts.values())
+    servers = cluster.dcs_hosts
+    shared = cluster.virtual_ip
+    sites = cluster.host_sites
     unmatched = ", ".join(sorted(sites.keys() ^ cluster.hosts.keys()))
     checks = (
         ("hosts", len(set(addresses)) == len(addresses), "a different address for each host"),

@@ -24,12 +24,13 @@ from pgregent.hosts.step import Step
 from pgregent.utilities.atomic_files import file_errors, write_file
 from pgregent.utilities.attempts import attempts
 
-_ZOO_CFG, _ETCD_ENV = ETC / "zoo.cfg", ETC / "etcd.env"
+_ZOO_CFG = ETC / "zoo.cfg"
+_ETCD_ENV = ETC / "etcd.env"
 _LOST = "# Until `pgregent dcs rejoin`: "
 _RESTORE_S = 30.0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Ensemble:
     """This host's DCS server, the other ones, and the agents."""
 
@@ -57,7 +58,7 @@ class Ensemble:
                 f"the files in {ETC} name no DCS server on {host.address}: install them again"
             )
         agents = [one for one in servers if one.service == AGENT]
-        return cls(own, [one for one in dcs if one != own], agents)
+        return cls(own=own, others=[one for one in dcs if one != own], agents=agents)
 
     @property
     def unit(self) -> str:
@@ -210,4 +211,4 @@ def _status(agent: Server) -> dict[str, Any]:
 
 def _edit_zoo_cfg(change: Callable[[str], str]) -> None:
     text = change(read_text(_ZOO_CFG) or "")
-    Update(_ZOO_CFG, _ZOO_CFG, text, text, "update").write()
+    Update(path=_ZOO_CFG, base=_ZOO_CFG, generated=text, text=text, verb="update").write()

@@ -18,7 +18,7 @@ _FIRST_USER_OID = 16384
 _POOLER_INI = Path("/etc/pgbouncer/pgbouncer.ini")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Unused:
     """A service that nobody has set up or stored anything in."""
 
@@ -40,7 +40,7 @@ def unused_services(ports: Collection[int]) -> Iterator[Unused]:
             "dpkg-query", "--show", "--showformat=${Conffiles}", "pgbouncer", may_fail=True
         )
         if hashlib.md5(text, usedforsecurity=False).hexdigest() in packaged:
-            yield Unused("pgbouncer", POOLER_PORT, "Debian's unconfigured PgBouncer")
+            yield Unused(unit="pgbouncer", port=POOLER_PORT, what="Debian's unconfigured PgBouncer")
         elif re.search(rb"(?m)^\s*listen_port\s*=\s*(?!6432\b)\d", text) is None:
             raise Refused(
                 f"your PgBouncer ({_POOLER_INI}) uses port {POOLER_PORT}: give it another port, "
@@ -73,7 +73,7 @@ def _clusters() -> Iterator[Unused]:
                 f'another port, or run `systemctl mask --now {unit}`. To move its data, see "Load '
                 'a whole cluster" in docs/backup.md'
             )
-        yield Unused(unit, POSTGRESQL_PORT, "Debian's empty PostgreSQL cluster")
+        yield Unused(unit=unit, port=POSTGRESQL_PORT, what="Debian's empty PostgreSQL cluster")
 
 
 def _is_empty(data_dir: Path) -> bool:

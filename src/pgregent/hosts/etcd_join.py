@@ -17,7 +17,8 @@ from pgregent.utilities.attempts import attempts
 
 JOIN_FILE = ETC / "etcd-join.env"
 """Overrides etcd.env until the server has joined."""
-_REQUEST_S, _WAIT_S = 10.0, 30.0
+_REQUEST_S = 10.0
+_WAIT_S = 30.0
 _REMEDY = (
     'The other servers must run and have a majority; see "Replace a host" in operations.md, then '
     "repeat this command"
@@ -26,7 +27,7 @@ _NOT_YET = "unhealthy cluster"
 """etcd changes its members only when they have been connected for 5 s."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class _Member:
     id: str
     name: str
@@ -120,11 +121,18 @@ class Server:
 
 
 def _server_at(url: str) -> other_hosts.Server:
-    return other_hosts.Server(other_hosts.ETCD, urlsplit(url).hostname or "", ETCD_PORT)
+    return other_hosts.Server(
+        service=other_hosts.ETCD, address=urlsplit(url).hostname or "", port=ETCD_PORT
+    )
 
 
 def _parse(answer: Mapping[str, Any]) -> list[_Member]:
     return [
-        _Member(one["ID"], one.get("name", ""), one["peerURLs"][0], "clientURLs" in one)
+        _Member(
+            id=one["ID"],
+            name=one.get("name", ""),
+            url=one["peerURLs"][0],
+            has_started="clientURLs" in one,
+        )
         for one in answer["members"]
     ]

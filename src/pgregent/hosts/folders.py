@@ -12,7 +12,8 @@ from pgregent.hosts.services import CA, HOST_PEM
 from pgregent.hosts.templates import host_files
 from pgregent.utilities.atomic_files import file_errors, write_file
 
-BASES, _AGENT = ".generated", "agent.yml"
+BASES = ".generated"
+_AGENT = "agent.yml"
 
 
 def write(
@@ -82,7 +83,8 @@ def _plan(
     renew: bool,
     keep: Collection[Path],
 ) -> dict[str, Update]:
-    folder, bases = directory / name, directory / BASES / name
+    folder = directory / name
+    bases = directory / BASES / name
     # Through any host's HAProxy, a client can reach any member.
     names = (
         *cluster.hosts,

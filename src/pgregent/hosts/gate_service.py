@@ -22,8 +22,10 @@ from pgregent.watchers.route_streams import read_report
 
 UNIT = "pgregent-gate"
 _ETC = Path("/etc/pgregent-gate")
-_ENV, _STATE = _ETC / "env", Path("/var/lib/pgregent-gate/state.json")
-_CONNECT_S, _START_S = 2.0, 30.0
+_ENV = _ETC / "env"
+_STATE = Path("/var/lib/pgregent-gate/state.json")
+_CONNECT_S = 2.0
+_START_S = 30.0
 
 
 def install(options: GateOptions, say: Callable[[str], None]) -> None:
@@ -38,7 +40,9 @@ def install(options: GateOptions, say: Callable[[str], None]) -> None:
     if ca and "PRIVATE KEY" in ca:
         raise Refused(f"--cacert: {options.cacert} contains a private key; use the cluster's {CA}")
     systemd.require_control("docs/gate.md")
-    files = system_files.missing_from_package([Service(UNIT, UNIT)]) | {_ENV: _variables(options)}
+    files = system_files.missing_from_package([Service(unit=UNIT, user=UNIT)]) | {
+        _ENV: _variables(options)
+    }
     in_use = (read_text(_ENV) or "") if systemd.is_running(UNIT) else ""
     if options.listen_read_only and options.listen_read_only[1] == options.listen[1]:
         raise Refused("--listen and --listen-read-only have the same port; change one of them")

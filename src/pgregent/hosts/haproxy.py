@@ -15,8 +15,17 @@ def nodes_of(configs: list[AgentConfig]) -> list[Node]:
 
     nodes: list[Node] = []
     for config in configs:
-        server, api = config.postgresql.address, config.restapi.address
-        nodes.append(Node(config.name, server.host, server.port, api.host, api.port))
+        server = config.postgresql.address
+        api = config.restapi.address
+        nodes.append(
+            Node(
+                name=config.name,
+                host=server.host,
+                port=server.port,
+                api_host=api.host,
+                api_port=api.port,
+            )
+        )
     return nodes
 
 
@@ -24,7 +33,9 @@ def agents_tls(files: Sequence[str], configs: Sequence[AgentConfig]) -> Tls | No
     """Return HAProxy's TLS settings for the agents' ports, taken from the first file, or None
     without restapi.certfile. Raises Refused."""
 
-    file, restapi, ctl = files[0], configs[0].restapi, configs[0].ctl
+    file = files[0]
+    restapi = configs[0].restapi
+    ctl = configs[0].ctl
     if restapi.certfile is None:
         return None
     if ctl.insecure:
@@ -36,7 +47,7 @@ def agents_tls(files: Sequence[str], configs: Sequence[AgentConfig]) -> Tls | No
     else:
         ca_file = SYSTEM_CA
     needs_certificate = any(config.restapi.verify_client == "required" for config in configs)
-    return Tls(ca_file, _certificate(file, configs[0]) if needs_certificate else None)
+    return Tls(ca_file=ca_file, crt=_certificate(file, configs[0]) if needs_certificate else None)
 
 
 def _certificate(file: str, config: AgentConfig) -> str:

@@ -7,7 +7,7 @@ from typing import Literal
 LayoutName = Literal["debian", "rpm"]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Layout:
     home: str
     """Of the user postgres."""
@@ -24,6 +24,16 @@ class Layout:
 
 
 LAYOUTS: dict[LayoutName, Layout] = {
-    "debian": Layout("/var/lib/postgresql", "/usr/lib/postgresql/{}/bin", "apt-get install", {}),
-    "rpm": Layout("/var/lib/pgsql", "/usr/pgsql-{}/bin", "dnf install", {"etcd-server": "etcd"}),
+    "debian": Layout(
+        home="/var/lib/postgresql",
+        bin_dir="/usr/lib/postgresql/{}/bin",
+        installer="apt-get install",
+        packages={},
+    ),
+    "rpm": Layout(
+        home="/var/lib/pgsql",
+        bin_dir="/usr/pgsql-{}/bin",
+        installer="dnf install",
+        packages={"etcd-server": "etcd"},
+    ),
 }

@@ -15,7 +15,8 @@ def load_members(files: tuple[str, ...]) -> list[AgentConfig]:
     """Load the agents' configurations. Raises Refused unless they form one cluster."""
 
     configs = [load_config(Path(file)) for file in files]
-    first, named = configs[0], dict[str, str]()
+    first = configs[0]
+    named = dict[str, str]()
     for file, config in zip(files, configs, strict=True):
         if config.scope != first.scope:
             raise Refused(

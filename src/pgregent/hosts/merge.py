@@ -12,7 +12,7 @@ from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import Owner, file_errors, write_file
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Update:
     """`text` is what the file will contain: `generated`, with the operator's changes."""
 
@@ -30,7 +30,8 @@ class Update:
         with file_errors(f"could not write {self.path}"):
             if self.path.exists():
                 found = self.path.stat()
-                owner, mode = Owner(found.st_uid, found.st_gid), found.st_mode & 0o777
+                owner = Owner(uid=found.st_uid, gid=found.st_gid)
+                mode = found.st_mode & 0o777
             write_file(self.path.resolve(), self.text, owner)
             self.path.chmod(mode)
 
@@ -55,22 +56,31 @@ def read_text(path: Path) -> str | None:
 
 def plan_update(path: Path, base: Path, generated: str, keep: Collection[Path]) -> Update:
     """Return what becomes of a file. Raises Refused for a conflict, unless it is in `keep`."""
-    current, previous = read_text(path), read_text(base)
+    current = read_text(path)
+    previous = read_text(base)
     if current is None:
-        return Update(path, base, generated, generated, "create")
+        return Update(path=path, base=base, generated=generated, text=generated, verb="create")
     if generated == previous:
-        return Update(path, base, generated, current, "")
+        return Update(path=path, base=base, generated=generated, text=current, verb="")
     if current in (generated, previous):
-        return Update(path, base, generated, generated, "update")
+        return Update(path=path, base=base, generated=generated, text=generated, verb="update")
     if path.resolve() in {file.resolve() for file in keep}:
-        return Update(path, base, generated, current, "keep your version of")
+        return Update(
+            path=path, base=base, generated=generated, text=current, verb="keep your version of"
+        )
     if previous is None:
         raise Refused(
             f"{path} exists, and pgregent did not write it: move it away, or leave it as it is "
             f"with --keep {path}",
             "foreign_file",
         )
-    return Update(path, base, generated, _merge(path, base, generated), "merge your changes in")
+    return Update(
+        path=path,
+        base=base,
+        generated=generated,
+        text=_merge(path, base, generated),
+        verb="merge your changes in",
+    )
 
 
 def _merge(path: Path, base: Path, generated: str) -> str:

@@ -21,8 +21,11 @@ from pgregent.hosts.merge import read_text
 from pgregent.hosts.services import CA, HOST_PEM, MEMBERS, SERVICES, Manifest
 from pgregent.utilities.attempts import attempts
 
-AGENT, ETCD, ZOOKEEPER = "agent", "etcd", "zookeeper"
-TIMEOUT_S, _START_S = 3.0, 60.0
+AGENT = "agent"
+ETCD = "etcd"
+ZOOKEEPER = "zookeeper"
+TIMEOUT_S = 3.0
+_START_S = 60.0
 S = TypeVar("S")
 T = TypeVar("T")
 _NOBODY_THERE = (errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.EHOSTDOWN, errno.ENETUNREACH)
@@ -32,7 +35,7 @@ _DCS_FILES = {
 }
 
 
-@dataclass(frozen=True, slots=True, order=True)
+@dataclass(frozen=True, slots=True, order=True, kw_only=True)
 class Server:
     service: str
     address: str
@@ -56,13 +59,15 @@ def find_servers(host: Manifest, folder: Path) -> list[Server]:
     for service, (file, pattern, port) in _DCS_FILES.items():
         if service in host.services:
             addresses = re.findall(pattern, read_text(folder / file) or "")
-            found.update(Server(service, one.strip("[]"), port) for one in addresses)
+            found.update(
+                Server(service=service, address=one.strip("[]"), port=port) for one in addresses
+            )
     return sorted(found)
 
 
 def _server(service: str, text: object) -> Server:
     address, _, port = str(text).rpartition(":")
-    return Server(service, address.strip("[]"), int(port))
+    return Server(service=service, address=address.strip("[]"), port=int(port))
 
 
 def ask(servers: Collection[S], question: Callable[[S], T]) -> dict[S, T]:

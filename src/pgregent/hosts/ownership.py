@@ -24,7 +24,7 @@ def owner_of(user: str) -> Owner:
         found = pwd.getpwnam(user)
     except KeyError:
         raise Refused(f"the user {user} does not exist: reinstall its package") from None
-    return Owner(found.pw_uid, found.pw_gid)
+    return Owner(uid=found.pw_uid, gid=found.pw_gid)
 
 
 def access(file: str, user: str | None) -> tuple[Owner | None, int]:
@@ -32,7 +32,7 @@ def access(file: str, user: str | None) -> tuple[Owner | None, int]:
     if user is None:
         return None, 0o644
     owner = owner_of(user)
-    return (Owner(0, owner.gid), 0o640) if file in _OF_ROOT else (owner, 0o600)
+    return (Owner(uid=0, gid=owner.gid), 0o640) if file in _OF_ROOT else (owner, 0o600)
 
 
 def require_protected(path: Path, *, but_itself: bool = False) -> None:
@@ -52,7 +52,8 @@ def is_exposed(file: str, path: Path) -> bool:
 
 def take_over(file: str, user: str | None, update: Update) -> Iterator[Step]:
     """Replace an exposed file, because a process of postgres may still have it open."""
-    path, current = update.path.resolve(), read_text(update.path) or ""
+    path = update.path.resolve()
+    current = read_text(update.path) or ""
     text = f"make root the owner of {update.path}"
     if current not in (read_text(update.base), update.generated):
         if file == SHELL:

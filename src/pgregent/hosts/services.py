@@ -14,18 +14,26 @@ from pgregent.hosts.layouts import LayoutName
 
 ETC = Path("/etc/pgregent")
 MANIFEST = "host.json"
-CA, HOST_PEM, SHELL = "ca.crt", "host.pem", "env"
-PGBACKREST, KEEPALIVED = "pgbackrest.conf", "keepalived.conf"
+CA = "ca.crt"
+HOST_PEM = "host.pem"
+SHELL = "env"
+PGBACKREST = "pgbackrest.conf"
+KEEPALIVED = "keepalived.conf"
 WATCH_ENV = "haproxy-watch.env"
 """Further options of the HAProxy watcher. Its unit also runs without this file."""
 MEMBERS = "members"
 """A directory with what the watchers need of each member's file."""
-POSTGRESQL_PORT, REST_PORT, POOLER_PORT, ETCD_PORT = 5432, 8008, 6432, 2379
-READ_WRITE_PORT, READ_ONLY_PORT = 5435, 5436
-RELOAD, RESTART = "reload", "restart"
+POSTGRESQL_PORT = 5432
+REST_PORT = 8008
+POOLER_PORT = 6432
+ETCD_PORT = 2379
+READ_WRITE_PORT = 5435
+READ_ONLY_PORT = 5436
+RELOAD = "reload"
+RESTART = "restart"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Service:
     """A systemd unit in the directory `system`."""
 
@@ -43,59 +51,64 @@ class Service:
 SERVICES = {
     # etcd reads its certificate for each connection.
     "etcd": Service(
-        "pgregent-etcd",
-        "etcd",
-        ("etcd.env", "etcd.pem"),
-        dict.fromkeys(("etcd.env", CA), RESTART),
-        (ETCD_PORT, 2380),
-        {"/usr/bin/etcd": "etcd-server"},
+        unit="pgregent-etcd",
+        user="etcd",
+        files=("etcd.env", "etcd.pem"),
+        after_change=dict.fromkeys(("etcd.env", CA), RESTART),
+        ports=(ETCD_PORT, 2380),
+        programs={"/usr/bin/etcd": "etcd-server"},
     ),
     "zookeeper": Service(
-        "pgregent-zookeeper",
-        "zookeeper",
-        ("zoo.cfg", "myid", "zookeeper.pem"),
-        dict.fromkeys(("zoo.cfg", "myid", "zookeeper.pem", CA), RESTART),
-        (2181, 2888, 3888),
-        {"/usr/share/zookeeper/bin/zkServer.sh": "zookeeper"},
+        unit="pgregent-zookeeper",
+        user="zookeeper",
+        files=("zoo.cfg", "myid", "zookeeper.pem"),
+        after_change=dict.fromkeys(("zoo.cfg", "myid", "zookeeper.pem", CA), RESTART),
+        ports=(2181, 2888, 3888),
+        programs={"/usr/share/zookeeper/bin/zkServer.sh": "zookeeper"},
     ),
     "agent": Service(
-        "pgregent",
-        "postgres",
-        ("agent.yml",),
-        dict.fromkeys(("agent.yml", HOST_PEM), RELOAD),
-        (POSTGRESQL_PORT, REST_PORT),
+        unit="pgregent",
+        user="postgres",
+        files=("agent.yml",),
+        after_change=dict.fromkeys(("agent.yml", HOST_PEM), RELOAD),
+        ports=(POSTGRESQL_PORT, REST_PORT),
     ),
     "haproxy": Service(
-        "pgregent-haproxy",
-        "haproxy",
-        ("haproxy.cfg",),
-        dict.fromkeys(("haproxy.cfg", CA), RELOAD),
-        (READ_WRITE_PORT, READ_ONLY_PORT, 7000, 7001),
-        {"/usr/sbin/haproxy": "haproxy"},
+        unit="pgregent-haproxy",
+        user="haproxy",
+        files=("haproxy.cfg",),
+        after_change=dict.fromkeys(("haproxy.cfg", CA), RELOAD),
+        ports=(READ_WRITE_PORT, READ_ONLY_PORT, 7000, 7001),
+        programs={"/usr/sbin/haproxy": "haproxy"},
     ),
     "haproxy-watch": Service(
-        "pgregent-haproxy-watch", "postgres", (), dict.fromkeys((MEMBERS, WATCH_ENV), RESTART)
+        unit="pgregent-haproxy-watch",
+        user="postgres",
+        files=(),
+        after_change=dict.fromkeys((MEMBERS, WATCH_ENV), RESTART),
     ),
     "pgbouncer": Service(
-        "pgregent-pgbouncer",
-        "postgres",
-        ("pgbouncer.ini", "userlist.txt"),
-        dict.fromkeys(("pgbouncer.ini", "userlist.txt", HOST_PEM, CA), RELOAD),
-        (POOLER_PORT,),
-        {"/usr/sbin/pgbouncer": "pgbouncer"},
+        unit="pgregent-pgbouncer",
+        user="postgres",
+        files=("pgbouncer.ini", "userlist.txt"),
+        after_change=dict.fromkeys(("pgbouncer.ini", "userlist.txt", HOST_PEM, CA), RELOAD),
+        ports=(POOLER_PORT,),
+        programs={"/usr/sbin/pgbouncer": "pgbouncer"},
     ),
-    "pgbouncer-watch": Service("pgregent-pgbouncer-watch", "postgres", (), {MEMBERS: RESTART}),
+    "pgbouncer-watch": Service(
+        unit="pgregent-pgbouncer-watch", user="postgres", files=(), after_change={MEMBERS: RESTART}
+    ),
     "keepalived": Service(
-        "pgregent-keepalived",
-        "root",
-        (KEEPALIVED,),
-        {KEEPALIVED: RELOAD},
+        unit="pgregent-keepalived",
+        user="root",
+        files=(KEEPALIVED,),
+        after_change={KEEPALIVED: RELOAD},
         programs={"/usr/sbin/keepalived": "keepalived", "/usr/bin/curl": "curl"},
     ),
 }
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Manifest:
     """Whose folder this is. A folder that was copied over an older one can have further files."""
 

@@ -57,7 +57,8 @@ def _dcs_remedy(cluster: Cluster) -> str:
             "the DCS needs a server in each of three sites; in a new cluster, one can be a "
             "--witness"
         )
-    current, spread = cluster.dcs_hosts, cluster_file.spread_servers(cluster)
+    current = cluster.dcs_hosts
+    spread = cluster_file.spread_servers(cluster)
     if len(current) != len(spread):
         return "move servers until each site has less than half, as docs/operations.md says"
     old = (name for name in current if name not in spread)
@@ -70,7 +71,8 @@ def edit_config_advice(before: str, after: str) -> str:
     """Say how a running cluster gets the sites of the agent.yml `after`, if it has those of
     `before`; empty if they are the same. A mode that the operator has chosen since then stays,
     unless the generated one changes."""
-    old, new = _bootstrap_keys(before), _bootstrap_keys(after)
+    old = _bootstrap_keys(before)
+    new = _bootstrap_keys(after)
     changed = (f"{key}={value}" for key, value in new.items() if value != old.get(key, value))
     options = " ".join(f"-s {shlex.quote(pair)}" for pair in changed)
     return options and (

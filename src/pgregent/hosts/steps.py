@@ -101,7 +101,7 @@ def check_result(host: Manifest) -> str:
     """Return the state of the DCS. Raises Unavailable if a service of this host does not work."""
     systemd.check_running([SERVICES[name].unit for name in host.services])
     servers = [s for s in other_hosts.find_servers(host, ETC) if s.service != other_hosts.AGENT]
-    own = other_hosts.Server(other_hosts.ETCD, host.address, ETCD_PORT)
+    own = other_hosts.Server(service=other_hosts.ETCD, address=host.address, port=ETCD_PORT)
     # A ZooKeeper server that has moved joins only when the other hosts have their new files.
     if own in servers and (found := other_hosts.serving(servers, ETC)) and own not in found:
         other_hosts.wait_serving(own, found, ETC)
@@ -178,7 +178,8 @@ def _check_programs(host: Manifest, services: Collection[Service]) -> None:
 
 
 def _plan_file(host: Manifest, folder: Path, file: str, keep: Collection[Path]) -> Update:
-    path, base = _place(file), _BASES / file
+    path = _place(file)
+    base = _BASES / file
     ownership.require_protected(folder / file)
     ownership.require_protected(path, but_itself=True)
     text = _read(folder, file)
@@ -186,7 +187,13 @@ def _plan_file(host: Manifest, folder: Path, file: str, keep: Collection[Path]) 
         text = keepalived.complete(text, host.address, host.virtual_ip or "")
     if file == SHELL and ownership.is_exposed(file, path):
         # Root's shell runs it, so no change is kept.
-        return Update(path, base, text, text, "update" * (text != read_text(base)))
+        return Update(
+            path=path,
+            base=base,
+            generated=text,
+            text=text,
+            verb="update" * (text != read_text(base)),
+        )
     return plan_update(path, base, text, keep)
 
 

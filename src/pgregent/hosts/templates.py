@@ -35,7 +35,8 @@ from pgregent.hosts.services import (
 from pgregent.hosts.yaml_overlay import overlay
 
 _SOCKETS = "/var/run/postgresql"
-_CA, _PEM = ETC / CA, ETC / HOST_PEM
+_CA = ETC / CA
+_PEM = ETC / HOST_PEM
 
 
 def host_files(cluster: Cluster, name: str, ca: str, pem: str) -> dict[str, str]:
@@ -43,16 +44,16 @@ def host_files(cluster: Cluster, name: str, ca: str, pem: str) -> dict[str, str]
     Raises Refused."""
     members = [*cluster.members] if name in cluster.members else []
     manifest = Manifest(
-        cluster.scope,
-        cluster.id,
-        name,
-        cluster.hosts[name],
-        cluster.services(name),
-        members,
-        cluster.layout,
-        bool(members and cluster.pgbackrest),
-        cluster.virtual_ip,
-        bool(members) and cluster.local_reads,
+        scope=cluster.scope,
+        cluster_id=cluster.id,
+        name=name,
+        address=cluster.hosts[name],
+        services=cluster.services(name),
+        members=members,
+        layout=cluster.layout,
+        pgbackrest=bool(members and cluster.pgbackrest),
+        virtual_ip=cluster.virtual_ip,
+        local_reads=bool(members) and cluster.local_reads,
     )
     agent = _with_shared_keys(_agent(cluster, name), cluster)
     config = _checked(agent)
@@ -127,7 +128,8 @@ def _hba(cluster: Cluster) -> str:
 
 
 def _agent(cluster: Cluster, name: str) -> str:
-    address, passwords = cluster.hosts[name], cluster.passwords
+    address = cluster.hosts[name]
+    passwords = cluster.passwords
     peers = "".join(
         f"    {_quoted(member)}: {_quoted(HostPort(one, REST_PORT))}\n"
         for member, one in cluster.members.items()
@@ -214,7 +216,10 @@ def _with_shared_keys(agent: str, cluster: Cluster) -> str:
 def _checked(agent: str) -> AgentConfig:
     config, findings = check_config(agent)
     if config is None:
-        errors = [Finding(0, f"agent.{found.key}".rstrip("."), found.text) for found in findings]
+        errors = [
+            Finding(line=0, key=f"agent.{found.key}".rstrip("."), text=found.text)
+            for found in findings
+        ]
         raise Refused(format_errors(cluster_file.NAME, errors))
     return config
 
@@ -294,7 +299,9 @@ ssl.hostnameVerification=false
 
 def _haproxy(cluster: Cluster, hold: float) -> str:
     nodes = [
-        haproxy.Node(name, address, POSTGRESQL_PORT, address, REST_PORT)
+        haproxy.Node(
+            name=name, host=address, port=POSTGRESQL_PORT, api_host=address, api_port=REST_PORT
+        )
         for name, address in cluster.members.items()
     ]
     entry = haproxy.Entry(
@@ -304,7 +311,7 @@ def _haproxy(cluster: Cluster, hold: float) -> str:
         hold=hold,
         ipv6=":" in nodes[0].host,
     )
-    return haproxy.render(nodes, entry, haproxy.Tls(str(_CA)))
+    return haproxy.render(nodes, entry, haproxy.Tls(ca_file=str(_CA)))
 
 
 def _pgbouncer(hold: float) -> str:

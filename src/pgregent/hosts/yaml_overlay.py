@@ -24,7 +24,8 @@ def _section(lines: list[str], values: Mapping[str, Any], indent: str) -> list[s
         if start is None:
             new[key] = value
             continue
-        end, inner = start + 1, f"{indent}  "
+        end = start + 1
+        inner = f"{indent}  "
         # `_dump` does not indent the items of a list.
         while end < len(lines) and lines[end].startswith((inner, f"{indent}- ")):
             end += 1

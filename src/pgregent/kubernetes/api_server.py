@@ -152,7 +152,8 @@ class ApiServer:
     def _request(
         self, method: str, group: str, path: str, body: object = None, content_type: str = _JSON
     ) -> Object:
-        url, headers = self._url_of(group, path), {"Content-Type": content_type}
+        url = self._url_of(group, path)
+        headers = {"Content-Type": content_type}
 
         async def send() -> tuple[int, bytes]:
             async with (

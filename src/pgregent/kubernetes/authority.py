@@ -29,8 +29,21 @@ def sign(ca: Files, request: bytes, extensions: bytes) -> bytes:
     the CA's root verifies it."""
     files = _openssl(
         {**ca, "request.csr": request, "extensions": extensions},
-        *("x509", "-req", "-in", "request.csr", "-CA", "tls.crt", "-CAkey", "tls.key", *_VALID),
-        *("-set_serial", f"0x{secrets.token_hex(16)}", "-extfile", "extensions", "-out", "own.crt"),
+        "x509",
+        "-req",
+        "-in",
+        "request.csr",
+        "-CA",
+        "tls.crt",
+        "-CAkey",
+        "tls.key",
+        *_VALID,
+        "-set_serial",
+        f"0x{secrets.token_hex(16)}",
+        "-extfile",
+        "extensions",
+        "-out",
+        "own.crt",
     )
     _openssl(files, "verify", "-CAfile", "ca.crt", "-untrusted", "tls.crt", "own.crt")
     return files["own.crt"] + ca["tls.crt"]

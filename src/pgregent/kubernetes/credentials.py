@@ -36,7 +36,8 @@ class Credentials:
         return RenewingContext(self._context, [self.directory / "ca.crt"])
 
     def _context(self) -> ssl.SSLContext:
-        file, context = self.directory / "ca.crt", new_context()
+        file = self.directory / "ca.crt"
+        context = new_context()
         try:
             context.load_verify_locations(file)
         except OSError as error:

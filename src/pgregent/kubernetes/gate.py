@@ -30,7 +30,8 @@ from pgregent.watchers.subscriber import Subscriber, UnreachableAgents, configur
 
 log = logging.getLogger("pgregent")
 
-_READ_WRITE, _READ_ONLY = ("*", 5432), ("*", 5433)
+_READ_WRITE = ("*", 5432)
+_READ_ONLY = ("*", 5433)
 _ASK_EVERY_S = 1.0
 
 
@@ -44,7 +45,8 @@ def run_gate(release: str, credentials: Credentials, hold_timeout: float | None,
 async def _run(
     release: str, credentials: Credentials, hold_timeout: float | None, site: str
 ) -> None:
-    gate, tls = Gate(hold_timeout=hold_timeout), credentials.tls()
+    gate = Gate(hold_timeout=hold_timeout)
+    tls = credentials.tls()
 
     def key() -> bytes:
         return derive_key(credentials.secret(), release)
@@ -56,7 +58,9 @@ async def _run(
         await gate.start(_READ_WRITE, _READ_ONLY)
 
     name = f"gate-{socket.gethostname()}"
-    agents = Subscriber(name, Keyring(key(), key), tls, gate.set_routes, site)
+    agents = Subscriber(
+        name=name, key=Keyring(key(), key), tls=tls, on_routes=gate.set_routes, site=site
+    )
     roots = await asyncio.start_server(partial(_send_roots, credentials), port=AGENT_PORT)
     try:
         await agents.run(_follow_members(release, agents.channel, tls, gate), open_ports())
@@ -77,12 +81,14 @@ async def _follow_members(
     release: str, channel: PeerChannel, tls: ssl.SSLContext, gate: Gate
 ) -> None:
     """Keep the channel's addresses and the gate's hold timeout current, until cancelled."""
-    service, unreachable = f"{release}-agents", UnreachableAgents()
+    service = f"{release}-agents"
+    unreachable = UnreachableAgents()
     known: dict[str, Address] = {}
     log.info("waiting for an agent behind the Service %s", service)
     async with http.session(tls, TIMEOUT_S) as session:
         while True:
-            asked, missing = [(service, AGENT_PORT)], channel.reasons()
+            asked = [(service, AGENT_PORT)]
+            missing = channel.reasons()
             unreachable.log(missing)
             if missing:
                 asked += (address for name, address in known.items() if name not in missing)

@@ -22,7 +22,7 @@ class NoRetry(Unavailable):
     """A failure that `Release.retry` passes on."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Pod:
     """A pod. For a member, `revision` names the version of the StatefulSet's template."""
 
@@ -63,7 +63,8 @@ class Release:
 
     def __init__(self, name: str, credentials: Credentials, timeout: float) -> None:
         """Raises Refused."""
-        self.name, self.timeout = name, timeout
+        self.name = name
+        self.timeout = timeout
         self.api = ApiServer()
         self.steps = Steps()
         self.credentials = credentials
@@ -87,8 +88,11 @@ class Release:
         """Raises Unavailable."""
         pods = self.pods("member")
         agents = {name: (pod.address, AGENT_PORT) for name, pod in pods.items() if pod.address}
-        directory, secret = self.credentials.directory, self.credentials.secret
-        target = Target(self.name, directory, agents, secret, tls=self._tls)
+        directory = self.credentials.directory
+        secret = self.credentials.secret
+        target = Target(
+            scope=self.name, origin=directory, agents=agents, secret=secret, tls=self._tls
+        )
         statuses = poll_agents(target)
         leader = statuses.standby_leader or statuses.primary or ""
         return Members(pods, target, statuses.by_node, leader)
@@ -114,11 +118,12 @@ class Release:
 
 
 def _pod(pod: Object) -> Pod:
-    metadata, status = pod["metadata"], pod["status"]
+    metadata = pod["metadata"]
+    status = pod["status"]
     conditions = status.get("conditions", ())
     return Pod(
-        metadata["uid"],
-        metadata["labels"].get("controller-revision-hash", ""),
+        uid=metadata["uid"],
+        revision=metadata["labels"].get("controller-revision-hash", ""),
         ready=any((c["type"], c["status"]) == ("Ready", "True") for c in conditions),
         deleted="deletionTimestamp" in metadata,
         running=any("running" in c["state"] for c in status.get("containerStatuses", ())),

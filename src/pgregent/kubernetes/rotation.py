@@ -18,7 +18,8 @@ from pgregent.kubernetes.secret_store import CA, PASSWORDS, UNFINISHED, SecretSt
 from pgregent.messages.signing import RELOAD
 from pgregent.ports.time_limits import time_limit
 
-_MOUNTED, _TLS = "/run/pgregent/passwords", "/run/pgregent/tls"
+_MOUNTED = "/run/pgregent/passwords"
+_TLS = "/run/pgregent/tls"
 _INSTALL = f'cd {_TLS} && printf %s "$1" >new.crt && mv new.crt tls.crt'
 _LOG_IN = f"""
 export PGHOST=localhost PGSSLMODE=require PGCONNECT_TIMEOUT=10

@@ -34,7 +34,8 @@ class SecretStore:
 
     def __init__(self, release: Release, values: ChartValues) -> None:
         """Read the Secrets, and create those that are missing."""
-        self._release, self._values = release, values
+        self._release = release
+        self._values = values
         found: dict[str, bytes] = {}
         for suffix in _ACTIVE:
             found |= release.api.secret(f"{release.name}-{suffix}") or {}

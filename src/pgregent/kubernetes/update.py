@@ -248,7 +248,8 @@ def _require_healthy(names: Sequence[str], members: Members) -> None:
     synchronous = cross_site.expected_synchronous(status, standbys)
     _require_no_site_failure({name: pod for name, pod in members.pods.items() if name in names})
     for name in names:
-        pod, own = members.pods.get(name), members.statuses.get(name)
+        pod = members.pods.get(name)
+        own = members.statuses.get(name)
         if pod is None or pod.deleted or own is None:
             raise Unavailable(f"pod {name}", f"no agent answers; see `kubectl describe pod {name}`")
         if not pod.ready or own["term"] != status["term"]:

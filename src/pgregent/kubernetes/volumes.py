@@ -17,7 +17,8 @@ def parse_size(quantity: str) -> Fraction:
     Refused."""
     if not (match := _QUANTITY.fullmatch(quantity)):
         raise Refused(f"storage.size: found {quantity!r}, expected a size such as 10Gi")
-    number, unit = Fraction(match[1]), match[2]
+    number = Fraction(match[1])
+    unit = match[2]
     if unit in ("", "m"):
         return number / 1000 if unit else number
     return number * (1024 if unit.endswith("i") else 1000) ** ("KMGTPE".index(unit[0].upper()) + 1)
@@ -38,7 +39,8 @@ def grow(release: Release, size: str) -> None:
 
 def _take_step(release: Release, size: str) -> None:
     """Raise Unavailable while there is a StatefulSet with another size."""
-    wanted, found = parse_size(size), release.api.stateful_set(release.name)
+    wanted = parse_size(size)
+    found = release.api.stateful_set(release.name)
     if found is None or parse_size(present := size_for_new_claims(found)) == wanted:
         return
     if parse_size(present) > wanted:

@@ -75,7 +75,8 @@ async def remove_stale_keys(scope: Scope, stopped: frozenset[str]) -> None:
         return
     names = ", ".join(sorted(stopped))
     say(f"Patroni is stopped on {names} (REST port closed); removing its keys")
-    keys, leader = scope.dcs.patroni_keys(_KEY_TTL_S), f"{scope.base}/leader"
+    keys = scope.dcs.patroni_keys(_KEY_TTL_S)
+    leader = f"{scope.base}/leader"
     members = (f"{scope.base}/members/{name}" for name in stopped)
     for key, found in (await keys.read((leader, *members))).items():
         # A Patroni that was started meanwhile has written its key again.
@@ -100,9 +101,10 @@ async def write_register(scope: Scope, plan: TakeOver, changed: Mapping[str, Any
 async def create_member_keys(scope: Scope, me: Incarnation, standbys: tuple[str, ...]) -> None:
     """Create the members' keys before their agents run, so that the primary keeps their slots."""
     for name in standbys:
-        unknown = Record(Incarnation(name, ""), 0, PgState.UNKNOWN)
+        unknown = Record(Incarnation(name=name, id=""), 0, PgState.UNKNOWN)
         await scope.dcs.cas(scope.keys.member(name), 0, encode(unknown))
-    address, api = scope.config.postgresql.address, scope.config.restapi
+    address = scope.config.postgresql.address
+    api = scope.config.restapi
     record = Record(
         me,
         1,

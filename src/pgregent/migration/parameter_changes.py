@@ -46,5 +46,6 @@ def _readable(value: str, unit: str) -> str:
     blocks = _BLOCKS.fullmatch(unit)
     size, rest = (int(value) * int(blocks[1] or 1), blocks[2]) if blocks else (int(value), unit)
     while rest in _NEXT_UNIT and size % 1024 == 0:
-        size, rest = size // 1024, _NEXT_UNIT[rest]
+        size = size // 1024
+        rest = _NEXT_UNIT[rest]
     return f"{size}{rest}"

@@ -51,7 +51,9 @@ def restore(config: ServerConfig, custom_conf: Path | None) -> None:
     """
     if not is_managed(config):
         return
-    backups, folder, owner = config.state_dir / BACKUP_DIR, config.conf_dir, config.owner
+    backups = config.state_dir / BACKUP_DIR
+    folder = config.conf_dir
+    owner = config.owner
     if not config.pg_hba:
         access_files.write_hba(config, open_to_clients=True)
     lines = {conf_format.HBA_CONF: config.pg_hba, conf_format.IDENT_CONF: config.pg_ident}

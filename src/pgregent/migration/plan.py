@@ -29,7 +29,7 @@ UNLIMITED = {"max_slot_wal_keep_size": -1}
 _CONNECT_TIMEOUT_S = 2.0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class AdoptionPlan:
     """An adoption that passed all checks, with the data needed to carry it out."""
 
@@ -73,10 +73,12 @@ async def plan_adoption(scope: Scope, *, patroni_runs: bool = False) -> Adoption
     changed = dynamic_config_changes(before)
     dynamic = await scope.dynamic.preview(_changes_for_this_member(scope, changed))
     server = await check_server(scope, dynamic.dcs)
-    seen, own = await unmanaged.inspect(server), scope.store.load(name)
+    seen = await unmanaged.inspect(server)
+    own = scope.store.load(name)
     if seen.data.is_standby and own.register is None:
         await _check_member_name(name, server)
-    patroni_state, register = replace(patroni_state, running=running), scope.register
+    patroni_state = replace(patroni_state, running=running)
+    register = scope.register
     follows = _is_standby_cluster(scope, dynamic.dcs)
     if follows:
         changed = {**changed, "pause": None}
@@ -90,7 +92,15 @@ async def plan_adoption(scope: Scope, *, patroni_runs: bool = False) -> Adoption
     limit = None if synchronous or follows else dynamic.dcs.maximum_lag_on_failover
     line = describe_tolerance(member_timing(scope.config, dynamic.dcs))
     return AdoptionPlan(
-        plan, server, changed, dynamic.warnings, seen.standbys, stopped, synchronous, limit, line
+        plan=plan,
+        server=server,
+        changes=changed,
+        warnings=dynamic.warnings,
+        standbys=seen.standbys,
+        stopped=stopped,
+        synchronous=synchronous,
+        maximum_lag=limit,
+        tolerance=line,
     )
 
 
@@ -167,7 +177,8 @@ async def _is_stopped(entries: Entries, key: str) -> bool:
     """True if nothing listens at the REST address in this member key."""
     with suppress(KeyError, ValueError, RecursionError, AttributeError):
         member = cast(dict[str, Any], json.loads(entries[key].value))
-        rest, postgres = urlsplit(str(member["api_url"])), urlsplit(str(member.get("conn_url")))
+        rest = urlsplit(str(member["api_url"]))
+        postgres = urlsplit(str(member.get("conn_url")))
         if rest.hostname and rest.port and postgres.hostname:
             # The host may resolve to this machine while Patroni listens on another address.
             here = await _is_loopback(rest.hostname) and not await _is_loopback(postgres.hostname)

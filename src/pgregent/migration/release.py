@@ -58,9 +58,9 @@ async def release_host(config: AgentConfig) -> None:
 
 def _shutdown_state(scope: Scope, control: ControlData | None) -> Stopped:
     if control is None:
-        return Stopped(0, clean=False, was_primary=False)
+        return Stopped(timeline=0, clean=False, was_primary=False)
     primary = control.state == "shut down" and not (scope.data_dir / "standby.signal").exists()
-    return Stopped(control.timeline, control.shut_down, primary)
+    return Stopped(timeline=control.timeline, clean=control.shut_down, was_primary=primary)
 
 
 def _read_control_file(scope: Scope) -> ControlData | None:
@@ -88,7 +88,8 @@ def _restore_files(scope: Scope, server: ServerConfig) -> None:
     """Restore Patroni's files. Rename the state directory last, so that an interrupted command can
     be run again."""
 
-    name, stage = scope.config.name, scope.store.load(scope.config.name).stage
+    name = scope.config.name
+    stage = scope.store.load(scope.config.name).stage
     has_data = exists(scope.data_dir / "PG_VERSION")
     if has_data and stage is not Stage.NONE:
         aside = _set_aside(scope.data_dir, "aside")

@@ -29,7 +29,8 @@ async def adopt_standalone(config: AgentConfig) -> None:
         _check_conf_file(server)
         document = merge_patch(_current_cluster_wide_config(server), document)
         data = await _inspect_data_dir(server)
-        own, patroni = scope.store.load(config.name), read_patroni_state(scope.entries, scope.base)
+        own = scope.store.load(config.name)
+        patroni = read_patroni_state(scope.entries, scope.base)
         strict = dynamic.synchronous_mode_strict
         plan = first_member(own, data, patroni, scope.register, now=time.time(), strict=strict)
         if isinstance(plan, NothingToDo):

@@ -40,7 +40,7 @@ class PeerMessage:
     received_at: float
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PeerClosed:
     """The connection to the peer ended; `reason` is one sentence for people."""
 
@@ -62,7 +62,7 @@ OnEvent = Callable[[PeerEvent], None]
 """Called on the event loop, also from within set_peers and close; returns at once, never raises."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Introduction:
     """An agent's address, which it sends as a subscriber. It has no field `name`, so that no
     release takes it for a pooler's report."""

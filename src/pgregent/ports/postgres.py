@@ -31,7 +31,7 @@ class ArchiveIncomplete(Refused):
     """The WAL archive may lack files of a member whose agent exits."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Upstream:
     """A member's server: to stream, clone or rewind from."""
 
@@ -78,7 +78,7 @@ class UnloggedTables:
     """Why the search is incomplete."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicaMethod:
     """A way to fill a new data directory: pg_basebackup, or the operator's `command`."""
 

@@ -6,7 +6,8 @@ import os
 from pgregent.core.errors import Refused
 
 FACTOR_VARIABLE = "PGREGENT_TIMEOUT_FACTOR"
-_FACTOR_MIN, _FACTOR_MAX = 1, 100
+_FACTOR_MIN = 1
+_FACTOR_MAX = 100
 
 
 def timeout_factor() -> float:

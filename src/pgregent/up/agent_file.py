@@ -85,7 +85,8 @@ def set_bin_dir(text: str, bin_dir: str) -> str:
 def _lengthened_timers() -> dict[str, float]:
     """Return the timers for a slow machine. Without a factor, the keys are left out, because
     setting them also changes when an asynchronous cluster fails over."""
-    factor, default = min(timeout_factor(), _TIMERS_FACTOR_MAX), Pgregent()
+    factor = min(timeout_factor(), _TIMERS_FACTOR_MAX)
+    default = Pgregent()
     if factor == 1:
         return {}
     return {"suspect_after": default.suspect_after * factor, "lease": default.lease * factor}

@@ -29,7 +29,7 @@ SUPERUSER = "postgres"
 REPLICATION_USER = "replicator"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Node:
     """One member, with the ports of its PostgreSQL and its agent."""
 
@@ -45,7 +45,7 @@ class Node:
         return f"http://{HOST}:{self.rest_port}"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Server:
     """A PostgreSQL installation. `source` is "explicit", "wheel", "system" or "upgrade".
 
@@ -59,7 +59,7 @@ class Server:
     run_dir: str
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterDir:
     """A cluster's directory (absolute), and the contents of its cluster.json."""
 
@@ -168,7 +168,16 @@ class ClusterDir:
         port = self.entry_ro_port if read_only else self.pooler_port or self.entry_port
         password = self.secret(APP) if show_password else ""
         passfile = "" if show_password else str(self.secret_file("app.pgpass"))
-        return connection_string(driver, Destination(((HOST, port),), APP, APP, password, passfile))
+        return connection_string(
+            driver,
+            Destination(
+                addresses=((HOST, port),),
+                dbname=APP,
+                user=APP,
+                password=password,
+                passfile=passfile,
+            ),
+        )
 
     @property
     def agents(self) -> Mapping[str, tuple[str, int]]:
@@ -239,12 +248,19 @@ def parse_cluster(path: Path, content: str) -> ClusterDir:
             path=path,
             scope=str(data["scope"]),
             nodes=tuple(
-                Node(str(n["name"]), int(n["port"]), int(n["rest_port"]), str(n.get("site", "")))
+                Node(
+                    name=str(n["name"]),
+                    port=int(n["port"]),
+                    rest_port=int(n["rest_port"]),
+                    site=str(n.get("site", "")),
+                )
                 for n in data["nodes"]
             ),
             entry_port=int(data["entry"]["port"]),
             entry_ro_port=int(data["entry"]["port_ro"]),
-            server=Server(*(str(data["postgresql"][key.name]) for key in fields(Server))),
+            server=Server(
+                **{key.name: str(data["postgresql"][key.name]) for key in fields(Server)}
+            ),
             hold_timeout=float(data["hold_timeout"]),
             created=float(data["created"]),
             pooler_port=int(data["pooler_port"]) if "pooler_port" in data else None,

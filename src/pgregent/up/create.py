@@ -135,7 +135,8 @@ def _make_node(cluster: ClusterDir, name: str, owner: Owner | None) -> None:
 
 def _check_agent_file(cluster: ClusterDir, name: str) -> AgentConfig:
     """Check that the node's agent.yml matches this cluster, and return its contents."""
-    file, node = cluster.agent_file(name), cluster.node(name)
+    file = cluster.agent_file(name)
+    node = cluster.node(name)
     config = load_config(file)
     pairs: list[tuple[str, object, object]] = [
         ("scope", config.scope, cluster.scope),

@@ -29,9 +29,11 @@ class EventFile:
 
     def __init__(self, path: Path, from_end: bool) -> None:
         self._path = path
-        self._inode, self._offset = 0, 0
+        self._inode = 0
+        self._offset = 0
         if from_end and (found := self._stat()) is not None:
-            self._inode, self._offset = found.st_ino, found.st_size
+            self._inode = found.st_ino
+            self._offset = found.st_size
 
     def poll(self) -> list[Event]:
         """Return the events in the complete lines that were added since the last call."""
@@ -39,7 +41,8 @@ class EventFile:
         if found is None or (found.st_ino, found.st_size) == (self._inode, self._offset):
             return []
         if found.st_ino != self._inode or found.st_size < self._offset:
-            self._inode, self._offset = found.st_ino, 0
+            self._inode = found.st_ino
+            self._offset = 0
         try:
             with self._path.open("rb") as file:
                 file.seek(self._offset)
@@ -104,7 +107,8 @@ class PrettyPrinter:
     def show(self, event: Event) -> None:
         from rich.text import Text
 
-        kind, why = str(event.get("event", "?")), str(event.get("why", ""))
+        kind = str(event.get("event", "?"))
+        why = str(event.get("why", ""))
         if kind == "progress" and self._status is not None:
             self._status.update(Text(why))
             self._status.start()

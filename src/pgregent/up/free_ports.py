@@ -10,7 +10,8 @@ from pgregent.up.cluster_dir import HOST
 
 # Below the kernel's ephemeral port range, so that no outgoing connection takes a saved port while
 # the cluster is down.
-_PICK_FROM, _PICK_BELOW = 20000, 32000
+_PICK_FROM = 20000
+_PICK_BELOW = 32000
 _ATTEMPTS = 1000
 _LISTEN = "0A"
 

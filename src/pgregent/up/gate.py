@@ -33,7 +33,7 @@ async def _run(cluster: ClusterDir) -> None:
 
     gate = Gate()
     gate.suggest_hold_timeout(cluster.hold_timeout)
-    agents = Subscriber("gate", Keyring(key(), key), None, gate.set_routes)
+    agents = Subscriber(name="gate", key=Keyring(key(), key), tls=None, on_routes=gate.set_routes)
     agents.channel.set_peers(cluster.agents)
     await gate.start((HOST, cluster.entry_port), (HOST, cluster.entry_ro_port))
     try:

@@ -20,13 +20,15 @@ NODES_MAX = 7
 UPGRADED = "upgrade"
 """The source of a Server that `pgregent upgrade` has chosen."""
 NODES_DEFAULT = 3
-_ENTRY_DEFAULT, _PORT_DEFAULT, _REST_DEFAULT = 5435, 5441, 8008
+_ENTRY_DEFAULT = 5435
+_PORT_DEFAULT = 5441
+_REST_DEFAULT = 8008
 _SITE = re.compile(r"[^\W_][\w .-]{0,62}")
 # A fresh data directory is 40-60 MB, with WAL segments to come.
 _NODE_BYTES_MIN = 200 << 20
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class UpOptions:
     """The options of `up`. None: not given; port 0: any free one."""
 
@@ -82,7 +84,12 @@ def choose_server(requested: Path | None) -> Server:
     """Choose a PostgreSQL installation: `requested`, else the wheel's, else the newest."""
     bin_dir = find_bin_dir(requested, wheel_first=True)
     source = "explicit" if requested else "wheel" if WHEEL in bin_dir.parts else "system"
-    return Server(source, str(bin_dir), str(postgres_version(bin_dir)), str(bin_dir))
+    return Server(
+        source=source,
+        bin_dir=str(bin_dir),
+        version=str(postgres_version(bin_dir)),
+        run_dir=str(bin_dir),
+    )
 
 
 def with_upgraded_server(cluster: ClusterDir) -> ClusterDir:
@@ -97,7 +104,8 @@ def with_upgraded_server(cluster: ClusterDir) -> ClusterDir:
 
 def find_server_again(cluster: ClusterDir) -> ClusterDir:
     """Locate the cluster's PostgreSQL again, with the same major version. Raises Refused."""
-    server, major = cluster.server, cluster.server.version.split(".")[0]
+    server = cluster.server
+    major = cluster.server.version.split(".")[0]
     requested = Path(server.bin_dir)
     if not requested.exists() and server.source not in ("explicit", UPGRADED):
         requested = None
@@ -128,7 +136,10 @@ def plan_cluster(path: Path, options: UpOptions, server: Server) -> ClusterDir:
     return ClusterDir(
         path=path,
         scope=options.scope or "pgregent",
-        nodes=tuple(Node(*each) for each in zip(names, postgres, rest, sites, strict=True)),
+        nodes=tuple(
+            Node(name=name, port=port, rest_port=rest_port, site=site)
+            for name, port, rest_port, site in zip(names, postgres, rest, sites, strict=True)
+        ),
         entry_port=entry[0],
         entry_ro_port=entry[1],
         server=server,
@@ -221,7 +232,8 @@ def _choose_ports(
 
 def _check_disk(path: Path, count: int) -> None:
     above = next(p for p in (path, *path.parents) if p.exists())
-    free, needed = shutil.disk_usage(above).free, count * _NODE_BYTES_MIN
+    free = shutil.disk_usage(above).free
+    needed = count * _NODE_BYTES_MIN
     if free < needed:
         raise Refused(
             f"{path}: {free >> 20} MB free on the disk, but {count} members need at least "

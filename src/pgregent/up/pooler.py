@@ -53,12 +53,23 @@ def plan_pooler(cluster: ClusterDir, wanted: bool) -> ClusterDir:
 
 def write_pooler_files(cluster: ClusterDir, port: int) -> None:
     """Write PgBouncer's configuration. It looks up roles other than `up`'s own in PostgreSQL."""
-    folder, owner = cluster.pooler_dir, service_owner()
+    folder = cluster.pooler_dir
+    owner = service_owner()
     folder.mkdir(exist_ok=True)
     folder.chmod(0o711)
     (folder / "run").mkdir(mode=0o700, exist_ok=True)
-    hold, users = cluster.hold_timeout, "../userlist.txt"
-    pooler = Pooler(HOST, port, ".", HOST, cluster.entry_port, hold, users, SUPERUSER)
+    hold = cluster.hold_timeout
+    users = "../userlist.txt"
+    pooler = Pooler(
+        listen=HOST,
+        port=port,
+        socket_dir=".",
+        entry_host=HOST,
+        entry_port=cluster.entry_port,
+        hold_timeout=hold,
+        auth_file=users,
+        auth_user=SUPERUSER,
+    )
     write_file(folder / "pgbouncer.ini", render(pooler) + _INCLUDE, 0o644)
     if not (folder / "custom.ini").exists():
         write_file(folder / "custom.ini", "; Your settings for the section [pgbouncer].\n", 0o644)
@@ -73,15 +84,24 @@ def pooler_specs(cluster: ClusterDir, program: tuple[str, ...]) -> list[ProcessS
     """Return the watcher and PgBouncer; nothing if the cluster runs without a pooler."""
     if cluster.pooler_port is None:
         return []
-    run, logs, owner = cluster.pooler_dir / "run", cluster.path / "log", service_owner()
+    run = cluster.pooler_dir / "run"
+    logs = cluster.path / "log"
+    owner = service_owner()
     files = (str(cluster.agent_file(node.name)) for node in cluster.nodes)
     options = "--port", str(cluster.pooler_port), "--socket-dir", str(run), "--name", "pgbouncer"
     watch = (*program, "pgbouncer", "watch", *files, *options)
     user = ("-u", pwd.getpwuid(owner.uid).pw_name) if owner is not None else ()
     serve = (find_pgbouncer(), *user, "../pgbouncer.ini")
     return [
-        ProcessSpec("watcher", watch, logs / "watcher.log", cluster.watcher_lock),
         ProcessSpec(
-            "pooler", serve, logs / "pgbouncer.log", cluster.pooler_lock, run, blocks_sigint=False
+            name="watcher", argv=watch, log=logs / "watcher.log", lock=cluster.watcher_lock
+        ),
+        ProcessSpec(
+            name="pooler",
+            argv=serve,
+            log=logs / "pgbouncer.log",
+            lock=cluster.pooler_lock,
+            cwd=run,
+            blocks_sigint=False,
         ),
     ]

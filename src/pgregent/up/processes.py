@@ -9,7 +9,7 @@ from pgregent.config.lockfile import lock_holder
 from pgregent.up.cluster_dir import ClusterDir, up_lock
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MemberProcesses:
     """The pids of one member. None means not running."""
 

@@ -71,14 +71,17 @@ async def _try_pooler(cluster: ClusterDir, status: Status) -> str | None:
 
 async def _make_app(cluster: ClusterDir, primary: str) -> None:
     server = sql.Server(HOST, cluster.node(primary).port)
-    superuser = sql.Credentials(SUPERUSER, cluster.secret("superuser"))
+    superuser = sql.Credentials(user=SUPERUSER, password=cluster.secret("superuser"))
     async with sql.session(server, superuser, timeout=_CONNECT_TIMEOUT_S) as conn:
-        await role_queries.ensure_role(conn, sql.Credentials(APP, cluster.secret(APP)))
+        await role_queries.ensure_role(
+            conn, sql.Credentials(user=APP, password=cluster.secret(APP))
+        )
         await role_queries.ensure_database(conn, APP, APP)
 
 
 async def _write_as_app(cluster: ClusterDir) -> None:
-    server, app = sql.Server(HOST, cluster.entry_port), sql.Credentials(APP, cluster.secret(APP))
+    server = sql.Server(HOST, cluster.entry_port)
+    app = sql.Credentials(user=APP, password=cluster.secret(APP))
     async with sql.session(server, app, timeout=_CONNECT_TIMEOUT_S, dbname=APP) as conn:
         write = asyncio.ensure_future(conn.execute(_WRITE))
         timeout = time_limit(_WRITE_TIMEOUT_S)

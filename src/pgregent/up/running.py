@@ -39,28 +39,31 @@ def run_cluster(cluster: ClusterDir, printer: Printer, program: tuple[str, ...] 
 def agent_spec(cluster: ClusterDir, name: str, program: tuple[str, ...]) -> ProcessSpec:
     argv = (*program, "agent", str(cluster.agent_file(name)))
     log = cluster.log_dir(name) / "agent.log"
-    return ProcessSpec(f"agent {name}", argv, log, cluster.agent_lock(name))
+    return ProcessSpec(name=f"agent {name}", argv=argv, log=log, lock=cluster.agent_lock(name))
 
 
 def gate_spec(cluster: ClusterDir, program: tuple[str, ...]) -> ProcessSpec:
     argv = (*program, "gate", str(cluster.path))
-    return ProcessSpec("gate", argv, cluster.gate_log, cluster.gate_lock)
+    return ProcessSpec(name="gate", argv=argv, log=cluster.gate_log, lock=cluster.gate_lock)
 
 
 class ClusterSupervisor:
     """Supervises all processes of the cluster while `up` runs."""
 
     def __init__(self, cluster: ClusterDir, printer: Printer, program: tuple[str, ...]) -> None:
-        self._cluster, self._printer = cluster, printer
+        self._cluster = cluster
+        self._printer = printer
         emit = printer.show
         self._agents = {
-            n.name: Supervised(agent_spec(cluster, n.name, program), emit) for n in cluster.nodes
+            n.name: Supervised(spec=agent_spec(cluster, n.name, program), emit=emit)
+            for n in cluster.nodes
         }
         specs = [*pooler_specs(cluster, program), gate_spec(cluster, program)]
-        self._entry = [Supervised(spec, emit) for spec in specs]
+        self._entry = [Supervised(spec=spec, emit=emit) for spec in specs]
         """The processes between the clients and PostgreSQL."""
         self._files = [EventFile(cluster.events_file(n.name), from_end=True) for n in cluster.nodes]
-        self._signals, self._last_progress = 0, ""
+        self._signals = 0
+        self._last_progress = ""
         self._signalled = asyncio.Event()
         self._stop_progress_at = 0.0
 

@@ -17,12 +17,13 @@ from pgregent.up.event_log import Emit, Event, own_event
 EXIT_FAILED = 1
 EXIT_BAD_INPUT = 2
 _STABLE_AFTER_S = 2.0
-_BACKOFF_FIRST_S, _BACKOFF_MAX_S = 0.1, 1.0
+_BACKOFF_FIRST_S = 0.1
+_BACKOFF_MAX_S = 1.0
 _LOG_BYTES_MAX = 20 << 20
 _TAIL_BYTES = 8192
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ProcessSpec:
     """A program to run. The supervisor takes `lock` and passes it to the process, which holds it
     until it exits. The lock file gives the pid to later supervisors. With `blocks_sigint`, the
@@ -36,7 +37,7 @@ class ProcessSpec:
     blocks_sigint: bool = True
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Supervised:
     """One supervised process. `run` returns when it will not be restarted again."""
 
@@ -60,7 +61,8 @@ class Supervised:
                 child = self._adopt_or_start()
             except OSError as error:
                 self.emit(self._event("exited", f"could not be started: {error}", code=None))
-                code, why = None, ""
+                code = None
+                why = ""
             else:
                 code, why = await self._wait_for_exit(child)
             if code == EXIT_BAD_INPUT and not self.stopping:
@@ -103,7 +105,8 @@ class Supervised:
             pass_lock(lock, child.pid)
         finally:
             lock.release()
-        self.pid, self._pidfd = child.pid, pidfd_open(child.pid)
+        self.pid = child.pid
+        self._pidfd = pidfd_open(child.pid)
         self.emit(self._event("started", f"running as process {child.pid}"))
         return child
 
@@ -117,7 +120,8 @@ class Supervised:
             os.close(self._pidfd)
             self._pidfd = -1
             raise ProcessLookupError(f"process {holder}, which held {self.spec.lock}, has exited")
-        self.pid, self._log_start = holder, _size(self.spec.log)
+        self._log_start = _size(self.spec.log)
+        self.pid = holder
         self.emit(self._event("started", f"adopted, running as process {holder}"))
 
     def _start(self, lock: Lock) -> "subprocess.Popen[bytes]":
@@ -148,7 +152,8 @@ class Supervised:
         self, child: "subprocess.Popen[bytes] | None"
     ) -> tuple[int | None, str]:
         """Wait until the process exits. Return its exit code, if known, and a description."""
-        loop, gone = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        gone = asyncio.Event()
         loop.add_reader(self._pidfd, gone.set)
         try:
             await gone.wait()

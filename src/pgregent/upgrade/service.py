@@ -45,7 +45,10 @@ class SignedUpgrade:
     def __init__(
         self, node: Node, key: Key, server: LocalServer, post: Callable[[Event], None]
     ) -> None:
-        self._node, self._key, self._server, self._post = node, key, server, post
+        self._node = node
+        self._key = key
+        self._server = server
+        self._post = post
         self._check: _Check | None = None
         self._check_step = ""
 
@@ -60,7 +63,8 @@ class SignedUpgrade:
 
     async def _poll_check(self, body: Body) -> web.Response:
         """Start a check, or continue to wait for it. Respond with its step, or with its report."""
-        state, running = self._node.state, self._check
+        state = self._node.state
+        running = self._check
         if running is None or running.run != body["run"]:
             require_same_run(state, body["started_at"])
             if state.register is not None and state.register.pending_upgrade is not None:
@@ -78,7 +82,8 @@ class SignedUpgrade:
         return web.json_response({"report": asdict(running.task.result())})
 
     async def _run_check(self, bin_dir: Path) -> Report:
-        state, config = self._node.state, self._server.config
+        state = self._node.state
+        config = self._server.config
 
         def on_step(step: str) -> None:
             self._check_step = step
@@ -97,8 +102,10 @@ class SignedUpgrade:
         return report
 
     async def _change_phase(self, body: Body) -> None:
-        state, upgrade_id = self._node.state, body["id"]
-        terminate, kept = is_set(body, "terminate"), str(body.get("keep") or "")
+        state = self._node.state
+        upgrade_id = body["id"]
+        terminate = is_set(body, "terminate")
+        kept = str(body.get("keep") or "")
         match body["action"]:
             case "check":
                 if why := upgrade_refusal(state, kept):
@@ -112,7 +119,13 @@ class SignedUpgrade:
                 if why := upgrade_refusal(state, kept):
                     raise Refused(why)
                 self._post(
-                    StartUpgrade(upgrade_id - 1, body["bin_dir"], body["major"], terminate, kept)
+                    StartUpgrade(
+                        seq=upgrade_id - 1,
+                        bin_dir=body["bin_dir"],
+                        major=body["major"],
+                        ends_sessions=terminate,
+                        kept=kept,
+                    )
                 )
             case "abort":
                 self._post(AbortUpgrade(upgrade_id))
@@ -134,11 +147,13 @@ class SignedUpgrade:
                 f"version {config.major} again, and restart this member's agent",
                 "wrong_version",
             )
-        self._post(RollBackUpgrade(upgrade_id, str(config.bin_dir), version.major))
+        self._post(RollBackUpgrade(id=upgrade_id, bin_dir=str(config.bin_dir), major=version.major))
 
     async def _use_bin_dir(self, body: Body) -> None:
         """Use another minor version from the next start of PostgreSQL on."""
-        config, bin_dir, state = self._server.config, Path(body["bin_dir"]), self._node.state
+        config = self._server.config
+        bin_dir = Path(body["bin_dir"])
+        state = self._node.state
         require_same_run(state, body["started_at"])
         if not state.running or (state.register and state.register.pending_upgrade):
             raise Refused(not_possible(state.why))

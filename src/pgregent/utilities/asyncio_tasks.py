@@ -36,7 +36,8 @@ class Job:
     ) -> None:
         """Start a task, unless one is running."""
         if not self.is_running:
-            self._task, self.started_at = asyncio.create_task(work(*args, **kwargs)), now()
+            self._task = asyncio.create_task(work(*args, **kwargs))
+            self.started_at = now()
 
     def is_due(self, interval: float) -> bool:
         """True if no task runs, and none has started within `interval` seconds."""
@@ -46,16 +47,19 @@ class Job:
         """Cancel the task. The next one is due at once."""
         if self._task is not None:
             self._task.cancel()
-        self._task, self.started_at = None, -math.inf
+        self._task = None
+        self.started_at = -math.inf
 
 
 class Poll:
     """Paces an `async for` loop: one round at once, and then one after each pause of `interval`
     seconds, until a round ends more than `timeout` seconds after the start or the last `extend`."""
 
-    def __init__(self, timeout: float, interval: float = POLL_INTERVAL) -> None:
-        self._timeout, self._interval = timeout, interval
-        self._since, self._has_begun = time.monotonic(), False
+    def __init__(self, *, timeout: float, interval: float = POLL_INTERVAL) -> None:
+        self._timeout = timeout
+        self._interval = interval
+        self._since = time.monotonic()
+        self._has_begun = False
 
     def extend(self) -> None:
         """Count the timeout from now, because there was progress."""

@@ -12,7 +12,7 @@ from typing import BinaryIO
 from pgregent.core.errors import Refused
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Owner:
     """The unprivileged user that PostgreSQL runs as when pgregent runs as root."""
 

@@ -24,16 +24,17 @@ class Attempts:
             self._since = now
         self._failures += 1
         pause = self._backoff.pause(self._failures)
-        self._lasted, self._due, self._due_epoch = (
-            now - self._since,
-            now + pause,
-            time.time() + pause,
-        )
+        self._lasted = now - self._since
+        self._due = now + pause
+        self._due_epoch = time.time() + pause
         self.error = shortened(str(error))
 
     def reset(self) -> None:
         """End the pauses, because the work has succeeded or has another target."""
-        self._failures, self._lasted, self._due, self.error = 0, 0.0, 0.0, ""
+        self._failures = 0
+        self._lasted = 0.0
+        self._due = 0.0
+        self.error = ""
 
     @property
     def pause_left(self) -> float:
@@ -48,4 +49,8 @@ class Attempts:
     def problems(self, work: str, *, after: float = 5.0) -> tuple[Problem, ...]:
         """The warning, once the work has kept failing for `after` seconds."""
         fails = self._failures and self._lasted >= after
-        return (Problem(WORK_FAILING, f"{work} keeps failing: {self.report}"),) if fails else ()
+        return (
+            (Problem(kind=WORK_FAILING, text=f"{work} keeps failing: {self.report}"),)
+            if fails
+            else ()
+        )

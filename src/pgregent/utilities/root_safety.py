@@ -24,7 +24,7 @@ def run_as(program: Path, owner: Owner | None = None) -> RunAs:
     postgres can change to postgres."""
     if owner is None and os.geteuid() == 0 and program.parent.parts and changeable_part(program):
         postgres = pwd.getpwnam("postgres")
-        owner = Owner(postgres.pw_uid, postgres.pw_gid)
+        owner = Owner(uid=postgres.pw_uid, gid=postgres.pw_gid)
     return {} if owner is None else {"user": owner.uid, "group": owner.gid, "extra_groups": []}
 
 
@@ -36,7 +36,9 @@ def changeable_part(path: Path) -> Path | None:
     except KeyError:
         return None
     groups = os.getgrouplist(user.pw_name, user.pw_gid)
-    here, rest, links = Path("/"), list(path.absolute().parts), 0
+    here = Path("/")
+    rest = list(path.absolute().parts)
+    links = 0
     while rest:
         step = Path(os.path.normpath(here / rest.pop(0)))
         try:

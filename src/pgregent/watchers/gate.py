@@ -26,7 +26,7 @@ log = logging.getLogger("pgregent")
 _SAVE_EVERY_S = 1.0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class GateOptions:
     """The options of `pgregent gate`. Without `hold_timeout`, the agents' value applies."""
 
@@ -50,7 +50,8 @@ def run_gate(options: GateOptions) -> None:
 
 
 async def _run(options: GateOptions, tls: ssl.SSLContext, state: "_StateFile") -> None:
-    gate, stop = Gate(hold_timeout=options.hold_timeout), stop_signal()
+    gate = Gate(hold_timeout=options.hold_timeout)
+    stop = stop_signal()
 
     def on_known(report: RouteReport) -> None:
         gate.suggest_hold_timeout(report.hold_timeout)
@@ -94,7 +95,8 @@ class _StateFile:
 
     def __init__(self, path: Path | None) -> None:
         """Raises Refused, also for a file with other content, which must not be overwritten."""
-        self._path, self._changed = path, asyncio.Event()
+        self._path = path
+        self._changed = asyncio.Event()
         self.report: RouteReport | None = None
         if path is None:
             return

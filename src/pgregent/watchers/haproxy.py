@@ -32,7 +32,7 @@ def run_watch(
     `site`. `master` is the address of the master CLI, if that is not in the default place."""
     configure_log()
     folder = Path(runtime).parent if runtime.startswith("/") else Path("/run/haproxy")
-    old_workers = OldWorkers(master or str(folder / "master.sock"), runtime)
+    old_workers = OldWorkers(socket=master or str(folder / "master.sock"), runtime=runtime)
     uvloop.run(_run(tuple(nodes), key, runtime, tls, site, old_workers=old_workers))
 
 
@@ -57,7 +57,8 @@ async def _run(
     *,
     old_workers: OldWorkers,
 ) -> None:
-    entry, unreachable = HaproxyEntry(nodes, runtime), UnreachableAgents()
+    entry = HaproxyEntry(nodes, runtime)
+    unreachable = UnreachableAgents()
     grace_until = time.monotonic() + STALE_AFTER
 
     def on_routes(routes: Routes) -> None:
@@ -73,7 +74,13 @@ async def _run(
         agents.log_change(_describe(known, nodes))
         unreachable.log(agents.channel.reasons())
 
-    agents = Subscriber(f"haproxy-{socket.gethostname()}-{os.getpid()}", key, tls, on_routes, site)
+    agents = Subscriber(
+        name=f"haproxy-{socket.gethostname()}-{os.getpid()}",
+        key=key,
+        tls=tls,
+        on_routes=on_routes,
+        site=site,
+    )
     agents.channel.set_peers({node.name: (node.api_host, node.api_port) for node in nodes})
     try:
         await agents.run(entry.run(), old_workers.run())

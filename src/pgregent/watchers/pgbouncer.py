@@ -49,16 +49,21 @@ def run_watch(
 
 class _Watcher:
     def __init__(self, name: str, socket: Path, pause: PgBouncerPause, resumer: Resumer) -> None:
-        self._name, self._socket, self._pause, self._resumer = name, socket, pause, resumer
+        self._name = name
+        self._socket = socket
+        self._pause = pause
+        self._resumer = resumer
         self._feed = RouteFeed(self._on_routes)
         self._timer = PauseTimer()
         self._changed = asyncio.Event()
-        self._wanted, self._wanted_at = 0, 0.0
+        self._wanted = 0
+        self._wanted_at = 0.0
         """The number of the request to be paused for (0: none), and since when."""
         self._auth_file: AuthFile | None = None
         """None until PgBouncer has answered. Until then, a missing socket may be a wrong path."""
         self._problem = ""
-        self._checked, self._blocked = 0, ""
+        self._checked = 0
+        self._blocked = ""
         """See PoolerReport."""
         self._reported: object = None
         self._reported_at = 0.0
@@ -69,7 +74,9 @@ class _Watcher:
     ) -> None:
         channel = PeerChannel(f"pooler {self._name}", key, self._on_peer, subscriber=True, tls=tls)
         channel.set_peers(agents)
-        unreachable, stop, process = UnreachableAgents(), stop_signal(), secrets.token_hex(4)
+        unreachable = UnreachableAgents()
+        stop = stop_signal()
+        process = secrets.token_hex(4)
         await channel.start()
         try:
             while not stop.is_set():
@@ -85,7 +92,12 @@ class _Watcher:
                     await self._answer_check()
                 said = "" if early else obstacle
                 report = PoolerReport(
-                    self._name, drained, said, process, self._checked, self._blocked
+                    name=self._name,
+                    drained=drained,
+                    obstacle=said,
+                    process=process,
+                    checked=self._checked,
+                    blocked=self._blocked,
                 )
                 self._report(channel, report)
                 unreachable.log(channel.reasons())
@@ -114,7 +126,8 @@ class _Watcher:
             log.warning("resuming PgBouncer: the pause has reached its deadline")
         else:
             log.info("resuming PgBouncer: the primary accepts writes")
-        self._wanted, self._wanted_at = wanted, now
+        self._wanted = wanted
+        self._wanted_at = now
         self._changed.set()
 
     async def _steer(self, wanted: int) -> str:
@@ -158,11 +171,14 @@ class _Watcher:
 
     def _report(self, channel: PeerChannel, report: PoolerReport) -> None:
         """Send the report if it has changed or is due. An older agent would hang up on it."""
-        records, now = self._feed.records(), time.monotonic()
+        records = self._feed.records()
+        now = time.monotonic()
         outdated = {name for name, record in records.items() if record.poolers is None}
         for name in sorted(outdated - self._outdated):
             log.warning("agent %s is of an older release, and will not pause this pooler", name)
-        self._outdated, to = outdated, records.keys() - outdated
+        to = records.keys() - outdated
+        self._outdated = outdated
         if (report, to) != self._reported or now - self._reported_at >= READ_EVERY:
-            self._reported, self._reported_at = (report, to), now
+            self._reported = (report, to)
+            self._reported_at = now
             channel.report(encode(report), to)

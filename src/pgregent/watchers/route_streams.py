@@ -26,7 +26,8 @@ from pgregent.ports.time_limits import time_limit
 
 log = logging.getLogger("pgregent")
 
-_RETRY_S, _RETRY_REFUSED_S = 1.0, 5.0
+_RETRY_S = 1.0
+_RETRY_REFUSED_S = 5.0
 _NETWORK_ERRORS = (aiohttp.ClientError, HttpProcessingError, OSError, ValueError)
 _STATUS_CAUSES = {
     404: "its release of pgregent has no stream for gates; upgrade it. Until then, this member "
@@ -51,8 +52,12 @@ class RouteStreams:
         *,
         scope: str = "",
     ) -> None:
-        self._given, self._tls, self._feed = frozenset(given), tls, feed
-        self._known, self._on_known, self._scope = known, on_known, scope
+        self._given = frozenset(given)
+        self._tls = tls
+        self._feed = feed
+        self._known = known
+        self._on_known = on_known
+        self._scope = scope
         self._reports: dict[str, RouteReport] = {}
         self._problems: dict[str, set[str]] = {}
         if known is not None:
@@ -137,7 +142,8 @@ class RouteStreams:
             self._on_known(newest)
         reached = {report.member.incarnation.name for report in ours.values()}
         for report in ours.values() if is_first else (ours[url],):
-            records, primary = [report.member], report.primary
+            records = [report.member]
+            primary = report.primary
             if primary and primary.incarnation.name not in reached:
                 records.append(primary)
             for record in records:

@@ -46,6 +46,7 @@ class Subscriber:
 
     def __init__(
         self,
+        *,
         name: str,
         key: Key,
         tls: ssl.SSLContext | None,
@@ -54,7 +55,8 @@ class Subscriber:
     ) -> None:
         self.feed = RouteFeed(on_routes, site)
         self.channel = PeerChannel(name, key, self.feed.on_peer, subscriber=True, tls=tls)
-        self._stop, self._logged = stop_signal(), ""
+        self._stop = stop_signal()
+        self._logged = ""
 
     def log_change(self, text: str) -> None:
         if text != self._logged:

@@ -39,7 +39,8 @@ class LastHour:
         times, so each reading covers the last five seconds."""
         node = self._node
         self._samples.append(_Sample(node.clock(), node.primary_lsn, _lags(node)))
-        first, last = self._samples[0], self._samples[-1]
+        first = self._samples[0]
+        last = self._samples[-1]
         written = None
         if first.end is not None and last.end is not None and last.now > first.now:
             written = max(0, round((last.end - first.end) / (last.now - first.now)))
@@ -47,7 +48,7 @@ class LastHour:
             name: min(earlier.lag.get(name, behind) for earlier in self._samples)
             for name, behind in last.lag.items()
         }
-        reading = Reading(round(node.state.epoch), written, lag)
+        reading = Reading(at=round(node.state.epoch), written=written, lag=lag)
         self._since_kept += 1
         if self._since_kept == INTERVAL_S:
             self._since_kept = 0
@@ -57,7 +58,8 @@ class LastHour:
 
 def _lags(node: Node) -> dict[str, int]:
     """Return each standby's replay lag in bytes, where it is known."""
-    state, end = node.state, node.primary_lsn
+    state = node.state
+    end = node.primary_lsn
     if end is None or state.register is None:
         return {}
     return {

@@ -34,13 +34,14 @@ def resources(cluster: Cluster) -> dict[str, Any]:
 
 
 def _member(cluster: Cluster, name: str) -> dict[str, Any]:
-    facts, status = cluster.facts.get(name, Facts()), cluster.statuses[name]
+    facts = cluster.facts.get(name, Facts())
+    status = cluster.statuses[name]
     server = facts.server
     # An agent remembers the version of a server that no longer answers.
     version = status.get("server_version") if status and server else None
     return {
         "name": name,
-        "version": [Line(f"{version // 10000}.{version % 10000}")] if version else [],
+        "version": [Line(text=f"{version // 10000}.{version % 10000}")] if version else [],
         "disks": [_disk(disk) for disk in facts.disks if disk.size],
         "connections": _connections(server) if server else [],
         "slots": list(_slots(cluster, name, server)) if server else [],
@@ -49,7 +50,7 @@ def _member(cluster: Cluster, name: str) -> dict[str, Any]:
 
 def _capacity(text: str, detail: str, used: float) -> Line:
     level = "bad" if 1 - used < CRITICAL_FREE else "warn" if 1 - used < MIN_FREE else ""
-    return Line(text, detail, level, round(min(used, 1), 3))
+    return Line(text=text, detail=detail, level=level, used=round(min(used, 1), 3))
 
 
 def _disk(disk: Disk) -> Line:
@@ -58,7 +59,8 @@ def _disk(disk: Disk) -> Line:
 
 
 def _connections(server: ServerFacts) -> list[Line]:
-    count, limit = server.connections, server.connection_limit
+    count = server.connections
+    limit = server.connection_limit
     return [_capacity(f"{count} of {limit}", "", count / limit)] if limit else []
 
 
@@ -71,19 +73,21 @@ def _slots(cluster: Cluster, member: str, server: ServerFacts) -> Iterator[Line]
         kind = "logical" if slot.logical else "physical"
         use = "for the archive" if slot.of_archive else "active" if slot.active else "inactive"
         level = "warn" if f'"{slot.name}"' in warnings else ""
-        yield Line(f"{slot.name}: {format_size(slot.retained)}", f"{kind}, {use}", level)
+        yield Line(
+            text=f"{slot.name}: {format_size(slot.retained)}", detail=f"{kind}, {use}", level=level
+        )
     if not slots:
-        yield Line(f"none over {format_size(MIN_RETAINED)}")
+        yield Line(text=f"none over {format_size(MIN_RETAINED)}")
     elif len(slots) > MAX_SLOTS:
-        yield Line(f"and {len(slots) - MAX_SLOTS} more")
+        yield Line(text=f"and {len(slots) - MAX_SLOTS} more")
 
 
 def _dcs(views: dict[str, DcsFacts]) -> Iterator[Line]:
     """Yield one line for each server of the DCS. `views` has what each member found out."""
     if any(view.product == "local" for view in views.values()):
-        yield Line("a file on this machine")
+        yield Line(text="a file on this machine")
     for alarm in sorted({alarm for view in views.values() for alarm in view.alarms}):
-        yield Line(f"alarm {alarm}", "etcd rejects writes", "bad")
+        yield Line(text=f"alarm {alarm}", detail="etcd rejects writes", level="bad")
     unchecked = {gap.what for view in views.values() for gap in view.unchecked}
     servers: dict[str, dict[str, DcsServer]] = {}
     for member, view in views.items():
@@ -93,11 +97,11 @@ def _dcs(views: dict[str, DcsFacts]) -> Iterator[Line]:
         fullest = max(seen.values(), key=lambda server: server.size)
         if failed := [member for member, server in seen.items() if server.error]:
             level = "bad" if len(failed) == len(seen) else "warn"
-            yield Line(name, f"does not serve {', '.join(failed)}", level)
+            yield Line(text=name, detail=f"does not serve {', '.join(failed)}", level=level)
         elif name in unchecked:
-            yield Line(name, "state unknown", "warn")
+            yield Line(text=name, detail="state unknown", level="warn")
         elif fullest.quota:
             size = f"{format_size(fullest.size)} of {format_size(fullest.quota)} used"
             yield _capacity(name, f"serves {', '.join(seen)}; {size}", fullest.size / fullest.quota)
         else:
-            yield Line(name, f"serves {', '.join(seen)}")
+            yield Line(text=name, detail=f"serves {', '.join(seen)}")

@@ -88,18 +88,23 @@ class Site:
     with the newest reading every second, and `cluster` after each change."""
 
     def __init__(self, node: Node, events: Events, forward: SignedClient) -> None:
-        self._node, self._events, self._tls = node, events, forward.tls
+        self._node = node
+        self._events = events
+        self._tls = forward.tls
         self._versions = {node.state.me.name: __version__}
         self._actions = member_actions.routes(node, forward)
-        self._files, self._hour = _StaticFiles(), LastHour(node)
+        self._files = _StaticFiles()
+        self._hour = LastHour(node)
         self._streams = Streams(self._initial_events)
-        self._changed, self._opened = asyncio.Event(), asyncio.Event()
+        self._changed = asyncio.Event()
+        self._opened = asyncio.Event()
         self._needs_survey = asyncio.Event()
 
     def routes(self) -> list[web.RouteDef]:
         stream = web.get("/ui/stream", self._streams.serve, allow_head=False)
         page = read_routes("/ui", self._page)
-        files, events = self._files.routes(), self._events.routes()
+        files = self._files.routes()
+        events = self._events.routes()
         return [*page, stream, *self._actions, *files, *events]
 
     async def run(self) -> None:

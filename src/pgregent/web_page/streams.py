@@ -37,7 +37,8 @@ class _Stream:
         """Wait for events; empty at the stream's end."""
         await self._wake.wait()
         self._wake.clear()
-        unsent, self._unsent = self._unsent, {}
+        unsent = self._unsent
+        self._unsent = {}
         return "".join(f"event: {name}\ndata: {data}\n\n" for name, data in unsent.items()).encode()
 
 

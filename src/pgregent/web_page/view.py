@@ -61,7 +61,8 @@ def _commits(sync_set: SyncSet | None) -> dict[str, Any] | None:
 def _member(
     node: Node, member: MemberStatus, if_dies: dict[str, str], primary: str | None
 ) -> dict[str, Any]:
-    name, is_primary = member["name"], member["role"] == "leader"
+    name = member["name"]
+    is_primary = member["role"] == "leader"
     is_silent = member["state"] == "not answering"
     heard_at = None if name == node.state.me.name else node.state.peers[name].heard_at
     return {

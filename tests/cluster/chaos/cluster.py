@@ -172,10 +172,23 @@ class ChaosCluster(Nodes):
         folder = self.base / "gate"
         (folder / "secrets").mkdir(parents=True)
         write_file(folder / "secrets" / "replication", REPLICATION_PASSWORD)
-        nodes = tuple(Node(name, PORT, port) for name, port in relayed.items())
-        server = Server("explicit", str(self.bin_dir), "15", str(self.bin_dir))
+        nodes = tuple(Node(name=name, port=PORT, rest_port=port) for name, port in relayed.items())
+        server = Server(
+            source="explicit", bin_dir=str(self.bin_dir), version="15", run_dir=str(self.bin_dir)
+        )
         port, ro_port = _PORTS[GATE]
-        save_cluster(ClusterDir(folder, SCOPE, nodes, port, ro_port, server, HOLD_S, time.time()))
+        save_cluster(
+            ClusterDir(
+                path=folder,
+                scope=SCOPE,
+                nodes=nodes,
+                entry_port=port,
+                entry_ro_port=ro_port,
+                server=server,
+                hold_timeout=HOLD_S,
+                created=time.time(),
+            )
+        )
         net.run(
             *self.net.hosts[CLIENT].prefix,
             *("sysctl", "-q", "-w", "net.ipv4.conf.all.route_localnet=1"),

@@ -72,7 +72,7 @@ class Inserts(Workload):
                 await session.query(f"INSERT INTO {self.table} VALUES (%s)", key)
 
             done = await client.transact("READ COMMITTED", body)
-            self.attempts.append(Attempt(key, path, **done.facts))
+            self.attempts.append(Attempt(key=key, path=path, **done.facts))
             return done.outcome == "ok"
 
         return turn

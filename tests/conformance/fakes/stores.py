@@ -113,8 +113,17 @@ class FakeClient(Client):
         return View(register.round, register.seq, members)
 
     async def cas(self, version: int, value: int) -> bool | None:
-        nobody = Incarnation("nobody", "0000")
-        register = Register(version + 1, value, 0, nobody, (), True, "1", ())
+        nobody = Incarnation(name="nobody", id="0000")
+        register = Register(
+            seq=version + 1,
+            round=value,
+            term=0,
+            primary=nobody,
+            sync_sets=(),
+            electing=True,
+            system_id="1",
+            terms=(),
+        )
         write = WriteRegister(version, register)
         try:
             return await self._store.do(self._store.dcs.cas(self._name, write))
@@ -122,7 +131,7 @@ class FakeClient(Client):
             self._store.world.rates.cas_unknown = 0.0
 
     async def put(self, value: int) -> None:
-        record = Record(Incarnation(self._name, "0000"), value, PgState.STANDBY)
+        record = Record(Incarnation(name=self._name, id="0000"), value, PgState.STANDBY)
         await self._store.do(self._store.dcs.put(self._name, record))
 
     async def watch(self) -> Callable[[], Awaitable[None]]:

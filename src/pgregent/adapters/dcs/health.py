@@ -16,8 +16,8 @@ async def examine(
     """Return what `ask` learns on the link, or only whether it connects. Closes the link."""
     try:
         await link.connect()
-        return await ask(link) if ask else DcsFacts(kind, (DcsServer(link.name),))
+        return await ask(link) if ask else DcsFacts(kind, (DcsServer(name=link.name),))
     except Unavailable:
-        return DcsFacts(kind, (DcsServer(link.name, link.reason),))
+        return DcsFacts(kind, (DcsServer(name=link.name, error=link.reason),))
     finally:
         await link.close()

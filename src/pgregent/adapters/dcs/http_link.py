@@ -35,7 +35,7 @@ MESSAGE_BYTES_MAX = 64 << 20
 LINE_CHARS_MAX = 200
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
     """`path` begins with a slash, and may have a query."""
 
@@ -69,7 +69,7 @@ class Response:
 class HttpLink(ABC):
     """Implements network.Link."""
 
-    def __init__(self, product: str, url: str, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, *, product: str, url: str, tls: ssl.SSLContext | None) -> None:
         self.url = url
         self.name = f"{product} {url}"
         self.ended = asyncio.Event()
@@ -202,7 +202,8 @@ def _error_text(error: Exception) -> str:
             return f"could not verify the server certificate: {error.certificate_error}"
         case aiohttp.ClientConnectorError():
             # asyncio's own messages would repeat the address.
-            number, text = error.os_error.errno, error.os_error.strerror
+            number = error.os_error.errno
+            text = error.os_error.strerror
             return os.strerror(number) if number and number > 0 else text or str(error.os_error)
         case aiohttp.ConnectionTimeoutError():
             return f"no connection within {io_timeout():g} s"

@@ -68,7 +68,8 @@ class LocalDcs:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._reader, self._writer = _File(path), _File(path)
+        self._reader = _File(path)
+        self._writer = _File(path)
         self._reads = _Worker("dcs-read", at_end=self._reader.close)
         self._writes = _Worker("dcs-write", at_end=self._writer.close)
         self._watchers: tuple[_Watcher, ...] = ()
@@ -172,12 +173,14 @@ class LocalDcs:
             self._poller = _spawn("dcs-poll", lambda: self._poll(loop))
 
     def _poll(self, loop: asyncio.AbstractEventLoop) -> None:
-        file, known = _File(self._path), None
+        file = _File(self._path)
+        known = None
         try:
             while not self._closed:
                 # Not Event.wait: that costs more than all the rest of an iteration.
                 time.sleep(POLL_S)
-                was_unavailable, self._was_unavailable = self._was_unavailable, False
+                was_unavailable = self._was_unavailable
+                self._was_unavailable = False
                 try:
                     job = partial(_poll_changes, self._watchers, None if was_unavailable else known)
                     changes = file.use(job, 0)
@@ -345,7 +348,8 @@ class _File:
                 self._connection.execute("ROLLBACK")
 
     def close(self) -> None:
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             with suppress(sqlite3.Error):
                 connection.close()

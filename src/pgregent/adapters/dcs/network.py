@@ -219,7 +219,8 @@ class NetworkDcs(Dcs, Generic[L]):
                 await _wait(watcher.complete, self._link.limit.seconds)
             while not self._closed:
                 watcher.changed.clear()
-                value, watcher.value = watcher.value, None
+                value = watcher.value
+                watcher.value = None
                 yield value
                 await watcher.changed.wait()
         finally:
@@ -233,7 +234,8 @@ class NetworkDcs(Dcs, Generic[L]):
         for watcher in self._watchers:
             watcher.stop()
             watcher.changed.set()
-        link, self._link = self._link, None
+        link = self._link
+        self._link = None
         if link is not None:
             await link.close()
         await asyncio.wait([self._connecting], timeout=CLOSE_TIMEOUT_S)
@@ -260,7 +262,8 @@ class NetworkDcs(Dcs, Generic[L]):
                 assert link is not None
                 await link.ended.wait()
                 if link is self._link:
-                    self._link, self._failure = None, link.why
+                    self._failure = link.why
+                    self._link = None
                     self._connected.clear()
                     self._logged.clear()
                     log.warning("%s: lost the connection to %s", self._client, self._failure)
@@ -295,7 +298,8 @@ class NetworkDcs(Dcs, Generic[L]):
 
     async def _attempt(self, server: str, replaces: L | None = None) -> None:
         """Connect once, and use the link unless another has come first."""
-        link, began = self._new_link(server), time.monotonic()
+        link = self._new_link(server)
+        began = time.monotonic()
         try:
             await link.connect()
             # Ending a link would leave the outcomes of its calls unknown.
@@ -312,7 +316,9 @@ class NetworkDcs(Dcs, Generic[L]):
 
     def _use(self, server: str, link: L) -> None:
         log.info("%s: connected to %s", self._client, link.name)
-        before, self._link, self._server = self._link, link, server
+        before = self._link
+        self._link = link
+        self._server = server
         for watcher in self._watchers:
             watcher.start(link)
         if before is not None:

@@ -8,7 +8,7 @@ from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import Versioned
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class KnownKey:
     """The last seen state of a key, with its version."""
 
@@ -112,10 +112,11 @@ class Versions:
 
     def _record_key(self, key: str, revision: int, value: bytes) -> int:
         """Record a key of the current generation, and return its version."""
-        version, known = version_number(self._generation, revision), self._known.get(key)
+        version = version_number(self._generation, revision)
+        known = self._known.get(key)
         # Replies can overtake each other: an older one must not replace what is known.
         if known is None or known.revision < revision:
-            self._known[key] = KnownKey(version, revision, value)
+            self._known[key] = KnownKey(version=version, revision=revision, value=value)
         return version
 
 

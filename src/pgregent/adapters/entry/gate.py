@@ -58,7 +58,9 @@ class Gate:
         self._table = RouteTable(failure_seconds=2 * connect_timeout)
         self._own_hold_timeout = hold_timeout
         first_hold = _FIRST_HOLD_SECONDS if hold_timeout is None else hold_timeout
-        self._holder = Holder(self._table, first_hold, connect_timeout)
+        self._holder = Holder(
+            table=self._table, hold_timeout=first_hold, connect_timeout=connect_timeout
+        )
         self._probes: dict[tuple[Address, float], asyncio.Task[None]] = {}
         self._clients: set[Client] = set()
         self._keys: dict[bytes, Client] = {}
@@ -190,7 +192,7 @@ class Gate:
             except BaseException:
                 sock.close()
                 raise
-            client = Client(port, sock)
+            client = Client(port=port, sock=sock)
             self._clients.add(client)
             self._spawn(self._serve(client))
 
@@ -234,9 +236,9 @@ class Gate:
             self._keys[key] = client
 
         client.splice = Splice(
-            client.sock,
-            client.server,
-            answer,
+            client=client.sock,
+            server=client.server,
+            greeting=answer,
             on_end=lambda: self._end(client),
             on_key=remember if readable else None,
             drain_seconds=self._dead_after,

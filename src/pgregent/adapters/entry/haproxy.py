@@ -27,7 +27,7 @@ _SOCKET_PATH_BYTES_MAX = 97  # HAProxy appends to it while it binds
 _ADDRESS = re.compile(r"[A-Za-z0-9_.:*-]+")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Node:
     """A member: where its PostgreSQL and its agent's REST API are reached."""
 
@@ -38,7 +38,7 @@ class Node:
     api_port: int
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Entry:
     """What to listen on, and how long a client is held (`hold`, 0 to 600 s)."""
 
@@ -54,7 +54,7 @@ class Entry:
     """Accept clients over IPv6, too; HAProxy does not start with this on a kernel without IPv6."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Tls:
     """How to connect to agents that use TLS. `ca_file` verifies their certificates (None: no
     verification); `crt` is HAProxy's optional client certificate. HAProxy verifies host names, not

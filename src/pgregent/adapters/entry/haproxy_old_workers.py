@@ -31,8 +31,9 @@ class OldWorkers:
     """Applies the servers' states to the old workers of the master at `socket`, if that is the
     master of the HAProxy whose runtime API is at `runtime`."""
 
-    def __init__(self, socket: str, runtime: str) -> None:
-        self._master, self._runtime = Runtime(socket, "--master-socket"), Runtime(runtime)
+    def __init__(self, *, socket: str, runtime: str) -> None:
+        self._master = Runtime(socket=socket, option="--master-socket")
+        self._runtime = Runtime(socket=runtime)
         self._states: Mapping[str, ServerState] = {}
         self._changed = asyncio.Event()
 

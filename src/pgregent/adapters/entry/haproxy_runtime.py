@@ -39,7 +39,7 @@ _HEALTH = {ServerState.UP: "up", ServerState.PAUSED: "stopping", ServerState.DOW
 class Runtime:
     """HAProxy's runtime API. Each call connects again, and so reaches the newest process."""
 
-    def __init__(self, socket: str, option: str = "--socket") -> None:
+    def __init__(self, *, socket: str, option: str = "--socket") -> None:
         self._socket = socket
         self._address = socket_address(socket, option)
 
@@ -78,7 +78,7 @@ class HaproxyEntry:
 
     def __init__(self, nodes: Iterable[Node], socket: str) -> None:
         self._names = {(node.host, node.port): node.name for node in nodes}
-        self._runtime = Runtime(socket)
+        self._runtime = Runtime(socket=socket)
         self._table = RouteTable(0)
         self._term: dict[Address, int] = {}
         """The term in which each server was last the primary."""
@@ -96,7 +96,8 @@ class HaproxyEntry:
         """Make HAProxy follow `routes`; None: no routes are known, HAProxy's own checks decide."""
         if routes is None:
             # Terms may change unnoticed from now on: forget which sessions may stay.
-            self._table, self._term = RouteTable(0), {}
+            self._table = RouteTable(0)
+            self._term = {}
             wanted = None
         else:
             self._track_term(routes)
@@ -107,7 +108,8 @@ class HaproxyEntry:
 
     def _track_term(self, routes: Routes) -> None:
         self._table.change(routes)
-        primary, term = routes.primary, routes.term
+        primary = routes.primary
+        term = routes.term
         if primary is None or primary not in self._names:
             return
         if self._term.setdefault(primary, term) != term:
@@ -161,7 +163,8 @@ class HaproxyEntry:
             await self._runtime.run([_CLEAR])
 
     async def _apply(self) -> None:
-        wanted, cut = self._wanted, frozenset(self._cut)
+        wanted = self._wanted
+        cut = frozenset(self._cut)
         commands = [_CLEAR] if wanted is None else [*_table(wanted), *_cuts(cut), *_states(wanted)]
         if lines := await self._runtime.run(commands):
             raise Unavailable(

@@ -29,7 +29,7 @@ class HoldTimeout(Exception):
     """The hold timeout passed without an answer from a server."""
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, kw_only=True)
 class Client:
     """A client from accept to close. `target` is its server, or the one being tried; `term` is the
     term of the routes when `target` was chosen."""
@@ -74,7 +74,7 @@ class Holder:
     """Obtains a server's first response for each client. Until then the client receives at most a
     "no" to its SSLRequest, so its packet can be tried on one server after another."""
 
-    def __init__(self, table: RouteTable, hold_timeout: float, connect_timeout: float) -> None:
+    def __init__(self, *, table: RouteTable, hold_timeout: float, connect_timeout: float) -> None:
         self.held: set[Client] = set()
         self._table = table
         self.hold_timeout = hold_timeout
@@ -143,7 +143,8 @@ class Holder:
 
     async def _exchange(self, client: Client, packet: Packet) -> bytes:
         """Retry until a server responds; the caller sets the timeout."""
-        loop, table = asyncio.get_running_loop(), self._table
+        loop = asyncio.get_running_loop()
+        table = self._table
         if client.server is not None and not self._fits(client):
             client.drop_server()
         while True:

@@ -6,7 +6,7 @@ WAIT_S = 900
 """Seconds that PgBouncer lets a client wait. A major upgrade can pause it for minutes."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Pooler:
     """What differs between installations. No value may contain a line break."""
 

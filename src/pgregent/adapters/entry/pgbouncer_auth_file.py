@@ -10,8 +10,9 @@ from pgregent.ports.postgres import AUTH_FILE_MARK
 class AuthFile:
     """The auth_file of the PgBouncer at `socket`. One that no agent maintains is left alone."""
 
-    def __init__(self, socket: Path, path: Path) -> None:
-        self._socket, self._path = socket, path
+    def __init__(self, *, socket: Path, path: Path) -> None:
+        self._socket = socket
+        self._path = path
         self._loaded = b""
 
     @classmethod
@@ -19,7 +20,7 @@ class AuthFile:
         """Ask PgBouncer for its file. Raises OSError."""
         with closing(await Console.open(socket)) as console:
             settings = {row["key"]: row["value"] for row in await console.run("SHOW CONFIG")}
-        return cls(socket, Path(settings.get("auth_file", "")))
+        return cls(socket=socket, path=Path(settings.get("auth_file", "")))
 
     async def reload_if_changed(self) -> None:
         """Not during a pause: RELOAD restores the pool size. Raises OSError."""

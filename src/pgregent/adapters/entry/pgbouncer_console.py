@@ -26,7 +26,8 @@ class Console:
     """One session. Its methods raise OSError, and have no timeouts."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader, self._writer = reader, writer
+        self._reader = reader
+        self._writer = writer
 
     @classmethod
     async def open(cls, path: Path) -> "Console":

@@ -89,7 +89,8 @@ class PgBouncerPause:
     """The pause of the PgBouncer at `socket`. Its methods raise OSError, and can be repeated."""
 
     def __init__(self, socket: Path, file: ChangesFile) -> None:
-        self._socket, self._file = socket, file
+        self._socket = socket
+        self._file = file
         self._changes = file.read()
         self._consoles: list[Console] = []
         """One session for queries, and one that PAUSE blocks until all transactions have ended."""
@@ -159,7 +160,8 @@ class PgBouncerPause:
             self._pause.exception()
         for console in self._consoles:
             console.close()
-        self._consoles, self._pause = [], None
+        self._consoles = []
+        self._pause = None
 
 
 def _describe(servers: list[Row], clients: list[Row]) -> str:

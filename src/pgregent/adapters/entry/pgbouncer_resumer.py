@@ -24,7 +24,8 @@ class Resumer:
     """The watcher's handle of that process."""
 
     def __init__(self, socket: Path, file: ChangesFile) -> None:
-        self._socket, self._file = socket, file
+        self._socket = socket
+        self._file = file
         self._child = self._start()
 
     def _start(self) -> "subprocess.Popen[bytes]":

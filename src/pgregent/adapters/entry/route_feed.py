@@ -41,7 +41,8 @@ class RouteFeed:
 
     def receive(self, record: Record, at: float) -> None:
         """Keep the record if it is the newest; old ones arrive late if this process was frozen."""
-        name, register = record.incarnation.name, record.register
+        name = record.incarnation.name
+        register = record.register
         before = self._latest.get(name)
         # After a silence, accept even an older heartbeat: the sender's clock may have been set
         # back.

@@ -17,7 +17,7 @@ class RouteTable:
     """The routes, with each server's session count and most recent connection failure."""
 
     def __init__(self, failure_seconds: float) -> None:
-        self.routes = Routes(None, 0, reason="The entry point has just started.")
+        self.routes = Routes(primary=None, term=0, reason="The entry point has just started.")
         self._failure_seconds = failure_seconds
         self._serving: tuple[Address, int] | None = None
         self._failures: dict[Address, tuple[float, str]] = {}

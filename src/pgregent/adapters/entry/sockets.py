@@ -37,7 +37,8 @@ def peer_is_dead(sock: socket.socket, after_seconds: float) -> bool:
         info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO_BYTES)
     except OSError:
         return False
-    retransmits, probes = info[2], info[3]
+    retransmits = info[2]
+    probes = info[3]
     silent_ms = int.from_bytes(info[56:60], sys.byteorder)
     return max(retransmits, probes) >= 3 and silent_ms >= after_seconds * 1000
 

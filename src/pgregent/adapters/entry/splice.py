@@ -19,17 +19,18 @@ class Splice:
 
     def __init__(
         self,
+        *,
         client: socket.socket,
         server: socket.socket,
         greeting: bytes,
-        *,
         on_end: Callable[[], None],
         on_key: Callable[[bytes], None] | None,
         drain_seconds: float,
     ) -> None:
         self._client = _ClientEnd(self, client, b"")
         self._server = _End(self, server, greeting)
-        self._client.other, self._server.other = self._server, self._client
+        self._client.other = self._server
+        self._server.other = self._client
         self._on_end = on_end
         self._on_key = on_key
         self._drain_seconds = drain_seconds
@@ -40,7 +41,8 @@ class Splice:
     async def open(self) -> None:
         """Start forwarding. On failure, both sockets are closed and `on_end` is still called."""
         loop = asyncio.get_running_loop()
-        client, server = self._client, self._server
+        client = self._client
+        server = self._server
         try:
             await loop.connect_accepted_socket(lambda: client, client.sock)
             await loop.create_connection(lambda: server, sock=server.sock)
@@ -80,7 +82,8 @@ class Splice:
             end.other.close(self._drain_seconds)
 
     def _read_key(self, data: bytes) -> None:
-        scan, client = self._scan, self._client.transport
+        scan = self._scan
+        client = self._client.transport
         assert scan is not None and self._on_key is not None and client is not None
         client.write(data)
         scan.feed(data)

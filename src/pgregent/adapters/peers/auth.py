@@ -36,7 +36,7 @@ class Role(Enum):
     SUBSCRIBER = "subscriber"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Hello:
     """A dialer's claim: it is `name`, has `role`, and wants to connect to `to`."""
 
@@ -74,7 +74,8 @@ def make_hello(key: bytes, hello: Hello, challenge: bytes) -> bytes:
 
 def is_hello_of(key: bytes, challenge: bytes, frame: bytes) -> bool:
     """Whether the dialer that sent this hello holds the key."""
-    mac, body = frame[:MAC_BYTES], frame[MAC_BYTES:]
+    mac = frame[:MAC_BYTES]
+    body = frame[MAC_BYTES:]
     return hmac.compare_digest(mac, _mac(key, b"hello", challenge, body))
 
 
@@ -87,7 +88,7 @@ def check_hello(key: bytes, challenge: bytes, frame: bytes) -> Hello:
     fields = _decode(frame[MAC_BYTES:])
     _check_version(fields)
     try:
-        return Hello(str(fields["from"]), str(fields["to"]), Role(fields["role"]))
+        return Hello(name=str(fields["from"]), to=str(fields["to"]), role=Role(fields["role"]))
     except (KeyError, ValueError) as error:
         raise Refused(f"the peer's hello has no valid from, to or role: {error}") from error
 
@@ -128,7 +129,8 @@ class Direction:
 
     def verify(self, frame: bytes) -> bytes:
         """Return the payload. Raises Refused for a forged, replayed, reordered or lost frame."""
-        mac, payload = frame[:MAC_BYTES], frame[MAC_BYTES:]
+        mac = frame[:MAC_BYTES]
+        payload = frame[MAC_BYTES:]
         if not hmac.compare_digest(mac, self._next_mac(payload)):
             raise Refused(f"frame {self._counter} is forged, replayed or out of order")
         return payload

@@ -153,7 +153,8 @@ class PeerChannel:
 
     def set_peers(self, peers: Mapping[str, tuple[str, int]]) -> None:
         """See ports.peers.Peers. An entry for this agent itself is ignored."""
-        before, self._peers = self._peers, {n: a for n, a in peers.items() if n != self._me}
+        before = self._peers
+        self._peers = {n: a for n, a in peers.items() if n != self._me}
         for name in before.keys() - self._peers.keys():
             self._drop(name, f"{name} is no longer a member")
             self._why.pop(name, None)
@@ -183,7 +184,8 @@ class PeerChannel:
 
     async def close(self) -> None:
         """Say goodbye to every peer and free everything, within about a second."""
-        session, self._session = self._session, None
+        session = self._session
+        self._session = None
         if session is None:
             return
         tasks = [link.task for link in self._links.values() if link.task]
@@ -283,7 +285,7 @@ class PeerChannel:
         challenge = await wire.receive(HANDSHAKE_S)
         failures = hellos.failures
         key = await key_for_attempt(self._key, failures)
-        hello = auth.make_hello(key, auth.Hello(self._me, name, self._role), challenge)
+        hello = auth.make_hello(key, auth.Hello(name=self._me, to=name, role=self._role), challenge)
         # A hello from before this attempt has had two round trips for its welcome. Later ones have
         # not, and overtaking them could go on forever.
         if self._needs_link_in(name) > 0 or hellos.last_sent_at > began:
@@ -419,7 +421,7 @@ class PeerChannel:
             self._why[link.name] = reason
             if evidence is not Evidence.LOCAL:
                 self._delivered.pop(link.name, None)
-            self._on_event(PeerClosed(link.name, evidence, reason))
+            self._on_event(PeerClosed(name=link.name, evidence=evidence, reason=reason))
 
     async def _receive(self, link: _Link) -> None:
         try:
@@ -433,7 +435,8 @@ class PeerChannel:
                 if link.role is Role.SUBSCRIBER:
                     self._on_event(SubscriberMessage(link.name, payload))
                 elif payload != repeated:
-                    self._delivered[link.name], repeated = payload, None
+                    self._delivered[link.name] = payload
+                    repeated = None
                     self._on_event(PeerMessage(link.name, payload, link.received_at))
         except Ended as end:
             self._end(link, self._evidence_of(link, end), str(end))

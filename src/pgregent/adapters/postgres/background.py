@@ -31,7 +31,8 @@ class BackgroundTasks:
     upstream cluster, and finds the end of WAL of a server that does not accept connections."""
 
     def __init__(self, observer: Observer, files: FileRunner) -> None:
-        self._observer, self._files = observer, files
+        self._observer = observer
+        self._files = files
         self._restoring = Job()
         self._wal_end_search = Job()
         self._wal_end_attempts = Attempts(end_of_wal.PAUSES)
@@ -106,7 +107,9 @@ class BackgroundTasks:
             self._feeder = ArchiveRestorer(config, self._files, self._observer)
             self._restoring.start(self._feeder.run, upstream)
         if config.upstream_cluster is not None:
-            wait = Backoff(COMPARE_AFTER, COMPARE_EVERY, steady=5).pause(self._failed_comparisons)
+            wait = Backoff(first=COMPARE_AFTER, limit=COMPARE_EVERY, steady=5).pause(
+                self._failed_comparisons
+            )
             if seen.streaming and self._can_follow:
                 wait = COMPARE_EVERY
             self._comparing.start(self._compare, config, upstream, wait)
@@ -117,7 +120,7 @@ class BackgroundTasks:
         await asyncio.sleep(wait)
         if followed is None or not followed.host:
             return
-        upstream_cluster = Upstream("", followed.host, followed.port)
+        upstream_cluster = Upstream(name="", host=followed.host, port=followed.port)
         try:
             found = await divergence.compare(
                 config, self._observer, upstream_cluster, upstream, self._last_comparison
@@ -127,7 +130,8 @@ class BackgroundTasks:
             self._warn(f"could not compare this standby with the upstream cluster: {error}")
             return
         self._failed_comparisons = 0
-        self._last_comparison, self.no_primary = found, found.no_primary
+        self.no_primary = found.no_primary
+        self._last_comparison = found
         if found.wal_removed:
             self._record_removed_wal(config, self._feeder.failed_for if self._feeder else 0.0)
         elif found.diverged_at is not None:
@@ -146,7 +150,11 @@ class BackgroundTasks:
         times = last.comparisons + 1 if last is not None and last.lsn == lsn else 1
         if last is not None and last.archive_failed_for < archive_failed_for == math.inf:
             times = 1  # WAL that the archive may still deliver does not confirm a divergence.
-        self.divergence = Divergence(lsn, times, archive_failed_for) if lsn else None
+        self.divergence = (
+            Divergence(lsn=lsn, comparisons=times, archive_failed_for=archive_failed_for)
+            if lsn
+            else None
+        )
         self._can_follow = not lsn
 
     def _record_removed_wal(self, config: ServerConfig, seconds: float) -> None:
@@ -171,7 +179,8 @@ class BackgroundTasks:
         if number is None:
             return  # The timer keeps running: a retry of waiting recovery can look like reading.
         if number != self._awaited:
-            self._awaited, self._awaited_since = number, now()
+            self._awaited = number
+            self._awaited_since = now()
         self._record_removed_wal(config, now() - self._awaited_since)
         try:
             if config.restore_command:
@@ -202,9 +211,13 @@ class BackgroundTasks:
 
     def cancel_upstream_tasks(self) -> None:
         """Stop restoring and comparing WAL, because the upstream is changed or removed."""
-        self.divergence, self._can_follow = None, False
-        self._feeder, self._last_comparison = None, divergence.Comparison()
-        self._awaited, self.problems, self._failed_comparisons = None, (), 0
+        self.divergence = None
+        self._can_follow = False
+        self._last_comparison = divergence.Comparison()
+        self._feeder = None
+        self._awaited = None
+        self.problems = ()
+        self._failed_comparisons = 0
         self._comparing.cancel()
         self._restoring.cancel()
 

@@ -88,7 +88,7 @@ _INCLUDE = re.compile(
 Value = str | int | float | bool
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Upstream:
     """A server to stream, clone or rewind from. `passfile` is an absolute path, mode 0600;
     `options` are further options of libpq (no secrets)."""
@@ -101,7 +101,7 @@ class Upstream:
     options: Mapping[str, str] = field(default_factory=dict[str, str])
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PassEntry:
     """One line of a password file; "*" matches anything."""
 
@@ -111,7 +111,7 @@ class PassEntry:
     password: str
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Role:
     """The contents of pgregent.role.conf. A primary or a sealed standby has no `upstream`."""
 
@@ -301,7 +301,8 @@ def is_written_by_agent(file: Path) -> bool:
 def ensure_base_conf(conf_dir: Path, data_dir: Path, owner: Owner | None = None) -> None:
     """Rename the original postgresql.conf to postgresql.base.conf, once. If `conf_dir` has no such
     file, copy the postgresql.base.conf of `data_dir`. Raises Refused."""
-    base, original = conf_dir / BASE_CONF, conf_dir / POSTGRESQL_CONF
+    base = conf_dir / BASE_CONF
+    original = conf_dir / POSTGRESQL_CONF
     if base.exists():
         return
     if not original.exists() or is_written_by_agent(original):

@@ -24,8 +24,8 @@ async def find_losses(config: ServerConfig, effect: FindLosses, candidate: Upstr
             async with session as conn:
                 backup = await find_backup(conn)
         except (Refused, Unavailable) as error:
-            return LossesFound(effect, failure=f"{name}: {error}")
-        return LossesFound(effect, backup and f"{name} ({backup})")
+            return LossesFound(effect=effect, failure=f"{name}: {error}")
+        return LossesFound(effect=effect, backup=backup and f"{name} ({backup})")
 
     for found in await asyncio.gather(
         ask(config.name, config.local_session()),
@@ -34,9 +34,9 @@ async def find_losses(config: ServerConfig, effect: FindLosses, candidate: Upstr
         if found.backup or found.failure:
             return found
     if not effect.unlogged:
-        return LossesFound(effect)
+        return LossesFound(effect=effect)
     tables = await find_unlogged_tables(config)
     if tables.failure and not tables.names:
         log.warning("could not check for unlogged tables before a failback: %r", tables.failure)
-        return LossesFound(effect, has_unlogged=None)
-    return LossesFound(effect, has_unlogged=bool(tables.names))
+        return LossesFound(effect=effect, has_unlogged=None)
+    return LossesFound(effect=effect, has_unlogged=bool(tables.names))

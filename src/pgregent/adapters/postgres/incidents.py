@@ -22,7 +22,7 @@ _LOCK = threading.Lock()
 log = logging.getLogger("pgregent")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class _Incident:
     kind: str
     text: str
@@ -32,8 +32,12 @@ class _Incident:
 def add(state_dir: Path, problem: Problem) -> None:
     """Report `problem` from now on. Only the newest INCIDENTS_MAX are kept."""
     with _LOCK:
-        others = [entry for entry in _read(state_dir) if Problem(entry.kind, entry.text) != problem]
-        entries = [*others, _Incident(problem.kind, problem.text, time.time())]
+        others = [
+            entry
+            for entry in _read(state_dir)
+            if Problem(kind=entry.kind, text=entry.text) != problem
+        ]
+        entries = [*others, _Incident(kind=problem.kind, text=problem.text, at=time.time())]
         try:
             state_files.save(state_dir / FILE, entries[-INCIDENTS_MAX:])
         except Refused as error:
@@ -42,7 +46,7 @@ def add(state_dir: Path, problem: Problem) -> None:
 
 def current(state_dir: Path) -> tuple[Problem, ...]:
     """Return the incidents of the last day, oldest first."""
-    return tuple(Problem(entry.kind, entry.text) for entry in _read(state_dir))
+    return tuple(Problem(kind=entry.kind, text=entry.text) for entry in _read(state_dir))
 
 
 def _read(state_dir: Path) -> list[_Incident]:

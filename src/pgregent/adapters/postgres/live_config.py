@@ -34,8 +34,11 @@ class LiveConfig:
         supervisor: Supervisor,
         files: FileRunner,
     ) -> None:
-        self._config, self._upstream_cluster = config, upstream_cluster
-        self._observer, self._supervisor, self._files = observer, supervisor, files
+        self._config = config
+        self._upstream_cluster = upstream_cluster
+        self._observer = observer
+        self._supervisor = supervisor
+        self._files = files
         self.open_to_clients: bool | None = None
         """Whether pg_hba.conf accepts clients; None if an earlier agent wrote the file."""
         self.role = RoleSettings()
@@ -99,7 +102,7 @@ class LiveConfig:
         """Wait for the last reload, and return the parameters that need a restart."""
         if self._observer.postmaster is None:
             return {}
-        async for _ in Poll(RELOAD_TIMEOUT):
+        async for _ in Poll(timeout=RELOAD_TIMEOUT):
             async with self._observer.connection() as conn:
                 if await config_queries.loaded_at(conn) >= self.changed_at:
                     break
@@ -120,7 +123,7 @@ class LiveConfig:
         await self._files(access_files.write_hba, self._config(), open_to_clients=is_open)
         before = await self._loaded_at()
         await self._supervisor.reload()
-        async for _ in Poll(RELOAD_TIMEOUT):
+        async for _ in Poll(timeout=RELOAD_TIMEOUT):
             if await self._loaded_at() != before:  # It may be earlier: a clock can be set back.
                 return
         raise Unavailable("postgres", "timed out waiting for the reload of pg_hba.conf")

@@ -34,7 +34,8 @@ async def in_own_loop(data_dir: Path, work: Callable[[], Coroutine[Any, Any, T]]
         program_niceness.set(_server_niceness(data_dir))
         return await work()
 
-    loop, created = asyncio.new_event_loop(), list[asyncio.Task[T]]()
+    loop = asyncio.new_event_loop()
+    created = list[asyncio.Task[T]]()
 
     def run() -> None:
         created.append(loop.create_task(main()))

@@ -23,7 +23,8 @@ from pgregent.utilities.asyncio_tasks import FileRunner, Job, now
 
 log = logging.getLogger("pgregent")
 
-CHECK_EVERY, ASK_EVERY = 0.2, 2.0
+CHECK_EVERY = 0.2
+ASK_EVERY = 2.0
 """Seconds between looks at pg_authid, and between the primary's questions, during a change."""
 REPORT_AFTER = 600.0
 """Seconds that an operator has to bring a new password to all members, before it is a problem."""
@@ -43,7 +44,10 @@ class PasswordChange:
         observer: Observer,
         files: FileRunner,
     ) -> None:
-        self._config, self._use, self._observer, self._files = config, use, observer, files
+        self._config = config
+        self._use = use
+        self._observer = observer
+        self._files = files
         self.find_obstacle: Callable[[str, str], Awaitable[str]] = _no_peer_client
         """Returns why this role cannot get this password yet; empty if it can."""
         self._job = Job()
@@ -56,7 +60,9 @@ class PasswordChange:
     @property
     def problems(self) -> tuple[Problem, ...]:
         overdue = (text for text, at in [*self._obstacles.values()] if now() - at >= REPORT_AFTER)
-        return tuple(Problem(WORK_FAILING, text) for text in (*overdue, self._save_error) if text)
+        return tuple(
+            Problem(kind=WORK_FAILING, text=text) for text in (*overdue, self._save_error) if text
+        )
 
     def start_due_task(self, seen: Postgres) -> None:
         """Start the next check, if a password is being changed or has not been saved."""
@@ -81,14 +87,16 @@ class PasswordChange:
         if self._saved != (saving := _to_save(config)):
             try:
                 await self._files(saved_passwords.save, config)
-                self._saved, self._save_error = saving, ""
+                self._saved = saving
+                self._save_error = ""
             except Refused as refused:
                 self._save_error = f"could not save the roles' passwords: {refused}"
 
     async def _advance(self, role: Credentials, *, is_primary: bool) -> None:
         async with self._observer.connection() as conn:
             stored = await role_queries.stored_password(conn, role.user)
-        old, new = role.old_password, role.new_password
+        old = role.old_password
+        new = role.new_password
         is_changed = role_queries.is_stored_as(stored, role.user, new)
         if not is_changed and role_queries.is_stored_as(stored, role.user, old):
             if not (is_primary and await self._alter(role)):

@@ -33,7 +33,7 @@ async def kill_data_dir_processes(data_dir: Path, timeout_s: float = KILL_TIMEOU
     return work.result()
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ProcessStat:
     """Fields of /proc/PID/stat. `start_ticks` is in clock ticks since boot."""
 
@@ -94,7 +94,8 @@ def _why_still_in_use(data_dir: Path, victims: Mapping[int, ProcessStat]) -> str
 
 def _find_processes(data_dir: Path, directory: os.stat_result) -> dict[int, ProcessStat]:
     processes = _processes()
-    spared, ancestor = {os.getpid()}, os.getppid()
+    spared = {os.getpid()}
+    ancestor = os.getppid()
     while ancestor in processes:
         spared.add(ancestor)
         ancestor = processes[ancestor].parent
@@ -118,7 +119,9 @@ def process_stat(pid: int) -> ProcessStat | None:
         fields = read_small_file(f"/proc/{pid}/stat").rpartition(b")")[2].decode().split()
     except OSError:
         return None
-    return ProcessStat(fields[0], int(fields[1]), int(fields[4]), int(fields[19]))
+    return ProcessStat(
+        state=fields[0], parent=int(fields[1]), terminal=int(fields[4]), start_ticks=int(fields[19])
+    )
 
 
 def _uses_data_dir(

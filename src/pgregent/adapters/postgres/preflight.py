@@ -254,10 +254,13 @@ def check_own_login(config: ServerConfig) -> None:
     if _has_operator_hba(config):
         return
     _check_replication_password(config)
-    user, lines = config.superuser.user, config.initial_hba
+    user = config.superuser.user
+    lines = config.initial_hba
     has_secret = bool(config.superuser.password)
     if config.use_unix_socket:
-        if not hba.may_log_in(lines, hba.Login(user, "postgres", "", has_secret)):
+        if not hba.may_log_in(
+            lines, hba.Login(user=user, database="postgres", address="", has_password=has_secret)
+        ):
             raise Refused(
                 f"pg_hba: found no line `local all {user} {'…' if has_secret else 'peer'}`, "
                 "expected one, because postgresql.use_unix_socket is true: the agent could not "
@@ -270,7 +273,10 @@ def check_own_login(config: ServerConfig) -> None:
     if not is_address(addresses[0]):
         return  # A host name's address may change, so it proves nothing.
     has_secret = has_secret or "sslcert" in config.superuser.options
-    logins = (hba.Login(user, "postgres", address, has_secret) for address in addresses)
+    logins = (
+        hba.Login(user=user, database="postgres", address=address, has_password=has_secret)
+        for address in addresses
+    )
     if not any(hba.may_log_in(lines, login) for login in logins):
         method = "scram-sha-256" if has_secret else "trust"
         line = f"host all {user} {addresses[0]}/{128 if ':' in addresses[0] else 32} {method}"
@@ -289,9 +295,10 @@ def _has_operator_hba(config: ServerConfig) -> bool:
 
 def _check_replication_password(config: ServerConfig) -> None:
     # initdb's lines trust the server's own host, which helps no standby.
-    own_host, role = {"127.0.0.1/32", "::1/128"}, config.replication
+    own_host = {"127.0.0.1/32", "::1/128"}
+    role = config.replication
     lines = [line for line in config.initial_hba if own_host.isdisjoint(line.split())]
-    login = hba.Login(role.user, "replication", None)
+    login = hba.Login(user=role.user, database="replication", address=None)
     if role.password or hba.may_log_in(lines, replace(login, has_password=False)):
         return
     if hba.may_log_in(lines, login):
@@ -311,7 +318,7 @@ def check_members_login(config: ServerConfig) -> None:
         (config.rewind_role.user, "postgres", "pg_rewind could not repair a member"),
     )
     for user, database, why in needed:
-        if not hba.may_log_in(lines, hba.Login(user, database, None)):
+        if not hba.may_log_in(lines, hba.Login(user=user, database=database, address=None)):
             name = "replication" if database == "replication" else "all"
             raise Refused(
                 f"pg_hba: {user} cannot connect from other hosts, so {why}: add the line "
@@ -321,7 +328,7 @@ def check_members_login(config: ServerConfig) -> None:
             )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class _ParseResult:
     """The result of PostgreSQL's parser. `code` is 0 if it found no error or did not respond."""
 

@@ -52,8 +52,9 @@ async def finish_replay(
     """Wait until all received WAL is replayed, terminating sessions that block replay. Lowering
     max_standby_streaming_delay would not help: blocked replay does not reread it. Raises Refused
     if WAL is damaged, since a promotion would discard all that follows; Unavailable."""
-    replayed, startup = 0, Progress(observer.postmaster, of_start=True, titles=STARTUP)
-    async for poll in Poll(REPLAY_TIMEOUT):
+    replayed = 0
+    startup = Progress(observer.postmaster, of_start=True, titles=STARTUP)
+    async for poll in Poll(timeout=REPLAY_TIMEOUT):
         status = await status_queries.observe(conn)
         if not status.in_recovery or status.replay_lsn >= status.receive_lsn:
             return status

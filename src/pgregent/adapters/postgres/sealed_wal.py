@@ -23,7 +23,8 @@ class SealedWal:
     """Tracks whether the WAL has been checked for a torn record (see wal.torn_record)."""
 
     def __init__(self, observer: Observer, files: FileRunner) -> None:
-        self._observer, self._files = observer, files
+        self._observer = observer
+        self._files = files
         self.needs_restart = False
         """True if recovery may have read the start of a torn record, which only a start erases."""
         self.checked = False
@@ -73,11 +74,13 @@ class SealedWal:
 
     async def note_torn_record(self, config: ServerConfig, valid_lsn: int) -> None:
         is_torn = await self._files(torn_record.exists, config.data_dir, valid_lsn)
-        self.needs_restart, self.checked = is_torn or self.needs_restart, True
+        self.needs_restart = is_torn or self.needs_restart
+        self.checked = True
 
     def before_start(self, *, streams: bool) -> None:
         """Forget what the last server had read. A start erases any torn record beforehand."""
-        self.needs_restart, self.checked = False, not streams
+        self.needs_restart = False
+        self.checked = not streams
 
     def expect_more(self) -> None:
         """Forget the end of WAL. Call this before adding WAL, which may fail half-way."""
@@ -93,7 +96,7 @@ class SealedWal:
     async def _wait_for(self, conn: sql.Connection, lsn: int, timeout: float) -> Position | None:
         """Return the end of WAL once it reaches `lsn`, or else as it is after `timeout` seconds."""
         end = None
-        async for _ in Poll(timeout):
+        async for _ in Poll(timeout=timeout):
             end = await self._observer.wal_end(conn, max_records=MAX_RECORDS)
             if end is not None and end.lsn >= lsn:
                 break

@@ -64,7 +64,7 @@ SELECT set_config('synchronous_commit', 'local', true),
 log = logging.getLogger("pgregent")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Wal:
     """A primary's WAL, and its physical standbys. All of them have flushed up to `standby_lsn`."""
 
@@ -104,7 +104,8 @@ class SegmentFiller:
     ) -> None:
         """Run CHECKPOINT on a primary, and fill its segment if that is useful. Raises Refused,
         Unavailable, but not if only the filling fails."""
-        began, before = now(), await sql.value(conn, _FLUSHED, timeout=QUERY_TIMEOUT)
+        began = now()
+        before = await sql.value(conn, _FLUSHED, timeout=QUERY_TIMEOUT)
         await promotion.checkpoint(conn, postmaster)
         if round_trips.longest() < MIN_ROUND_TRIP:
             return
@@ -124,8 +125,11 @@ class SegmentFiller:
 async def _fill(conn: sql.Connection, wal: Wal, end: int) -> None:
     """Write WAL up to `end`, in pieces that grow for as long as they hardly delay commits. Give up
     early if they stay too small: a fuller segment makes the handover longer. Raises Unavailable."""
-    piece, fastest, speed = FIRST_PIECE, math.inf, 0.0
-    since, limit = now(), time_limit(FILL_TIMEOUT)
+    piece = FIRST_PIECE
+    fastest = math.inf
+    speed = 0.0
+    since = now()
+    limit = time_limit(FILL_TIMEOUT)
     while (rest := end - wal.lsn) > 0:
         began = now()
         if began - since > limit / 5 and rest > speed * (since + limit - began):
@@ -134,7 +138,8 @@ async def _fill(conn: sql.Connection, wal: Wal, end: int) -> None:
         await sql.value(conn, _PAD, min(piece, rest) // 257 + 1, timeout=QUERY_TIMEOUT)
         wal = await _wait_for_standbys(conn, wal.standbys)
         took = now() - began
-        fastest, speed = min(fastest, took), max(speed, piece / took)
+        fastest = min(fastest, took)
+        speed = max(speed, piece / took)
         growth = min(2, (2 * fastest + COMMIT_DELAY) / took)
         piece = min(max(FIRST_PIECE, int(piece * growth)), MAX_PIECE)
 
@@ -142,7 +147,7 @@ async def _fill(conn: sql.Connection, wal: Wal, end: int) -> None:
 async def _wait_for_standbys(conn: sql.Connection, standbys: int) -> Wal:
     """Wait until so many standbys have the present WAL. Raises Unavailable."""
     end = 0
-    async for _ in Poll(time_limit(STANDBY_TIMEOUT)):
+    async for _ in Poll(timeout=time_limit(STANDBY_TIMEOUT)):
         wal = await _read(conn)
         if wal.standbys < standbys:
             raise Unavailable("postgres", "a standby has disconnected")

@@ -154,7 +154,8 @@ class LocalServer:
     # --- monitoring ----------------------------------------------------------------------------
 
     async def observe(self) -> Postgres:
-        supervisor, watchdog = self._supervisor, self._supervisor.watchdog
+        supervisor = self._supervisor
+        watchdog = self._supervisor.watchdog
         is_ending = supervisor.closing or supervisor.is_exiting
         if not is_ending and (supervisor.guard is None or watchdog.failure):
             with contextlib.suppress(Refused, Unavailable):
@@ -209,7 +210,8 @@ class LocalServer:
         present = (*self._archiving.problems, *self._background.problems, *observed.problems)
         present += (*self._observer.problems, *self._background.failing_work)
         present += self.passwords.problems
-        steps, supervisor = observed.promotion_steps + self.upgrade.progress, self._supervisor
+        steps = observed.promotion_steps + self.upgrade.progress
+        supervisor = self._supervisor
         observed = updated(observed, problems=present, promotion_steps=steps)
         watchdog_error = supervisor.watchdog.attempts.report
         observed = self._health.with_findings(observed, watchdog_error, closing=supervisor.closing)
@@ -259,7 +261,9 @@ class LocalServer:
         )
         self._use_start_config(config)
         self._live.commit_release.forbid()
-        role = self._live.role = RoleSettings(label, names, upstream, standbys)
+        role = self._live.role = RoleSettings(
+            label=label, names=names, upstream=upstream, standbys=standbys
+        )
         self._live.open_to_clients = standby
         self._replay.reset()
         self._background.cancel_all()
@@ -378,7 +382,8 @@ class LocalServer:
         unknown = await unknown_parameters(self.config.with_bin_dir(bin_dir))
         for name in sorted(unknown):
             log.warning("postgresql.parameters.%s: no effect: unknown to %s", name, bin_dir)
-        configured, data_dir = self.config.configured_bin_dir, self.config.data_dir
+        configured = self.config.configured_bin_dir
+        data_dir = self.config.data_dir
         await self._files(upgraded_bin_dir.save, configured, data_dir, bin_dir)
         config = without_parameters(self.config.with_bin_dir(bin_dir), unknown)
         self.config = self._observer.config = config
@@ -394,7 +399,8 @@ class LocalServer:
     async def _try_other_password(self) -> None:
         """Let the walreceiver try the other replication password, if the agent knows two: the
         agent's file and the role in the database do not change at the same moment."""
-        now, replication = time.monotonic(), self.config.replication
+        now = time.monotonic()
+        replication = self.config.replication
         if replication.other_password and now - self._password_tried_at >= OTHER_PASSWORD_AFTER:
             self._password_tried_at = now
             self.config = replace(self.config, replication=replication.swapped())
@@ -431,7 +437,9 @@ class LocalServer:
             await self.start(label, names, upstream, True, None)
         else:
             is_new = self._wal.checked  # Otherwise it streams from this upstream already.
-            await self._apply_role(RoleSettings(label, names, upstream, sparse_segments=is_new))
+            await self._apply_role(
+                RoleSettings(label=label, names=names, upstream=upstream, sparse_segments=is_new)
+            )
 
     async def seal(self, round_: int, names: str, read_archive: bool = False) -> Sealed:
         await self._apply_role(RoleSettings(names=names))
@@ -447,7 +455,9 @@ class LocalServer:
 
     def _sealed(self, round_: int, end: Position, archived: int = 0) -> Sealed:
         history = max(archived, newest_history(self.config.data_dir))
-        return Sealed(round_, end, history, is_record_end(end.lsn))
+        return Sealed(
+            round=round_, position=end, newest_history=history, is_record_end=is_record_end(end.lsn)
+        )
 
     async def catch_up(
         self, round_: int, names: str, source: Upstream, until: int, later_timeline: bool = False
@@ -462,7 +472,7 @@ class LocalServer:
             await self._wal.final_end(self.config)
         await self._wal.keep_last_segment(self.config)
         self._wal.expect_more()
-        role = RoleSettings(CATCH_UP_NAME, names, replace(source, slot=""))
+        role = RoleSettings(label=CATCH_UP_NAME, names=names, upstream=replace(source, slot=""))
         await self._files(conf_files.write_role, self.config, role)
         await self._supervisor.reload()
         await self._wal.wait_for(until)
@@ -508,19 +518,23 @@ class LocalServer:
         config = self.config
         await self.storage.require_for_vote()
         await self._supervisor.watchdog.require(await self._supervisor.connect(), config.watchdog)
-        newest, self._supervisor.is_standby = newest_history(config.data_dir), False
+        newest = newest_history(config.data_dir)
+        self._supervisor.is_standby = False
         if newest >= term:
             raise Refused(f"cannot promote to timeline {term}: timeline {newest} already exists")
         last_fork_lsn = await self._files(promotion.fill_history_below, config, term)
         has_consumers = await self._files(logical.are_in_use, config)
         locked_at = self._observer.locked_wal_end
         if has_consumers:
-            sent, unusable = max(sent, self._observer.upstream_lsn), ()
+            sent = max(sent, self._observer.upstream_lsn)
+            unusable = ()
             if locked_at is not None:
                 unusable = await self._files(
                     slot_files.logical_slots_after, config.data_dir, locked_at.lsn
                 )
-            noted = slot_files.Promotion(term, sent, accepts_loss, unusable)
+            noted = slot_files.Promotion(
+                timeline=term, sent=sent, accepts_loss=accepts_loss, unusable=unusable
+            )
             await self._files(slot_files.save_promotion, config, noted)
         if has_consumers or locked_at or not await self._has_promotion_settings(names):
             role = RoleSettings(names=names)
@@ -528,7 +542,8 @@ class LocalServer:
         if locked_at is not None:
             await self._files(write_file, config.data_dir / "promote", "", config.owner)
             await (await self._supervisor.connect()).signal("USR1")
-            timeline, early = await promotion.await_end_of_recovery(self._observer), False
+            timeline = await promotion.await_end_of_recovery(self._observer)
+            early = False
             fork = await self._files(correct_fork, config.data_dir, timeline, config.owner)
         else:
             async with self._observer.connection(sealed=True) as conn:
@@ -550,7 +565,7 @@ class LocalServer:
         self._observer.clear_observation()
         # Every standby is open to clients, also one that an earlier agent started.
         self._live.open_to_clients = True
-        return Promoted(timeline, fork.timeline, fork.switch_lsn)
+        return Promoted(timeline=timeline, parent=fork.timeline, start=fork.switch_lsn)
 
     async def _has_promotion_settings(self, names: str) -> bool:
         """True if the seal has left the settings that a promotion needs, which spares a reload."""
@@ -575,7 +590,7 @@ class LocalServer:
         needs_login = checkpoint or all_walsenders or names == placeholder_names()
         connection = self.config.local_session if needs_login else self._observer.connection
         current = ""
-        async for _ in Poll(RELOAD_TIMEOUT):
+        async for _ in Poll(timeout=RELOAD_TIMEOUT):
             async with connection() as conn:
                 current = await config_queries.synchronous_standby_names(conn)
                 if current == names:
@@ -609,7 +624,9 @@ class LocalServer:
         if (found := self.config.upstream_cluster) is None:
             raise Unavailable("postgres", "the dynamic configuration has no standby_cluster key")
         any_host = self._background.no_primary
-        return Upstream(FOLLOWED, found.host, found.port, slot=found.slot, any_host=any_host)
+        return Upstream(
+            name=FOLLOWED, host=found.host, port=found.port, slot=found.slot, any_host=any_host
+        )
 
     def name_slots(self, plain: bool) -> None:
         self.config = replace(self.config, plain_slots=plain)
@@ -624,7 +641,9 @@ class LocalServer:
         self._primary = primary
         if primary is not None and self.config.upstream_cluster is None:
             await self._files(self.slots.logical_copies.report_unlisted, self.config)
-        of_members = physical.SlotMembers(members, downstreams, cascading)
+        of_members = physical.SlotMembers(
+            members=members, downstream=downstreams, cascaded_lsns=cascading
+        )
         is_standby = self._live.role.upstream is not None
         await self.slots.maintain_member_slots(self.config, of_members, is_standby)
         if (upstream := self._root_upstream()) is None:
@@ -663,7 +682,8 @@ class LocalServer:
     async def clone(
         self, source: Upstream, donor: Donor | None = None, basebackup: bool = False
     ) -> None:
-        config, stop = await self._clone_config(source, basebackup), self._supervisor.stop_unguarded
+        config = await self._clone_config(source, basebackup)
+        stop = self._supervisor.stop_unguarded
         self._archiving.forget_data()
         await self._replacement.replace_with_clone(config, source, donor, stop)
         self.storage.forget()

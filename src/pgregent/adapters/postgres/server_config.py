@@ -76,7 +76,7 @@ _WILDCARD_TO_LOOPBACK = {"": "127.0.0.1", "*": "127.0.0.1", "0.0.0.0": "127.0.0.
 """The address to connect to for each wildcard listen address."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LogicalSlotConfig:
     """A logical replication slot's database and output plugin."""
 
@@ -84,7 +84,7 @@ class LogicalSlotConfig:
     plugin: str
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class UpstreamCluster:
     """A standby cluster's upstream: libpq host and port lists (no host: archive only), and slot."""
 
@@ -93,7 +93,7 @@ class UpstreamCluster:
     slot: str
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ServerConfig:
     """A member's server. Changes of `listen_host` and `port` apply at the next start."""
 
@@ -403,5 +403,6 @@ def raise_to_primary_values(parameters: dict[str, Value], control: ControlData) 
     for name, minimum in control.standby_minimums.items():
         given = str(parameters.get(name, 0))
         if given.isdigit() and int(given) < minimum:
-            parameters[name], raised = minimum, True
+            parameters[name] = minimum
+            raised = True
     return raised

@@ -23,13 +23,15 @@ PROMOTION_FILE = "promotion.json"
 FAILOVER_SINCE = 17
 """The first major version of PostgreSQL whose slots have the flags `failover` and `synced`."""
 
-_CHECKSUM, _CHECKED_FROM = 4, 8
-_SYNCED, _FAILOVER = 193, 194
+_CHECKSUM = 4
+_CHECKED_FROM = 8
+_SYNCED = 193
+_FAILOVER = 194
 _FIELDS = struct.Struct("=80xII8xQ4s4xQ")
 """database (0: physical), persistency (0: permanent), restart_lsn, invalidated, confirmed_flush."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Tracked:
     """The logical slots that the primary was last known to have. Slots of these names on a standby
     are copies, except for `foreign` ones."""
@@ -41,7 +43,7 @@ class Tracked:
     """Slots that users had created on this standby before the primary got one of the same name."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Promotion:
     """This server is being promoted to `timeline`; core.effects.Promote explains the rest."""
 
@@ -119,7 +121,8 @@ def read_tracked(config: ServerConfig) -> Tracked:
 
 def write_tracked(config: ServerConfig, names: Iterable[str], timeline: int = 0) -> None:
     """Save which logical slots the primary has; see Tracked. Raises Refused."""
-    names, before = frozenset(names), read_tracked(config)
+    names = frozenset(names)
+    before = read_tracked(config)
     if not (names or before.names):
         return
     foreign = frozenset[str]()
@@ -131,7 +134,7 @@ def write_tracked(config: ServerConfig, names: Iterable[str], timeline: int = 0)
             for name in here.keys() & (new | before.foreign)
             if config.major < FAILOVER_SINCE or not here[name][_SYNCED]
         )
-    if (tracked := Tracked(names, timeline, foreign)) != before:
+    if (tracked := Tracked(names=names, timeline=timeline, foreign=foreign)) != before:
         state_files.save(config.state_dir / TRACKED_FILE, tracked)
 
 

@@ -30,7 +30,8 @@ from pgregent.ports.time_limits import time_limit
 APPLICATION_NAME = "pgregent"
 PREFIX = "pgregent"
 
-MAINTENANCE_DATABASE, FALLBACK_DATABASE = "postgres", "template1"
+MAINTENANCE_DATABASE = "postgres"
+FALLBACK_DATABASE = "template1"
 """The default database, and the fallback if the first does not accept connections."""
 
 _PROGRAM_OPTIONS: Mapping[str, str] = {
@@ -114,7 +115,7 @@ class Server:
         return {"target_session_attrs": "read-write"} if "," in self.host else {}
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Credentials:
     """A role, its password (hidden from repr), and further libpq options without secrets."""
 

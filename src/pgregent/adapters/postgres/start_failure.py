@@ -149,7 +149,8 @@ def _port_problem(config: ServerConfig) -> str:
 def _ownership_problem(config: ServerConfig) -> str:
     """Return a problem with the data directory's owner or mode. PostgreSQL must own its files, and
     rejects a directory that others can enter. Links and unrelated files do not matter."""
-    data, uid = config.data_dir, os.geteuid() if config.owner is None else config.owner.uid
+    data = config.data_dir
+    uid = os.geteuid() if config.owner is None else config.owner.uid
     required = (path for path in data.iterdir() if _REQUIRED_ENTRIES.fullmatch(path.name))
     for path in (data, *required, *(data / "global").iterdir()):
         if (found := path.stat().st_uid) != uid:

@@ -57,7 +57,9 @@ class Supervisor:
         lease: float,
         on_found_running: Callable[[ServerConfig], None],
     ) -> None:
-        self._config, self._observer, self._on_found_running = config, observer, on_found_running
+        self._config = config
+        self._observer = observer
+        self._on_found_running = on_found_running
         self.on_exit: OnExit = lambda why, *, data_at_fault=True: None
         self.watchdog = Watchdog(lease)
         self.suspension = Suspension()
@@ -101,12 +103,14 @@ class Supervisor:
             return self.guard or await self._connect()
 
     async def _connect(self) -> Guard:
-        config, self._exited_start_number = self._config(), None
+        config = self._config()
+        self._exited_start_number = None
         guard = await Guard.connect_or_spawn(
             config.state_dir, config.data_dir, user=config.user, on_event=self._on_guard_event
         )
         status = await guard.status()
-        self._guard, self._start_number = guard, status.start
+        self._start_number = status.start
+        self._guard = guard
         await self.watchdog.set_up(guard, config.watchdog)
         if status.descendants:
             with contextlib.suppress(OSError):
@@ -179,7 +183,9 @@ class Supervisor:
         program = str(config.bin_dir / "postgres")
         argv = [program, *config.path_arguments, "--update_process_title=on"]
         env = {**server_environment(config.owner), **OOM_ADJUST, "PGDATA": str(config.data_dir)}
-        self._log_mark, self.is_standby, self._is_starting = log_mark, standby, True
+        self._log_mark = log_mark
+        self.is_standby = standby
+        self._is_starting = True
         self._is_start_unanswered = True
         try:
             started = await guard.start(
@@ -189,7 +195,8 @@ class Supervisor:
                 log_file=config.log_file,
                 deadline=self.watchdog.guard_deadline(deadline),
             )
-            self._start_number, self._is_start_unanswered = started.start, False
+            self._start_number = started.start
+            self._is_start_unanswered = False
             self._set_postmaster(guard, started.pid)
             self._observer.started_sealed = sealed
             await self._wait_until_responsive(started, config, keep_waiting)

@@ -204,7 +204,8 @@ def new_wal_dir(data_dir: Path) -> Path | None:
     if it is a mount point. None if pg_wal is no link."""
     if not (data_dir / "pg_wal").is_symlink():
         return None
-    path, name = (data_dir / "pg_wal").resolve(), f"{CLONE_MARKER}{timestamp_name()}"
+    path = (data_dir / "pg_wal").resolve()
+    name = f"{CLONE_MARKER}{timestamp_name()}"
     if path.name.startswith(CLONE_MARKER) or os.path.ismount(path):
         return without_marker(path) / name
     return path.with_name(f"{path.name.split('.' + CLONE_MARKER)[0]}.{name}")

@@ -58,12 +58,12 @@ async def inspect(config: ServerConfig) -> Inspection:
         users = await slot_queries.slot_users(conn)
         has_standbys = bool(await sql.fetch(conn, _STANDBYS))
     data = DataDir(
-        str(status.system_identifier),
-        status.timeline,
-        status.in_recovery,
-        status.flush_lsn,
-        _lineage(config, status.timeline),
-        has_standbys,
+        system_id=str(status.system_identifier),
+        timeline=status.timeline,
+        is_standby=status.in_recovery,
+        wal_end=status.flush_lsn,
+        lineage=_lineage(config, status.timeline),
+        followed=has_standbys,
     )
     standbys = tuple(name for slot, name in users.items() if slot == config.slot_of(name))
     return Inspection(data, standbys)
@@ -105,17 +105,19 @@ def _inspect_files(config: ServerConfig) -> DataDir:
     standby = "recovery" in control.state or any((config.data_dir / s).exists() for s in signals)
     timeline = control.newest_timeline
     return DataDir(
-        str(control.system_identifier),
-        timeline,
-        standby,
-        control.checkpoint_lsn if control.state == "shut down" else 0,
-        _lineage(config, timeline),
+        system_id=str(control.system_identifier),
+        timeline=timeline,
+        is_standby=standby,
+        wal_end=control.checkpoint_lsn if control.state == "shut down" else 0,
+        lineage=_lineage(config, timeline),
     )
 
 
 def _lineage(config: ServerConfig, timeline: int) -> tuple[EndedTimeline, ...]:
     history = read_history(config.data_dir, timeline)
-    return tuple(EndedTimeline(e.timeline, e.switch_lsn) for e in parse_history(history))
+    return tuple(
+        EndedTimeline(timeline=e.timeline, at_lsn=e.switch_lsn) for e in parse_history(history)
+    )
 
 
 async def shut_down(config: ServerConfig) -> None:
@@ -150,7 +152,8 @@ async def shut_down_manually_started(config: ServerConfig) -> int | None:
 
 async def _fast_shutdown(config: ServerConfig, postmaster: int) -> None:
     """Request a fast shutdown, and wait for it as long as it makes progress."""
-    began, progress = time.monotonic(), Progress(postmaster)
+    began = time.monotonic()
+    progress = Progress(postmaster)
     with contextlib.suppress(ProcessLookupError):
         os.kill(postmaster, signal.SIGINT)
     while postmaster_of(config.data_dir) == postmaster:

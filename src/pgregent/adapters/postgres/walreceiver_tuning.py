@@ -34,8 +34,10 @@ class WalreceiverTuning:
     """Sets `retries_slowly`, and ends `sparse_segments`, in the role of a running standby."""
 
     def __init__(self, observer: Observer, live: LiveConfig) -> None:
-        self._observer, self._live = observer, live
-        self._rewrite, self._probe = Job(), Job()
+        self._observer = observer
+        self._live = live
+        self._rewrite = Job()
+        self._probe = Job()
         self._reset_at = self._progress_at = now()
         self._progress: object = None
         self._was_streaming = self._is_upstream_away = False
@@ -59,8 +61,10 @@ class WalreceiverTuning:
         progress = self._observer.postmaster, seen.replay_lsn, self._observer.restored_at
         # A walreceiver that the upstream rejects can show as streaming in a single observation.
         if progress != self._progress or (seen.streaming and self._was_streaming):
-            self._progress, self._progress_at = progress, now()
-        self._was_streaming, role = seen.streaming, self._live.role
+            self._progress = progress
+            self._progress_at = now()
+        self._was_streaming = seen.streaming
+        role = self._live.role
         if seen.state not in (PgState.STARTING, PgState.STANDBY):
             return
         if self._needs_rewrite():
@@ -85,7 +89,8 @@ class WalreceiverTuning:
     async def _apply(self) -> None:
         # The role is read only now, so that a seal since the observation is not undone.
         if self._observer.postmaster is not None and self._needs_rewrite():
-            role, self._unwritten = self._due_role(), None
+            role = self._due_role()
+            self._unwritten = None
             if not await self._live.try_role(role):
                 self._unwritten = role
                 await asyncio.sleep(REWRITE_AFTER)

@@ -10,8 +10,16 @@ from pgregent.api.node import Node
 
 _PGREGENT_KEY = "pgregent"
 _SHARED = (
-    *("state", "role", "tags", "pending_restart", "pending_restart_reason"),
-    *("scheduled_restart", "timeline", "replication_state", "pause", "site"),
+    "state",
+    "role",
+    "tags",
+    "pending_restart",
+    "pending_restart_reason",
+    "scheduled_restart",
+    "timeline",
+    "replication_state",
+    "pause",
+    "site",
 )
 _POSITIONS = ("xlog_location", "receive_lsn", "replay_lsn", "optime", "slots")
 
@@ -20,7 +28,8 @@ Document = Mapping[str, Any]
 
 def member(node: Node) -> Document:
     """Return the value of members/<name>, without the fields that are not known."""
-    settings, document = node.state.settings, patroni_documents.member(node)
+    settings = node.state.settings
+    document = patroni_documents.member(node)
     host = f"[{settings.host}]" if ":" in settings.host else settings.host
     xlog = document.get("xlog", {})
     positions = {
@@ -43,7 +52,8 @@ def sync(node: Node) -> Document:
     """Return the value of `sync`: the synchronous standbys. `quorum` is the number of other
     standbys that a candidate must check, so that every commit is on one of them or on the
     candidate."""
-    register, sync_set = node.state.register, node.sync_set
+    register = node.state.register
+    sync_set = node.sync_set
     if register is None or sync_set is None or not sync_set.k:
         return {"leader": node.state.me.name, "sync_standby": None, "quorum": 0}
     names = sorted(m.name for m in sync_set.members)
@@ -57,7 +67,8 @@ def sync(node: Node) -> Document:
 def status(node: Node) -> Document:
     """Return the value of `status`: the primary's end of WAL, the positions of its slots, and which
     slots belong to members."""
-    end, kept = node.primary_lsn or 0, node.slots()
+    end = node.primary_lsn or 0
+    kept = node.slots()
     own = {kept.own: end} if kept.own else {}
     slots = {"slots": {**kept.positions, **own}, "retain_slots": sorted([*kept.of_members, *own])}
     return {"optime": end, **{key: value for key, value in slots.items() if value}}

@@ -41,8 +41,11 @@ class FailoverKey:
         post: Callable[[Event], None],
         announce: Callable[[Announce], None],
     ) -> None:
-        self._dcs, self._key, self._node = dcs, key, node
-        self._post, self._announce = post, announce
+        self._dcs = dcs
+        self._key = key
+        self._node = node
+        self._post = post
+        self._announce = announce
         self._entry: Versioned | None = None
         self._changed = asyncio.Event()
         self._changed.set()
@@ -108,7 +111,7 @@ class FailoverKey:
             if await self._clear(entry):
                 term = state.register.term if state.register is not None else 0
                 why = f"rejected the switchover request in the DCS key {self._key}: {refused}"
-                self._announce(Announce("refused", why, term))
+                self._announce(Announce(event="refused", why=why, term=term))
             return
         if event is not None and await self._clear(entry):
             self._post(event)

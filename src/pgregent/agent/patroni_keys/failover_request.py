@@ -16,7 +16,8 @@ def due_switchover(state: State, value: bytes) -> Switchover | None:
     Call this on the primary; the core decides whether the switchover is possible. Raises
     Refused."""
     request = _parse(value)
-    leader, candidate = _name(request, "leader"), _name(request, "member")
+    leader = _name(request, "leader")
+    candidate = _name(request, "member")
     if not leader and not candidate:
         return None
     register = state.register
@@ -29,7 +30,9 @@ def due_switchover(state: State, value: bytes) -> Switchover | None:
         raise Refused(f"{candidate} is already the leader", "already_primary")
     if request.get("scheduled_at") and not _is_due(state, request):
         return None
-    return Switchover(register.term, candidate, site="" if candidate else _name(request, "site"))
+    return Switchover(
+        term=register.term, candidate=candidate, site="" if candidate else _name(request, "site")
+    )
 
 
 def scheduled_switchover(value: bytes) -> ScheduledSwitchover | None:
@@ -40,7 +43,10 @@ def scheduled_switchover(value: bytes) -> ScheduledSwitchover | None:
         if at is None or at.tzinfo is None:
             return None
         return ScheduledSwitchover(
-            at, *(_name(request, key) for key in ("leader", "member", "site"))
+            at=at,
+            leader=_name(request, "leader"),
+            candidate=_name(request, "member"),
+            site=_name(request, "site"),
         )
     except Refused:
         return None

@@ -66,7 +66,11 @@ def _parse_history(lines: Any) -> list[EndedTimeline]:
         match line:
             case [int(timeline), int(lsn), str(why), *rest]:
                 at, who = [*map(str, rest), "", ""][:2]
-                found.append(EndedTimeline(timeline, lsn, why, _epoch(at), who))
+                found.append(
+                    EndedTimeline(
+                        timeline=timeline, at_lsn=lsn, why=why, at=_epoch(at), successor=who
+                    )
+                )
             case _:
                 pass
     return found

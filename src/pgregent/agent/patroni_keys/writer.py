@@ -63,12 +63,15 @@ class _Registration:
 
     async def update(self) -> None:
         """Register the current role. A failure is logged once."""
-        node, settings = self._node, self._node.state.settings
+        node = self._node
+        settings = self._node.state.settings
         try:
             if node.state.postgres.state in (PgState.STOPPED, PgState.ABSENT):
                 await self._service.register(None)
             elif node.serving or node.is_standby_leader or node.is_replica:
-                offer = Offer(node.role, settings.host, settings.port, settings.api_url)
+                offer = Offer(
+                    role=node.role, host=settings.host, port=settings.port, api_url=settings.api_url
+                )
                 await self._service.register(offer)
         except Unavailable as error:
             if not self._is_failing:
@@ -94,7 +97,8 @@ class PatroniKeyWriter:
         self._register = dcs_keys.register
         self._node = node
         self._base = base = _base(dcs_keys)
-        scope, name = base.rpartition("/")[2], node.state.me.name
+        scope = base.rpartition("/")[2]
+        name = node.state.me.name
         service = dcs.service(scope, name) if isinstance(dcs, HasService) else None
         self._registration = _Registration(service, node) if service is not None else None
         self._checked_at = float("-inf")
@@ -172,8 +176,10 @@ class PatroniKeyWriter:
     def _snapshot(self) -> tuple[object, ...]:
         """Return the values that are written to the DCS as soon as they change; first, whether this
         member leads."""
-        node, state = self._node, self._node.state
-        position, register = state.postgres.position, state.register
+        node = self._node
+        state = self._node.state
+        position = state.postgres.position
+        register = state.register
         return (
             (node.serving, node.is_standby_leader),
             node.pg_state,
@@ -202,7 +208,8 @@ class PatroniKeyWriter:
         """Log the members where Patroni is running, once per change. Raises Unavailable."""
         if time.monotonic() - self._checked_at < PATRONI_CHECK_S:
             return
-        self._checked_at, before = time.monotonic(), self._patronis
+        self._checked_at = time.monotonic()
+        before = self._patronis
         found = await self._dcs.read(self._base)
         self._patronis = running_patronis(found, self._base, leader_counts=False)
         if self._patronis and self._patronis != before:
@@ -233,7 +240,8 @@ class PatroniKeyWriter:
             await self._keys.remove(self._leader, old)
 
     async def _update_member_key(self, found: Mapping[str, StoredKey]) -> bool:
-        document, old = documents.member(self._node), found.get(self._member)
+        document = documents.member(self._node)
+        old = found.get(self._member)
         is_due = self._is_due(self._member, document, old)
         return not is_due or await self._write(self._member, document, old)
 

@@ -66,11 +66,16 @@ class SignedOperations:
         terminate = is_set(body, "terminate")
         ended = self.node.state.operations.last.switchovers
         site = parse_request(body, "switchover").site
-        self.switchovers.start(Switchover(body["term"], body["candidate"], terminate, site))
+        self.switchovers.start(
+            Switchover(
+                term=body["term"], candidate=body["candidate"], ends_sessions=terminate, site=site
+            )
+        )
         return started_response(switchovers_ended=ended)
 
     async def _reset_damping(self, body: Body) -> None:
-        term, register = body["term"], self.node.state.register
+        term = body["term"]
+        register = self.node.state.register
         if register is None or term != register.term:
             raise Refused("the primary has changed in the meantime", "state_changed")
         self.post(ResetDamping(term))
@@ -87,7 +92,9 @@ class SignedOperations:
         self.restarts.reinitialize(body)
 
     async def _schedule(self, body: Body) -> web.Response:
-        node, action, options = self.node, body["action"], body["asked"]
+        node = self.node
+        action = body["action"]
+        options = body["asked"]
         if (body["started_at"], body["schedules"]) != (run_id(node.state), node.schedules):
             raise Refused(
                 "the member has restarted or its schedule has changed; try again", "state_changed"
@@ -113,7 +120,8 @@ class SignedOperations:
         self._start(event, removal_refusal(self.node.state, event))
 
     async def _restore(self, body: Body) -> None:
-        seq, state = body["seq"], self.node.state
+        seq = body["seq"]
+        state = self.node.state
         if not state.dcs.lost:
             raise Refused(
                 "nothing to restore: the DCS has not lost any data that this member knows of",

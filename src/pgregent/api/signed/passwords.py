@@ -34,7 +34,8 @@ def routes(key: Key, configured: Callable[[], Mapping[str, str]]) -> list[web.Ro
 
 async def find_obstacle(node: Node, client: SignedClient, user: str, password: str) -> str:
     """Return why this member may not give the role this password yet; empty if it may."""
-    state, salt = node.state, secrets.token_hex(16)
+    state = node.state
+    salt = secrets.token_hex(16)
     if not node.serving or state.register is None or state.register.pending_upgrade is not None:
         return "the primary does not accept writes, or is being upgraded"
     fields = {"user": user, "salt": salt, "proof": _proof(password, salt)}

@@ -24,7 +24,8 @@ def signed_route(
     `read` and `json_errors`."""
 
     async def handle(request: web.Request) -> web.Response:
-        data, signature = await read(request), request.headers.get(HEADER, "")
+        data = await read(request)
+        signature = request.headers.get(HEADER, "")
         if not is_signed(key, path, data, signature):
             # The operator may have edited the file a moment ago, and unlike a peer asks only once.
             await reload_key(key, wait=bool(signature))

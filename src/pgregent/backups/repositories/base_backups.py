@@ -47,7 +47,9 @@ class BaseBackups:
     def __init__(
         self, config: ServerConfig, scratch: Path, folders: Sequence[str], archive: str
     ) -> None:
-        self._config, self._scratch, self._archive = config, scratch, Path(archive)
+        self._config = config
+        self._scratch = scratch
+        self._archive = Path(archive)
         self._folders = [Path(folder) for folder in folders]
         self._sizes: dict[str, Counter[str]] = {}
         self.description = f"{', '.join(folders)} with the archive {archive}"
@@ -68,7 +70,8 @@ class BaseBackups:
         found: list[Backup] = []
         for folder in self._folders:
             inside = [folder / name for name in sorted(file_names(folder))]
-            problems, before = list[str](), len(found)
+            problems = list[str]()
+            before = len(found)
             for place in (folder, *inside):
                 try:
                     found += [self._describe(place)] if os.path.exists(place / MANIFEST) else []
@@ -85,7 +88,9 @@ class BaseBackups:
         return found
 
     def _describe(self, place: Path) -> Backup:
-        sizes, newest, ranges = Counter[str](), "", list[tuple[int, int, int]]()
+        sizes = Counter[str]()
+        newest = ""
+        ranges = list[tuple[int, int, int]]()
         try:
             # PostgreSQL writes one entry per line. The whole file can be too large to parse.
             with (place / MANIFEST).open(errors="replace") as lines:
@@ -97,9 +102,11 @@ class BaseBackups:
                         newest = max(newest, file[3])
                     elif '"Start-LSN"' in line:
                         wal = json.loads(line.strip().rstrip(","))
-                        start, end = parse_lsn(wal["Start-LSN"]), parse_lsn(wal["End-LSN"])
+                        start = parse_lsn(wal["Start-LSN"])
+                        end = parse_lsn(wal["End-LSN"])
                         ranges.append((wal["Timeline"], start, end))
-            (first, start, _), (timeline, _, end) = min(ranges), max(ranges)
+            first, start, _ = min(ranges)
+            timeline, _, end = max(ranges)
             time = datetime.fromisoformat(newest).replace(tzinfo=UTC)
             self._check_parts(place, set(sizes) - {""})
             own = _own_header(place)
@@ -111,8 +118,18 @@ class BaseBackups:
         if major is None or header.segment_size not in layout.SEGMENT_SIZES:
             raise Refused(f"the WAL of {place} is damaged, or not of PostgreSQL 14 to 18")
         self._sizes[str(place)] = sizes
-        cluster = (header.system_id, major, header.segment_size)
-        return Backup(str(place), *cluster, timeline, start, end, time, sizes.total(), bool(own))
+        return Backup(
+            label=str(place),
+            system_id=header.system_id,
+            major=major,
+            segment_size=header.segment_size,
+            timeline=timeline,
+            start_lsn=start,
+            end_lsn=end,
+            time=time,
+            size=sizes.total(),
+            has_wal=bool(own),
+        )
 
     def _check_parts(self, place: Path, oids: set[str]) -> None:
         """Raise Refused if PostgreSQL would recover wrong data from `place` without an error."""
@@ -150,17 +167,24 @@ class BaseBackups:
         return _head(found[0])
 
     async def tablespaces(self, backup: Backup) -> Sequence[Tablespace]:
-        place, sizes = Path(backup.label), self._sizes[backup.label]
+        place = Path(backup.label)
+        sizes = self._sizes[backup.label]
         if (base := _tar(place, "base")) is None:
             # The links of a plain backup lead to its own copies.
-            return [Tablespace(link.name, "", sizes[link.name]) for link in _links(place)]
+            return [
+                Tablespace(oid=link.name, location="", size=sizes[link.name])
+                for link in _links(place)
+            ]
         if not any(place.glob("[0-9]*.tar*")):
             return []
         output = self._scratch / "output"
         argv = [*_extract(base), "--to-stdout", "--occurrence=1", "tablespace_map"]
         await run(self._config, argv, f"could not read {base}", output=output)
         entries = (line.split(" ", 1) for line in output.read_text().splitlines())
-        return [Tablespace(oid, re.sub(r"\\(.)", r"\1", at), sizes[oid]) for oid, at in entries]
+        return [
+            Tablespace(oid=oid, location=re.sub(r"\\(.)", r"\1", at), size=sizes[oid])
+            for oid, at in entries
+        ]
 
     async def archived(self, backup: Backup) -> frozenset[str]:
         return await asyncio.to_thread(self._archived, backup)

@@ -82,7 +82,8 @@ async def _directory(config: ServerConfig, stanza: Stanza) -> str:
 async def _option(config: ServerConfig, name: str) -> str:
     """pgBackRest's help shows the value that results from its files, variables and arguments."""
     async with scratch_dir(config) as scratch:
-        argv, output = [*require_call(config), "help", "info", name], scratch / "help"
+        argv = [*require_call(config), "help", "info", name]
+        output = scratch / "help"
         await run(config, argv, "`pgbackrest help` failed", output=output, timeout=READ_TIMEOUT_S)
         found = _VALUE.search(os.fsdecode(output.read_bytes()))
     if found is None:

@@ -31,8 +31,13 @@ _SHARED_OPTION = re.compile(r"--(no-)?(stanza|config|repo\d*-|log-path|log-level
 """The options that all commands accept."""
 _QUIET = ("--log-level-console=off", "--log-level-stderr=error")
 _ONLY_INTO_THE_NEW_DIRECTORY = (
-    *("--no-delta", "--no-link-all", "--reset-link-map", "--reset-tablespace-map-all"),
-    *("--reset-db-include", "--reset-db-exclude", "--archive-mode=preserve"),
+    "--no-delta",
+    "--no-link-all",
+    "--reset-link-map",
+    "--reset-tablespace-map-all",
+    "--reset-db-include",
+    "--reset-db-exclude",
+    "--archive-mode=preserve",
 )
 """Overrides pgBackRest's configuration, which is written for the member's own data directory."""
 _ARCHIVED = re.compile(
@@ -56,7 +61,8 @@ def call_in(command: str) -> list[str] | None:
     """Return the program and the shared options of a plain call of pgBackRest, else None."""
     if (words := split_call(command)) is None:
         return None
-    call, rest = words[0], iter(words[1])
+    call = words[0]
+    rest = iter(words[1])
     for word in filter(_SHARED_OPTION.match, rest):
         has_value = "=" in word or word.startswith("--no-")
         call.append(word if has_value else f"{word}={next(rest, '')}")
@@ -87,10 +93,13 @@ class PgBackRest:
     def __init__(self, config: ServerConfig, scratch: Path, call: list[str], stanza: str) -> None:
         if stanza:
             call = [*(w for w in call if not w.startswith("--stanza=")), f"--stanza={stanza}"]
-        self._config, self._scratch, self._call = config, scratch, ["env", *call, *_QUIET]
+        self._config = config
+        self._scratch = scratch
+        self._call = ["env", *call, *_QUIET]
         self._info: Any = {}
         self._stand_in = asyncio.Lock()
-        self.description, self.warnings = "pgBackRest", list[str]()
+        self.description = "pgBackRest"
+        self.warnings = list[str]()
 
     async def backups(self) -> Sequence[Backup]:
         output = await self._read("info", "--output=json")
@@ -118,15 +127,15 @@ class PgBackRest:
         cluster = self._cluster(found)
         peers = [b for b in self._info["backup"] if "lsn" in b and self._cluster(b) == cluster]
         return Backup(
-            found["label"],
-            cluster["system-id"],
-            int(float(cluster["version"])),
-            infer_segment_size(peers, own_size),
-            int(found["archive"]["stop"][:8], 16),
-            parse_lsn(found["lsn"]["start"]),
-            parse_lsn(found["lsn"]["stop"]),
-            datetime.fromtimestamp(found["timestamp"]["stop"], UTC),
-            found["info"]["size"],
+            label=found["label"],
+            system_id=cluster["system-id"],
+            major=int(float(cluster["version"])),
+            segment_size=infer_segment_size(peers, own_size),
+            timeline=int(found["archive"]["stop"][:8], 16),
+            start_lsn=parse_lsn(found["lsn"]["start"]),
+            end_lsn=parse_lsn(found["lsn"]["stop"]),
+            time=datetime.fromtimestamp(found["timestamp"]["stop"], UTC),
+            size=found["info"]["size"],
         )
 
     def _cluster(self, owned: Any) -> Any:
@@ -162,7 +171,8 @@ class PgBackRest:
     async def _stand_in_for(self, backup: Backup) -> Path:
         """Return a directory with a control file that has the backup's system identifier:
         archive-get chooses the archive by it. repo-get needs none, but does not decompress."""
-        config, place = self._config, self._scratch / str(backup.system_id)
+        config = self._config
+        place = self._scratch / str(backup.system_id)
         control = place / "global" / "pg_control"
         if control.exists():
             return place
@@ -198,8 +208,12 @@ class PgBackRest:
         # Later versions check that the backup leads to the target timeline, by default the latest.
         along = "current" if timeline == backup.timeline else timeline
         argv = [
-            *(*self._call, self._repo(backup), f"--set={backup.label}", f"--pg1-path={place}"),
-            *(f"--target-timeline={along}", *_ONLY_INTO_THE_NEW_DIRECTORY),
+            *self._call,
+            self._repo(backup),
+            f"--set={backup.label}",
+            f"--pg1-path={place}",
+            f"--target-timeline={along}",
+            *_ONLY_INTO_THE_NEW_DIRECTORY,
             *(f"--tablespace-map={oid}={path}" for oid, path in spaces.items()),
             *([] if spaces else ["--reset-tablespace-map"]),
             f"--spool-path={self._scratch}",  # A restore empties it, and the member uses its own.
@@ -208,7 +222,8 @@ class PgBackRest:
         await run(self._config, argv, f"pgBackRest could not restore {backup.label}")
 
     async def _read(self, command: str, *arguments: str) -> Path:
-        output, argv = self._scratch / "output", [*self._call, command, *arguments]
+        output = self._scratch / "output"
+        argv = [*self._call, command, *arguments]
         failure = f"`pgbackrest {command}` failed"
         await run(self._config, argv, failure, output=output, timeout=READ_TIMEOUT_S)
         return output
@@ -221,7 +236,8 @@ def _archived(listing: Path) -> set[str]:
 
 
 def _tablespaces(manifest: Path) -> list[Tablespace]:
-    locations, sizes = dict[str, str](), Counter[str]()
+    locations = dict[str, str]()
+    sizes = Counter[str]()
     with manifest.open(errors="surrogateescape") as lines:
         for match in filter(None, map(_TABLESPACE.match, lines)):
             entry = json.loads(match[3])
@@ -229,7 +245,10 @@ def _tablespaces(manifest: Path) -> list[Tablespace]:
                 sizes[match[1]] += entry.get("size", 0)
             elif "path" in entry:
                 locations[match[1]] = entry["path"]
-    return [Tablespace(oid, location, sizes[oid]) for oid, location in locations.items()]
+    return [
+        Tablespace(oid=oid, location=location, size=sizes[oid])
+        for oid, location in locations.items()
+    ]
 
 
 def _with_system_id(control: bytes, system_id: int) -> bytes | None:

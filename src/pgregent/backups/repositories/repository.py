@@ -25,7 +25,7 @@ READ_TIMEOUT_S = 600.0
 """For one listing, or one file of the archive."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Backup:
     """A base backup, which ends on `timeline`."""
 
@@ -43,7 +43,7 @@ class Backup:
     """True if it contains the WAL from its start to its end."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Tablespace:
     oid: str
     location: str

@@ -18,7 +18,7 @@ _UNREADABLE = 99
 """The status of a repository that pgBackRest could not read."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class StoredBackup:
     """`type` is full, diff or incr. Times are Unix times, and `size` is that of the database."""
 
@@ -32,7 +32,7 @@ class StoredBackup:
     has_checksum_errors: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Stanza:
     name: str
     system_id: str
@@ -114,16 +114,21 @@ def parse_stanza(info: Any) -> Stanza:
     clusters = {(db["id"], db["repo-key"]): str(db["system-id"]) for db in info["db"]}
     backups = tuple(
         StoredBackup(
-            found["label"],
-            found["type"],
-            clusters[found["database"]["id"], found["database"]["repo-key"]],
-            int((found["archive"]["stop"] or "0")[:8], 16),
-            found["timestamp"]["start"],
-            found["timestamp"]["stop"],
-            found["info"]["size"],
-            bool(found.get("error")),
+            label=found["label"],
+            type=found["type"],
+            system_id=clusters[found["database"]["id"], found["database"]["repo-key"]],
+            timeline=int((found["archive"]["stop"] or "0")[:8], 16),
+            started_at=found["timestamp"]["start"],
+            finished_at=found["timestamp"]["stop"],
+            size=found["info"]["size"],
+            has_checksum_errors=bool(found.get("error")),
         )
         for found in info["backup"]
     )
     is_locked = info["status"].get("lock", {}).get("backup", {}).get("held", False)
-    return Stanza(info["name"], clusters[max(clusters)] if clusters else "", backups, is_locked)
+    return Stanza(
+        name=info["name"],
+        system_id=clusters[max(clusters)] if clusters else "",
+        backups=backups,
+        is_locked=is_locked,
+    )

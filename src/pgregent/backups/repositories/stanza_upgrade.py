@@ -54,8 +54,18 @@ async def why_unsupported(programs: Programs, archive_command: str, data_dir: Pa
     work = programs.work_dir
     ended = await programs.run(
         Path("env"),
-        *("sh", "-c", 'exec env -i "PATH=$PATH" "$@"', "sh", words[0][-1], "--no-config"),
-        *(f"--repo1-path={work}/repo", f"--lock-path={work}", "--log-level-file=off"),
-        *("--stanza=check", f"--pg1-path={data_dir}", "--no-online", "stanza-create"),
+        "sh",
+        "-c",
+        'exec env -i "PATH=$PATH" "$@"',
+        "sh",
+        words[0][-1],
+        "--no-config",
+        f"--repo1-path={work}/repo",
+        f"--lock-path={work}",
+        "--log-level-file=off",
+        "--stanza=check",
+        f"--pg1-path={data_dir}",
+        "--no-online",
+        "stanza-create",
     )
     return ended.output_tail if ended.code else ""

@@ -37,7 +37,8 @@ def choose_member(
     statuses: Statuses, member: str | None, stopped: tuple[str, ...], undo: bool
 ) -> str:
     """Return the member that restores. Raises Refused, Unavailable."""
-    last, known = _last_restore(statuses.best), statuses.by_node
+    last = _last_restore(statuses.best)
+    known = statuses.by_node
     if member is not None:
         require_member("--member", member, statuses)
     if older := sorted(name for name, s in known.items() if s and "restore" not in s):
@@ -85,9 +86,11 @@ class Restore:
         *,
         original_is_gone: bool = False,
     ) -> None:
-        self._request, self._original_is_gone = request, original_is_gone
+        self._request = request
+        self._original_is_gone = original_is_gone
         self._agents: dict[str, Mapping[str, Any]] = {}
-        self._target, self._steps = target, Steps()
+        self._target = target
+        self._steps = Steps()
         self._members = sorted(name for name, status in statuses.by_node.items() if status)
         self.old_system_id = _register(statuses.best).get("system_id")
         self._has_target = undo or bool(request.time or request.lsn or request.name)

@@ -40,7 +40,8 @@ def undo_warnings(old: Path) -> list[str]:
 
 def set_aside(config: ServerConfig, restore: Restore, install: bool) -> Path | None:
     """See core.effects.SetAside. Return where the old data was moved. Raises Refused."""
-    data, aside = tablespaces.real_data_dir(config), None
+    data = tablespaces.real_data_dir(config)
+    aside = None
     new = prepared(config) if install else None
     if new is not None and new.timeline != restore.term:
         new = None

@@ -27,7 +27,8 @@ async def check(
             return []
         if timeline > own:
             raise _refusal(f"{config.name} has never been on timeline {timeline}", own, timeline)
-    history, warnings = archive.histories.get(timeline, b""), list[str]()
+    history = archive.histories.get(timeline, b"")
+    warnings = list[str]()
     forks = {entry.timeline: entry.switch_lsn for entry in timelines.parse_history(history)}
     names = sorted(name for name in archive.names if SEGMENT_NAME.fullmatch(name))
     ends = {int(name[:8], 16): name for name in names}

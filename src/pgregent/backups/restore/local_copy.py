@@ -32,8 +32,11 @@ _PORT = 5432
 """It only names the socket's file."""
 _PATH_BYTES = 107 - len(f"/.s.PGSQL.{_PORT}")
 _INHERITED = (
-    *("shared_preload_libraries", "dynamic_library_path"),
-    *("max_connections", "max_locks_per_transaction", "max_prepared_transactions"),
+    "shared_preload_libraries",
+    "dynamic_library_path",
+    "max_connections",
+    "max_locks_per_transaction",
+    "max_prepared_transactions",
 )
 """The parameters that may be needed to replay or to read the data."""
 _ISOLATED = {
@@ -49,7 +52,7 @@ _ISOLATED = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LocalCopy:
     directory: Path
     user: str
@@ -135,7 +138,8 @@ def _delete(directory: Path, *, itself: bool) -> None:
 
 
 def _check_directory(config: ServerConfig, directory: Path) -> None:
-    real, uid = directory.resolve(), config.owner.uid if config.owner else os.geteuid()
+    real = directory.resolve()
+    uid = config.owner.uid if config.owner else os.geteuid()
     used = [path.resolve() for path in (config.data_dir, *workspace.links(config))]
     used += [parent for parent in real.parents if (parent / "PG_VERSION").exists()]
     if any(real.is_relative_to(path) for path in used) or used[0].is_relative_to(real):
@@ -158,10 +162,19 @@ def _check_directory(config: ServerConfig, directory: Path) -> None:
 async def _recover(
     config: ServerConfig, planned: RestorePlan, directory: Path, progress: Progress
 ) -> LocalCopy:
-    place, owner = directory / "unfinished", config.owner
+    place = directory / "unfinished"
+    owner = config.owner
     own = ServerConfig(
-        *("copy", place, config.bin_dir, directory / "postgresql.log", "", _PORT),
-        *(config.superuser, config.replication, owner, config.user),
+        name="copy",
+        data_dir=place,
+        bin_dir=config.bin_dir,
+        log_file=directory / "postgresql.log",
+        listen_host="",
+        port=_PORT,
+        superuser=config.superuser,
+        replication=config.replication,
+        owner=owner,
+        user=config.user,
     )
     make_dir(own.state_dir, owner)
     async with scratch_dir(own) as scratch:
@@ -187,8 +200,17 @@ async def _recover(
     shutil.rmtree(own.state_dir)
     place.rename(directory / "data")
     last = format_time(done.last_commit) if done.last_commit else None
-    user, damaged = config.superuser.user, tuple(planned.damaged)
-    return LocalCopy(directory, user, planned.backup, damaged, done.end_lsn, last, warnings)
+    user = config.superuser.user
+    damaged = tuple(planned.damaged)
+    return LocalCopy(
+        directory=directory,
+        user=user,
+        backup=planned.backup,
+        damaged=damaged,
+        end_lsn=done.end_lsn,
+        last_commit=last,
+        warnings=warnings,
+    )
 
 
 def _take_configuration(config: ServerConfig, place: Path) -> dict[str, str]:

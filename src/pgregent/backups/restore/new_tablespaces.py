@@ -26,7 +26,8 @@ async def redirect(
 ) -> set[int]:
     """Put changed segments into `wal_dir`, and return their numbers: recovery must not fetch them.
     Raises Refused, Unavailable, OSError."""
-    size, archived = archive.segment_size, {segment.number: segment for segment in segments}
+    size = archive.segment_size
+    archived = {segment.number: segment for segment in segments}
     names = sorted(filter(SEGMENT_NAME.fullmatch, os.listdir(wal_dir)))
     files = {segment_number(name, size): wal_dir / name for name in names}
     # The backup may contain segments that the archive lacks.
@@ -59,4 +60,5 @@ def _empty_location(files: Mapping[int, Path], size: int, lsn: int, location: by
         with open(os.open(files[lsn // size], os.O_WRONLY | os.O_NOFOLLOW), "wb") as file:
             file.seek(lsn % size)
             file.write(record[:room])
-        record, lsn = record[room:], layout.record_start(lsn + room, size)
+        record = record[room:]
+        lsn = layout.record_start(lsn + room, size)

@@ -11,17 +11,20 @@ from pgregent.adapters.postgres.wal.control_file import read_system_id
 from pgregent.backups.repositories.repository import run
 
 _SERVER_STATE = (
-    *("PG_VERSION", "backup_*", "tablespace_map*", "postmaster.*", "current_logfiles", "promote"),
-    *(
-        "*.signal",
-        "*.due",
-        "*.log",
-        "*.dynamic.json",
-        "postgresql.conf",
-        "pgregent.*",
-        ".*",
-        "core",
-    ),
+    "PG_VERSION",
+    "backup_*",
+    "tablespace_map*",
+    "postmaster.*",
+    "current_logfiles",
+    "promote",
+    "*.signal",
+    "*.due",
+    "*.log",
+    "*.dynamic.json",
+    "postgresql.conf",
+    "pgregent.*",
+    ".*",
+    "core",
 )
 """The files that describe one directory's data or server."""
 

@@ -119,10 +119,8 @@ async def owns_stanza(config: ServerConfig, command: str, restore: Restore, new_
 def inherited(dynamic_config: str, *, archive: bool, others: bool) -> str:
     """Return a backup's dynamic configuration in JSON, with or without its `archive` settings and
     its `others`."""
-    sections, names = (
-        ("postgresql", "parameters", "recovery_conf"),
-        (*own_archive.UNSET, "restore_command"),
-    )
+    sections = ("postgresql", "parameters", "recovery_conf")
+    names = (*own_archive.UNSET, "restore_command")
 
     def is_kept(key: str) -> bool:
         return key in sections or (archive if key.lower() in names else others)

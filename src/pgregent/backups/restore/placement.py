@@ -67,7 +67,8 @@ def check_space(
         place = next(path for path in (into, *into.absolute().parents) if path.exists())
         _require_room([place], backup.size + wal_size, ())
         return
-    data, wal = tablespaces.real_data_dir(config).absolute().parent, new_wal_dir(config)
+    data = tablespaces.real_data_dir(config).absolute().parent
+    wal = new_wal_dir(config)
     parts = [
         (data, backup.size - sum(space.size for space in spaces)),
         (wal.parent if wal else data, wal_size),
@@ -131,7 +132,8 @@ async def watching_space(
 def only_empty_new_tablespaces(place: Path) -> Generator[None]:
     """Surround the recovery of `place`. Raise Refused if it has replayed a CREATE TABLESPACE into
     a location with older files: PostgreSQL takes these for its own."""
-    before, began = set(place.glob("pg_tblspc/*")), time.time() - _CLOCK_TICK_S
+    before = set(place.glob("pg_tblspc/*"))
+    began = time.time() - _CLOCK_TICK_S
     yield
     for link in set(place.glob("pg_tblspc/*")) - before:
         # Otherwise PostgreSQL would have created a directory in it.

@@ -30,7 +30,7 @@ from pgregent.core.errors import Refused
 _ARCHIVE_NEWEST = "if the primary runs, `SELECT pg_switch_wal()` archives its newest WAL"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RestorePlan:
     """What a restore would do. `dataclasses.asdict` gives JSON. With a bootstrap method, what is
     not known before its command has run is empty or 0."""
@@ -98,14 +98,15 @@ def _is_allowed(request: RestoreRequest, backup: Backup) -> bool:
 
 
 def _with_method(config: ServerConfig, request: RestoreRequest) -> RestorePlan:
-    method, target = sources.method(config, request), _target(request)
+    method = sources.method(config, request)
+    target = _target(request)
     warnings = [
         "the method's command chooses the backup, so the target and disk space are unchecked"
     ]
     if not target and (method.keep_existing or set(method.recovery) & set(from_backup.TARGETS)):
         warnings.append("if the method sets a recovery target, the restore ends there")
     source = f"the bootstrap method {request.method}"
-    return RestorePlan(request, source, target=target, warnings=tuple(warnings))
+    return RestorePlan(request=request, source=source, target=target, warnings=tuple(warnings))
 
 
 def _target(request: RestoreRequest) -> dict[str, str]:
@@ -165,15 +166,18 @@ class _Planner:
     damaged: Mapping[str, str]
 
     async def plan(self) -> RestorePlan:
-        request, archive = self.request, self.archive
+        request = self.request
+        archive = self.archive
         at = parse_time(request.time) if request.time else None
-        timeline, target = request.timeline or self._live(at), _target(request)
+        timeline = request.timeline or self._live(at)
+        target = _target(request)
         lsn = parse_lsn(request.lsn) if request.lsn else None
         if request.name:
             timeline, lsn = await self._find_restore_point(timeline)
             # By its name, recovery would stop at the first such point after the backup.
             target = _lsn_target(lsn, inclusive=True)
-        last, warnings = None, list(self.damaged.values())
+        last = None
+        warnings = list(self.damaged.values())
         if not request.timeline:
             warnings += await foreign_timelines.check(self.config, archive, self.search, timeline)
         backup = await self._choose_backup(timeline, at, lsn)
@@ -191,7 +195,8 @@ class _Planner:
         else:
             last = await self.search.last_commit(route.segments, route.end)
             if at is None or last is None or last <= at:
-                target, warnings = {}, warnings + self._check_end(route, timeline, at, last)
+                target = {}
+                warnings = warnings + self._check_end(route, timeline, at, last)
             else:
                 # With a time, PostgreSQL would replay everything up to the next commit, and DROP
                 # DATABASE removes its files before it commits.
@@ -205,18 +210,18 @@ class _Planner:
             warnings.append(f"the target is on timeline {timeline}; the archive's newest is {live}")
         warnings += await self._check_places(backup, spaces, route, lsn)
         return RestorePlan(
-            request,
-            archive.repository.description,
-            backup.label,
-            format_time(backup.time),
-            backup.size,
-            str(backup.system_id),
-            timeline,
-            archive.newest_timeline,
-            target,
-            format_time(last) if last else "",
-            (*archive.repository.warnings, *warnings),
-            self.damaged,
+            request=request,
+            source=archive.repository.description,
+            backup=backup.label,
+            backup_time=format_time(backup.time),
+            size=backup.size,
+            system_id=str(backup.system_id),
+            timeline=timeline,
+            newest_timeline=archive.newest_timeline,
+            target=target,
+            last_archived_commit=format_time(last) if last else "",
+            warnings=(*archive.repository.warnings, *warnings),
+            damaged=self.damaged,
         )
 
     async def _check_places(
@@ -238,7 +243,8 @@ class _Planner:
 
     async def _find_restore_point(self, live: int) -> tuple[int, int]:
         """Return the timeline and LSN of the newest such point. Abandoned timelines come last."""
-        archive, name = self.archive, self.request.name
+        archive = self.archive
+        name = self.request.name
         real = [n for n, history in archive.histories.items() if not timelines.is_stub(history)]
         known = sorted({*real, *(backup.timeline for backup in self.backups)}, reverse=True)
         oldest = min(backup.start_lsn for backup in self.backups) // archive.segment_size

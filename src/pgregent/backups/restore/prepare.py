@@ -113,7 +113,8 @@ async def prepare_undo(
 ) -> Prepared:
     """Promote a set-aside data directory, where it is, to an unused timeline above
     `above_timeline`. It is never removed, and after a failure this can be repeated."""
-    set_aside, earlier = set_aside.absolute(), prepared(config)
+    set_aside = set_aside.absolute()
+    earlier = prepared(config)
     if earlier is not None and earlier.path == set_aside and earlier.timeline > above_timeline:
         return earlier
     if not (set_aside / "PG_VERSION").exists():
@@ -126,7 +127,8 @@ async def prepare_undo(
     timeline = max(control.timeline, timelines.newest_timeline(set_aside)[0])
     above = max(above_timeline + TIMELINE_MARGIN, timeline)
     above = await from_backup.newest_written(config, set_aside, above)
-    wanted, output_file = Recovery(timeline, {}, above, {}), config.state_dir / OUTPUT_FILE
+    wanted = Recovery(timeline=timeline, histories={}, above=above, settings={})
+    output_file = config.state_dir / OUTPUT_FILE
     done = await recovery.recover(config, set_aside, wanted, progress, output_file)
     return await asyncio.to_thread(_finish, config, set_aside, done, ())
 
@@ -142,7 +144,8 @@ def record_cut_over(config: ServerConfig, epoch: float) -> None:
 async def _with_method(
     config: ServerConfig, plan: RestorePlan, above: int, progress: Progress
 ) -> tuple[Path, Recovered, Warnings]:
-    method, wal_dir = sources.method(config, plan.request), placement.new_wal_dir(config)
+    method = sources.method(config, plan.request)
+    wal_dir = placement.new_wal_dir(config)
     place = workspace.create(config, filter(None, [wal_dir]))
     await _copy(from_backup.run_command(config, method, place), [place], plan, progress)
     settings = from_backup.recovery_settings(method, place)
@@ -209,7 +212,9 @@ class Source:
         self, config: ServerConfig, place: Path, above: int, output: Path, *, is_copy: bool = False
     ) -> tuple[Recovered, Warnings]:
         """Recover `place` with the settings of `config`, and check the result."""
-        plan, backup, progress = self.plan, self.backup, self.progress
+        plan = self.plan
+        backup = self.backup
+        progress = self.progress
         # Copying may have taken hours, and the cluster has archived more since.
         archive = await Archive.read(self.repository, backup, self.scratch)
         search = WalSearch(config, archive, self.scratch, progress)
@@ -227,12 +232,14 @@ class Source:
         write_file(place / _PLANNED, "".join(f"{name}\n" for name in listed), config.owner)
         fetch = self.repository.restore_command(backup)
         wanted = Recovery(
-            timeline,
-            archive.histories,
-            await from_backup.newest_written(config, place, max(above, archive.newest_timeline)),
-            {**plan.target, **(new_tablespaces.SETTINGS if local else {})},
+            timeline=timeline,
+            histories=archive.histories,
+            above=await from_backup.newest_written(
+                config, place, max(above, archive.newest_timeline)
+            ),
+            settings={**plan.target, **(new_tablespaces.SETTINGS if local else {})},
             # PostgreSQL would also take a parent timeline's file, and replay it beyond the fork.
-            f"grep -qxF %f {_PLANNED} || exit $?; {fetch} || exit 2",
+            fetch=f"grep -qxF %f {_PLANNED} || exit $?; {fetch} || exit 2",
             disable_subscriptions=True,
         )
         done = await recovery.recover(config, place, wanted, progress, output)
@@ -265,7 +272,8 @@ def _judge_databases(plan: RestorePlan, errors: Mapping[str, str]) -> Warnings:
 
 
 def _route(archive: Archive, backup: Backup, plan: RestorePlan) -> tuple[int, Route]:
-    request, timeline = plan.request, plan.timeline
+    request = plan.request
+    timeline = plan.timeline
     if not (request.time or request.lsn or request.name or request.timeline):
         live = takeovers.live_timeline(archive.histories, None, timeline)
         timeline = live if archive.leads_to(backup, live) else timeline
@@ -328,7 +336,16 @@ def _finish(config: ServerConfig, place: Path, done: Recovered, notes: Sequence[
         dynamic = next((path.read_text() for path in copies if path.exists()), None)
         fsync_dir(place.parent)
     last = format_time(done.last_commit) if done.last_commit else None
-    system_id, warnings = str(done.system_id), tuple(notes)
-    result = Prepared(place, system_id, done.timeline, done.end_lsn, last, dynamic, warnings)
+    system_id = str(done.system_id)
+    warnings = tuple(notes)
+    result = Prepared(
+        path=place,
+        system_id=system_id,
+        timeline=done.timeline,
+        end_lsn=done.end_lsn,
+        last_commit=last,
+        dynamic_config=dynamic,
+        warnings=warnings,
+    )
     workspace.save(config, result)
     return result

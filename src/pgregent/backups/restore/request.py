@@ -17,7 +17,7 @@ _TIME = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RestoreRequest:
     """At most one target, and one source. No target means the end of the archive; no source means
     the one that the member's configuration names. Raises Refused if a value is invalid."""

@@ -20,7 +20,7 @@ from pgregent.core.errors import Refused
 _CONCURRENT_FETCHES = 4
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Segment:
     """An archived file. If `fork` is set, its WAL from that LSN on belongs to another history."""
 
@@ -92,7 +92,8 @@ class Archive:
         """Return the archived segments in the history of `timeline`, in order, from number `first`
         on. Where a timeline's first segment is missing, its parent's file has the WAL up to the
         fork."""
-        size, lineage = self.segment_size, self._lineage(timeline)
+        size = self.segment_size
+        lineage = self._lineage(timeline)
         numbers = {segment_number(name, size) for name in self.names if SEGMENT_NAME.match(name)}
         found: list[Segment] = []
         for number in sorted(number for number in numbers if number >= first):
@@ -100,12 +101,17 @@ class Archive:
                 (segment_name(entry.timeline, number, size), entry.switch_lsn)
                 for entry in reversed(lineage.forks_in(number))
             ]
-            files = (Segment(number, n + end, f) for n, f in candidates for end in ("", ".partial"))
+            files = (
+                Segment(number=number, name=n + end, fork=f)
+                for n, f in candidates
+                for end in ("", ".partial")
+            )
             found += [file for file in files if file.name in self.names][:1]
         return found
 
     def route(self, backup: Backup, timeline: int) -> Route:
-        size, route = self.segment_size, list[Segment]()
+        size = self.segment_size
+        route = list[Segment]()
         number = backup.start_lsn // size
         archived = {segment.number: segment for segment in self.segments(timeline, number)}
         while True:
@@ -117,7 +123,8 @@ class Archive:
             number += 1
         end = max(number * size, backup.end_lsn if backup.has_wal else 0)
         if segment is not None and (until := segment.fork or (number + 1) * size) >= end:
-            route, end = [*route, segment], until
+            route = [*route, segment]
+            end = until
         continues = max(archived, default=0) > number
         return Route(route, end, self._lineage(timeline).name(number) if continues else "")
 
@@ -131,14 +138,17 @@ class Archive:
 
     def _lineage(self, timeline: int) -> "_Lineage":
         entries = timelines.parse_history(self.histories.get(timeline, b""))
-        return _Lineage(timeline, entries, self.segment_size)
+        return _Lineage(timeline=timeline, entries=entries, size=self.segment_size)
 
 
 class _Lineage:
     """`timelines.segment_in_history` for many segments."""
 
-    def __init__(self, timeline: int, entries: Sequence[timelines.HistoryEntry], size: int) -> None:
-        self._entries, self._size = entries, size
+    def __init__(
+        self, *, timeline: int, entries: Sequence[timelines.HistoryEntry], size: int
+    ) -> None:
+        self._entries = entries
+        self._size = size
         self._timelines = [*(entry.timeline for entry in entries), timeline]
         self._forks = [entry.switch_lsn // size for entry in entries]
 
@@ -146,5 +156,6 @@ class _Lineage:
         return segment_name(self._timelines[bisect_right(self._forks, number)], number, self._size)
 
     def forks_in(self, number: int) -> list[timelines.HistoryEntry]:
-        first, last = bisect_right(self._forks, number - 1), bisect_right(self._forks, number)
+        first = bisect_right(self._forks, number - 1)
+        last = bisect_right(self._forks, number)
         return [entry for entry in self._entries[first:last] if entry.switch_lsn % self._size]

@@ -66,7 +66,10 @@ class SignedRestore:
     def __init__(
         self, node: Node, key: Key, server: LocalServer, post: Callable[[Event], None]
     ) -> None:
-        self._node, self._key, self._server, self._post = node, key, server, post
+        self._node = node
+        self._key = key
+        self._server = server
+        self._post = post
         self._jobs: dict[str, _Job] = {}
         self._step = ""
 
@@ -75,8 +78,10 @@ class SignedRestore:
         return [signed_route(self._key, signing.RESTORE, self._handle, **fields)]
 
     async def _handle(self, body: Body) -> web.Response | None:
-        run, stopped = body["run"], tuple(str(name) for name in body["stopped"])
-        undo, register = is_set(body, "undo"), self._node.state.register
+        run = body["run"]
+        stopped = tuple(str(name) for name in body["stopped"])
+        undo = is_set(body, "undo")
+        register = self._node.state.register
         is_gone = is_set(body, "original_is_gone")
         if body["after"] != (register.restore.id if register and register.restore else 0):
             raise Refused(
@@ -121,7 +126,8 @@ class SignedRestore:
         return register.system_id if register is not None else ""
 
     async def _status(self, run: str) -> Answer:
-        job, old = self._jobs.get("prepare"), ""
+        job = self._jobs.get("prepare")
+        old = ""
         busy = job is not None and job.run != run and self._is_watched(job)
         with suppress(Refused):
             old = str(await asyncio.to_thread(_old_data, self._server.config, self._last_restore))
@@ -142,14 +148,16 @@ class SignedRestore:
         self, kind: str, run: str, asked: object, work: Callable[[], Work]
     ) -> web.Response:
         """Start the work, or continue to wait for it. Respond with its step, or with its result."""
-        job, now = self._jobs.get(kind), self._node.state.now
+        job = self._jobs.get(kind)
+        now = self._node.state.now
         if job is not None and job.run != run and self._is_watched(job):
             raise Refused("another restore is in progress", "restore_in_progress")
         goes_on = job is not None and not job.task.done() and not job.task.cancelling()
         if job is None or job.asked != asked or not (job.run == run or goes_on):
             task = asyncio.create_task(self._replace(job, work))
             job = self._jobs[kind] = _Job(run, asked, task, now)
-        job.run, job.polled_at = run, now
+        job.run = run
+        job.polled_at = now
         await asyncio.wait({job.task}, timeout=_POLL_S)
         if not job.task.done():
             return web.json_response({"step": self._step})
@@ -170,7 +178,8 @@ class SignedRestore:
         self._step = step
 
     async def _discard(self) -> Answer:
-        config, state = self._server.config, self._node.state
+        config = self._server.config
+        state = self._node.state
         if state.operations.restore_work.request is None and not is_cut_over_due(state.durable):
             await in_own_loop(config.data_dir, lambda: asyncio.to_thread(workspace.discard, config))
         return {}
@@ -178,7 +187,9 @@ class SignedRestore:
     async def _check_member(self, data: Body, undo: bool, is_gone: bool) -> Answer:
         """Raise Refused if this member has no room for the restored data, or would archive its WAL
         into another cluster's archive."""
-        config, present, new = self._server.config, self._system_id, data["system_id"]
+        config = self._server.config
+        present = self._system_id
+        new = data["system_id"]
 
         async def work() -> None:
             if new and not is_gone:
@@ -190,7 +201,9 @@ class SignedRestore:
         return {}
 
     async def _archive(self, checkpoint: bool, is_before: bool, is_gone: bool) -> Answer:
-        config, last, system_id = self._server.config, self._last_restore, self._system_id
+        config = self._server.config
+        last = self._last_restore
+        system_id = self._system_id
         if last and not is_before and (is_gone or last.old_system_id != system_id):
             # If this fails, so does the archiving, which reports it.
             with suppress(Refused, Unavailable):
@@ -201,7 +214,8 @@ class SignedRestore:
         return {"failure": failure, "code": code_of(failure)}
 
     async def _plan(self, asked: RestoreRequest | None, stopped: tuple[str, ...]) -> Answer:
-        config, last = self._server.config, self._last_restore
+        config = self._server.config
+        last = self._last_restore
         self._check(stopped)
 
         async def work() -> Answer:
@@ -222,7 +236,9 @@ class SignedRestore:
     async def _prepare(
         self, asked: RestoreRequest | None, stopped: tuple[str, ...], *, is_gone: bool
     ) -> Answer:
-        config, last, above = self._server.config, self._last_restore, self._check(stopped)
+        config = self._server.config
+        last = self._last_restore
+        above = self._check(stopped)
 
         async def work() -> Prepared:
             if asked is not None:
@@ -253,7 +269,9 @@ class SignedRestore:
         new = await asyncio.to_thread(prepared, self._server.config)
         if new is None or new.timeline != timeline:
             raise Refused("the prepared data directory is missing: restore again", "not_prepared")
-        event = CutOver(after, new.system_id, timeline, stopped, undo)
+        event = CutOver(
+            after=after, system_id=new.system_id, timeline=timeline, stopped=stopped, is_undo=undo
+        )
         if why := cut_over_refusal(self._node.state, event):
             raise Refused(why)
         self._post(event)
@@ -283,7 +301,8 @@ async def _restored(
     config: ServerConfig, asked: RestoreRequest, above: int, show: Callable[[str], None]
 ) -> Prepared:
     """Restore and recover a backup, unless an earlier attempt has left the same result."""
-    planned, earlier = await plan(config, asked, show), prepared(config)
+    planned = await plan(config, asked, show)
+    earlier = prepared(config)
     is_fixed = planned.backup and planned.target
     key = repr((asked, planned.backup, planned.timeline, planned.target)) if is_fixed else ""
     newest = max(above, planned.newest_timeline)

@@ -32,8 +32,11 @@ class WalSearch:
     def __init__(
         self, config: ServerConfig, archive: Archive, scratch: Path, progress: Progress
     ) -> None:
-        self._config, self._archive, self._scratch = config, archive, scratch
-        self._progress, self._size = progress, archive.segment_size
+        self._config = config
+        self._archive = archive
+        self._scratch = scratch
+        self._progress = progress
+        self._size = archive.segment_size
         self._fetched: dict[int, Segment] = {}
         self._local: Mapping[int, Path] = {}
         self._unread: dict[Segment, str] = {}
@@ -58,7 +61,10 @@ class WalSearch:
     async def commit_before(self, segments: Sequence[Segment], at: datetime) -> int:
         """Return the LSN of the commit that precedes the first one after `at`; 0 if there is none.
         This is a binary search, so it reads few segments even of a large archive."""
-        low, high, below, within = 0, len(segments), 0, 0
+        low = 0
+        high = len(segments)
+        below = 0
+        within = 0
         while low < high:
             self._progress(
                 f"searching for the target: {high - low} of {len(segments)} segments left"
@@ -69,9 +75,11 @@ class WalSearch:
             later = next((lsn for lsn, time in commits if time > at), None)
             last = max((lsn for lsn, _ in commits if later is None or lsn < later), default=0)
             if later is None:
-                low, below = middle + 1, last or below
+                low = middle + 1
+                below = last or below
             else:
-                high, within = index, last
+                high = index
+                within = last
         found = within or below
         for segment in segments[:high]:
             if segment.number >= found // self._size and segment in self._unread:
@@ -107,7 +115,8 @@ class WalSearch:
     ) -> Records:
         """Return the LSN and location of each CREATE TABLESPACE, also in the files `local`."""
         found: Records = []
-        self._local, more = local, (Segment(number, path.name) for number, path in local.items())
+        more = (Segment(number=number, name=path.name) for number, path in local.items())
+        self._local = local
         segments = sorted((*segments, *more), key=lambda segment: segment.number)
         async for records in self._backwards(segments, "Tablespace", "new tablespaces"):
             matches = ((lsn, _NEW_TABLESPACE.match(text)) for lsn, text in records)
@@ -131,7 +140,8 @@ class WalSearch:
         return await asyncio.to_thread(self._continues_after, last, lsn)
 
     def _continues_after(self, last: Segment, lsn: int) -> bool:
-        size, first = self._size, last.number * self._size
+        size = self._size
+        first = last.number * self._size
         begin = layout.record_start(lsn, size)
         with self._path(last.number).open("rb") as file:
             length = layout.record_length(file, begin - first) if first <= begin else 0
@@ -180,13 +190,15 @@ class WalSearch:
 
     async def _dump(self, segment: Segment, start: int, option: str) -> Records:
         await self._fetch(segment)
-        end, output = (segment.number + 1) * self._size, self._scratch / "records"
+        end = (segment.number + 1) * self._size
+        output = self._scratch / "records"
         overlap = self._size if option == "--rmgr=Transaction" else _OVERLAP
         until = end + (overlap if segment.number + 1 in self._fetched else 0)
         program = self._config.bin_dir / "pg_waldump"
         limits = (f"--start={format_lsn(start)}", f"--end={format_lsn(until)}")
         argv = [program, f"--path={self._scratch}", *limits, option]
-        env, failure = {"TZ": "UTC", "LC_ALL": "C"}, f"could not run {program}"
+        env = {"TZ": "UTC", "LC_ALL": "C"}
+        failure = f"could not run {program}"
         self._unread.pop(segment, None)
         try:
             await run(self._config, argv, failure, output=output, env=env, timeout=READ_TIMEOUT_S)

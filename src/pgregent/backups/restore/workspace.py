@@ -23,7 +23,7 @@ _SCRATCH_TTL_S = 3600.0
 """After this, a temporary directory is a killed agent's, and not that of a running check."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Prepared:
     """A data directory that has been promoted to `timeline`, and was shut down cleanly."""
 

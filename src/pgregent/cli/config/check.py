@@ -32,7 +32,7 @@ _ENTRY = re.compile(r"entry (\d+) of (pg_hba|pg_ident)")
 _KEY = re.compile(r"^postgresql\.\w+")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class CheckResult:
     """The result of checking one member's configuration file."""
 
@@ -48,8 +48,11 @@ def check_file(file: str | None, environ: Mapping[str, str]) -> CheckResult:
     """Check the file as an agent does at startup, and continue after errors. None stands for the
     environment. Raises Refused if the file cannot be read."""
     parsed = read(None if file is None else Path(file), environ)
-    errors, warnings = list(parsed.document.errors), list(parsed.warnings)
-    config, test_start, unknown = parsed.valid_part, "", dict[str, str]()
+    errors = list(parsed.document.errors)
+    warnings = list(parsed.warnings)
+    config = parsed.valid_part
+    test_start = ""
+    unknown = dict[str, str]()
     if config is not None:
         try:
             server, on_its_host, test_start = _server_to_test(config)
@@ -74,13 +77,20 @@ def check_file(file: str | None, environ: Mapping[str, str]) -> CheckResult:
             w for w in warnings if w.code == INVALID_HBA and (w.file, w.line) not in reported
         ]
         warnings = [w for w in warnings if w.code != INVALID_HBA]
-    return CheckResult(parsed, tuple(errors), tuple(warnings), unknown, test_start)
+    return CheckResult(
+        parsed=parsed,
+        errors=tuple(errors),
+        warnings=tuple(warnings),
+        unknown_parameters=unknown,
+        test_start=test_start,
+    )
 
 
 def _server_to_test(config: AgentConfig) -> tuple[ServerConfig, bool, str]:
     """Return the server settings for a new cluster, whether this is the member's own host, and a
     note on the test start. Raises Refused if custom_conf cannot be read."""
-    dcs, data_dir = initial_dynamic_config(config), config.postgresql.data_dir
+    dcs = initial_dynamic_config(config)
+    data_dir = config.postgresql.data_dir
     try:
         bin_dir = upgraded_bin_dir.find(config.postgresql.bin_dir, data_dir)
     except Refused as refused:

@@ -108,7 +108,8 @@ def _parameters(
     parsed: ParsedConfig, config: AgentConfig, unknown: Collection[str]
 ) -> Iterator[Setting]:
     """Yield the server's parameters. A later source overrides an earlier one."""
-    shared, own = initial_dynamic_config(config).postgresql.parameters, config.postgresql.parameters
+    shared = initial_dynamic_config(config).postgresql.parameters
+    own = config.postgresql.parameters
     effective: dict[str, tuple[object, str]] = {}
     for parameters in (DEFAULT_PARAMETERS, CLUSTER_PARAMETERS):
         effective |= {name: (value, _PGREGENT_DEFAULT) for name, value in parameters.items()}
@@ -170,7 +171,7 @@ def _format_value(value: object) -> str:
                 f"{key}: {HIDDEN if is_secret_name(str(key)) else _format_value(one)}"
                 for key, one in pairs
             )
-        case ReplicaMethod(name, command):
+        case ReplicaMethod(name=name, command=command):
             return f"{name}: {' '.join(command)}" if command else name
         case BackupBootstrap(method, recovery):
             return "; ".join(filter(None, (_format_value(method), _format_value(recovery))))

@@ -68,7 +68,8 @@ def _validate(file: str | None, ignore_listen_port: bool, show: bool) -> None:
     from pgregent.config.load import format_errors
 
     result = check_file(file, os.environ)
-    where, config = result.parsed.where, result.parsed.config
+    where = result.parsed.where
+    config = result.parsed.config
     for warning in result.warnings:
         click.echo(f"warning: {warning.format(where)}", err=True)
     errors = list(result.errors)
@@ -106,7 +107,7 @@ def _as_given(file: str | None) -> object:
 
     if file is None and (text := full_config_text(os.environ)[1]):
         return parse_yaml(text).value
-    document = Document({}) if file is None else read_document(Path(file))
+    document = Document(value={}) if file is None else read_document(Path(file))
     apply_environment(document, os.environ)
     return document.value
 

@@ -17,9 +17,21 @@ from pgregent.cli.options import confirm
 from pgregent.client.variables import PATRONICTL_VARIABLE
 
 _SHARED = (
-    *("topology", "dsn", "history", "switchover", "failover", "restart", "reinit", "reload"),
-    *("flush", "pause", "resume", "show-config", "edit-config"),
-    *("promote-cluster", "demote-cluster"),
+    "topology",
+    "dsn",
+    "history",
+    "switchover",
+    "failover",
+    "restart",
+    "reinit",
+    "reload",
+    "flush",
+    "pause",
+    "resume",
+    "show-config",
+    "edit-config",
+    "promote-cluster",
+    "demote-cluster",
 )
 _OWN = {
     "list": ("patroni_names.members", "List the members."),

@@ -37,7 +37,9 @@ def command(source: Source, cluster: str | None, **options: Any) -> None:
     to standard error.
     """
     sql = _statements(options["sql"], options["file"])
-    role, member, form = options["role"], options["member"], options["form"]
+    role = options["role"]
+    member = options["member"]
+    form = options["form"]
     if role and member:
         raise Refused("--role and --member are mutually exclusive options")
     login = {"user": options["username"], "dbname": options["dbname"]}

@@ -90,7 +90,8 @@ async def _read_leader(config: AgentConfig) -> str | None:
 
 async def _delete_keys(config: AgentConfig) -> None:
     """Delete the register first: beside it, a missing key means that its member was removed."""
-    base, register = f"{config.namespace}/{config.scope}", keys(config).register
+    base = f"{config.namespace}/{config.scope}"
+    register = keys(config).register
     async with opened_dcs(config) as dcs:
         found = [key for key in await dcs.read(base) if key.startswith(f"{base}/")]
         for key in sorted(found, key=lambda key: (key != register, -len(key))):

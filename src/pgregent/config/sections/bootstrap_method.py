@@ -46,7 +46,7 @@ def _restoration(document: Document, section: Keys) -> BackupBootstrap:
     except ValueError as error:
         words = ()
         _add_error(document, (*section, "command"), f"a command, as in `/a/script` ({error})")
-    method = ReplicaMethod(str(section[-1]), words, with_params)
+    method = ReplicaMethod(name=str(section[-1]), command=words, gets_parameters=with_params)
     recovery = _recovery(document, (*section, "recovery_conf"))
     return BackupBootstrap(method, recovery, bool(options.get("keep_existing_recovery_conf")))
 

@@ -56,19 +56,25 @@ def _method(name: object, section: object) -> ReplicaMethod:
     if not isinstance(name, str) or not name.strip():
         raise ValueError("names of methods, as in `[pgbackrest, basebackup]`")
     if name == _BASEBACKUP:
-        return ReplicaMethod(name)
+        return ReplicaMethod(name=name)
     expected = f"a section postgresql.{name} with `command: /a/script` and the script's parameters"
     if not isinstance(section, dict | None):
         raise ValueError(expected)
     options = {**cast(dict[object, object], section or {})}
-    command, with_params = options.pop("command", name), not options.get("no_params")
+    command = options.pop("command", name)
+    with_params = not options.get("no_params")
     try:
         words = command_arguments(
             command, options, left_out=_STANDARD_PARAMS if with_params else _CONTROL_KEYS
         )
     except ValueError as error:
         raise ValueError(f"{expected} ({error})") from None
-    return ReplicaMethod(name, words, with_params, bool(options.get("no_leader")))
+    return ReplicaMethod(
+        name=name,
+        command=words,
+        gets_parameters=with_params,
+        no_leader=bool(options.get("no_leader")),
+    )
 
 
 def command_arguments(

@@ -57,7 +57,18 @@ def _exit_after_release(state: State, register: Register) -> None:
 
 def _claim(state: State, seq: int) -> Register:
     why = f"{state.me.name} is creating the cluster"
-    return Register(seq + 1, 0, 0, state.me, (), False, "", (), why, plain_slots=True)
+    return Register(
+        seq=seq + 1,
+        round=0,
+        term=0,
+        primary=state.me,
+        sync_sets=(),
+        electing=False,
+        system_id="",
+        terms=(),
+        why=why,
+        plain_slots=True,
+    )
 
 
 def _claim_register(state: State) -> None:
@@ -124,7 +135,10 @@ def _create(state: State, register: Register) -> None:
             request(state, Initdb())
         case PgState.STOPPED if postgres.disk_timeline:
             state.explain("creating_cluster", "creating the cluster: starting PostgreSQL")
-            request(state, Start(postgres.disk_timeline, SyncSet(state.me, 0, ()), None))
+            request(
+                state,
+                Start(postgres.disk_timeline, SyncSet(primary=state.me, k=0, members=()), None),
+            )
         case PgState.PRIMARY if not state.process.is_own:
             # An earlier agent started it, and may not have created the roles: start it again.
             request(state, Stop(immediate=False))
@@ -149,9 +163,9 @@ def _register_new_cluster(state: State, register: Register, term: int) -> None:
         register,
         seq=register.seq + 1,
         term=term,
-        sync_sets=(SyncSet(state.me, 0, ()),),
+        sync_sets=(SyncSet(primary=state.me, k=0, members=()),),
         system_id=state.postgres.system_id,
-        terms=(Term(term, state.me, 0, 0, why, state.epoch),),
+        terms=(Term(term=term, primary=state.me, parent=0, start=0, why=why, at=state.epoch),),
         why=why,
     )
     write_register(state, created)

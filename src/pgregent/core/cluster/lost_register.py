@@ -66,16 +66,25 @@ def recreate_register_on_request(state: State, seq: int) -> None:
     """Carry out `pgregent dcs restore`: write this member's copy of the register to the DCS,
     although unreachable members may have a newer copy. Does nothing unless the DCS has lost the
     register and the copy still has the version `seq` that the operator was shown."""
-    register, loss = state.register, state.dcs.loss
+    register = state.register
+    loss = state.dcs.loss
     if register is None or register.seq != seq or loss is None or state.dcs.cas is not None:
         return
     why = "the DCS lost data; its keys were restored by `pgregent dcs restore`"
     newest = register.newest_term
     # A primary that is missing may have acknowledged commits alone: its WAL must not be rewound.
-    primary, end = state.recent_record(register.primary.name), state.postgres.position
+    primary = state.recent_record(register.primary.name)
+    end = state.postgres.position
     is_there = state.is_primary or (primary is not None and primary.incarnation == register.primary)
     lost_from = 0 if is_there else end.lsn if end is not None else 1
-    skipped = Term(newest + RESTORE_SKIPPED_TERMS, NOBODY, 0, lost_from, why, state.epoch)
+    skipped = Term(
+        term=newest + RESTORE_SKIPPED_TERMS,
+        primary=NOBODY,
+        parent=0,
+        start=lost_from,
+        why=why,
+        at=state.epoch,
+    )
     _write(state, loss, replace(register, terms=(*register.terms, skipped)), why)
 
 

@@ -148,7 +148,14 @@ def _with_promotion(state: State, register: Register, vote: Vote, newest: int) -
     else:
         term = max(newest + 1 + SKIPPED_TERMS, register.last_term + 1)
     parent = vote.position
-    entry = Term(term, state.me, parent.timeline, parent.lsn, why, state.epoch)
+    entry = Term(
+        term=term,
+        primary=state.me,
+        parent=parent.timeline,
+        start=parent.lsn,
+        why=why,
+        at=state.epoch,
+    )
     return Register(
         seq=register.seq + 1,
         round=register.round + 1,
@@ -180,7 +187,7 @@ def plan_demotion(state: State, register: Register) -> bool:
         return False
     match postgres.state:
         case PgState.PRIMARY if not why_dcs_unavailable(state):
-            state.operations.demotion = state.operations.demotion or Shutdown(state.now)
+            state.operations.demotion = state.operations.demotion or Shutdown(since=state.now)
             doing = Reason("demoting", "demoting to a standby cluster")
             checkpointed = ensure_checkpointed(state, state.operations.demotion, doing)
             if is_ready := checkpointed and ensure_before_stop(state):
@@ -210,7 +217,8 @@ def _has_not_served(state: State) -> bool:
     """Whether this primary is stopped, and has not served since its agent started. It can then be
     demoted without accepting writes again, as when a failed cluster returns as a standby
     cluster."""
-    register, postgres = state.register, state.postgres
+    register = state.register
+    postgres = state.postgres
     if register is None or state.durable.promoted != register.term or state.process.has_served:
         return False
     idle = (

@@ -80,7 +80,8 @@ def handle_register_read(
         state.heartbeats.put_at = float(
             "-inf"
         )  # The DCS is back: see at once whether it takes writes.
-    state.dcs.reads, state.dcs.foreign = True, False
+    state.dcs.reads = True
+    state.dcs.foreign = False
     state.dcs.error = state.dcs.put_failure
     state.dcs.own_record = next((r for r in members if r.incarnation.name == state.me.name), None)
     known = state.register
@@ -151,7 +152,7 @@ def is_foreign_register(known: Register | None, shown: Register) -> bool:
 def _note_register_lost(state: State, shown: int) -> None:
     if state.dcs.loss is None:
         state.announce("dcs_lost", "the DCS lost data: the cluster state is missing or outdated")
-        state.dcs.loss = RegisterLoss(shown, state.heartbeats.beat + 1)
+        state.dcs.loss = RegisterLoss(seq=shown, beat=state.heartbeats.beat + 1)
     state.dcs.loss.seq = shown
 
 
@@ -217,7 +218,8 @@ def _handle_dcs_record(state: State, record: Record) -> None:
     note_high_water(state, record)
     note_reported_wal_ends(state, record)
     if record.beat != peer.beat_seen:
-        peer.beat_seen, peer.beat_changed_at = record.beat, state.now
+        peer.beat_seen = record.beat
+        peer.beat_changed_at = state.now
         if is_news and peer.record is not None:
             peer.wrote_at = state.now
     if is_news:
@@ -258,7 +260,8 @@ def handle_peer_record(state: State, record: Record) -> None:
     peer = state.peer(record.incarnation.name)
     _report_duplicate(state, peer, record)
     if peer.record is not None and peer.record.incarnation != record.incarnation:
-        peer.granted_at, peer.granted_term = float("-inf"), 0
+        peer.granted_at = float("-inf")
+        peer.granted_term = 0
         peer.awaited_at = float("-inf")
     if (last := peer.record) is not None and (
         record.replay_lsn > last.replay_lsn or record.promotion_steps > last.promotion_steps
@@ -266,7 +269,8 @@ def handle_peer_record(state: State, record: Record) -> None:
         peer.not_primary_since = state.now
     note_heartbeat(state, record.incarnation.name, peer)
     peer.update(record, state.now)
-    peer.heard_at, peer.closed = state.now, False
+    peer.heard_at = state.now
+    peer.closed = False
     peer.agent_restarts = record.agent_restarts
     if record.api_url != state.durable.api_urls.get(record.incarnation.name):
         _save_addresses(state)
@@ -283,10 +287,12 @@ def handle_peer_record(state: State, record: Record) -> None:
     if sent is not None and record.grant:
         note_promise(state, peer, record, sent)
         if peer.granted_term != record.grant:
-            peer.granted_at, peer.awaited_at = sent, float("-inf")
+            peer.awaited_at = float("-inf")
+            peer.granted_at = sent
         if record.awaited_term == record.grant:
             peer.awaited_at = max(peer.awaited_at, sent)
-        peer.granted_at, peer.granted_term = max(peer.granted_at, sent), record.grant
+        peer.granted_at = max(peer.granted_at, sent)
+        peer.granted_term = record.grant
 
 
 def _is_silence_harmless(state: State) -> bool:
@@ -304,8 +310,9 @@ def handle_peer_evidence(state: State, event: PeerClosed | Probed) -> None:
     match event:
         case PeerClosed(_, has_evidence):
             if has_evidence:
-                peer.closed, peer.closed_at = True, state.now
-        case Probed(_, answered, refused, asked_at):
+                peer.closed = True
+                peer.closed_at = state.now
+        case Probed(name=_, answered=answered, refused=refused, asked_at=asked_at):
             peer.probing = False
             if answered:
                 peer.probed_ok_at = asked_at
@@ -317,7 +324,8 @@ def handle_peer_evidence(state: State, event: PeerClosed | Probed) -> None:
 def _note_serving_without_agent(state: State, peer: Peer, at: float) -> None:
     """Record that the primary still served at time `at`, if its PostgreSQL responded while its
     agent was down. That period then does not count as write downtime."""
-    register, record = state.register, peer.record
+    register = state.register
+    record = peer.record
     if register is None or record is None or register.electing:
         return
     if peer.closed and record.serving and record.incarnation == register.primary:

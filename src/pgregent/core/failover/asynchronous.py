@@ -197,7 +197,8 @@ def probe_old_primary(state: State, primary: Incarnation, over: float) -> Reason
     """Check that PostgreSQL on the old `primary` has stopped. Its guard had to stop it by
     the time `over`, but the guard may have died. Returns a reason to keep waiting, or None if the
     server does not answer, or if that member has a new identity, as after a clone."""
-    record, peer = state.recent_record_or_dcs(primary.name), state.peer(primary.name)
+    record = state.recent_record_or_dcs(primary.name)
+    peer = state.peer(primary.name)
     if record is not None and record.incarnation != primary:
         return None
     probe(state, primary.name)

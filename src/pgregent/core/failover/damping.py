@@ -35,7 +35,8 @@ def note_failovers(state: State) -> None:
     """Begin to delay failovers (damping) if the register shows that silent primaries were replaced
     repeatedly. The recorded times are from other members' wall clocks, but a wrong clock changes
     only how long the damping lasts."""
-    register, period = state.register, state.settings.damping_period
+    register = state.register
+    period = state.settings.damping_period
     if register is None or is_damped(state):
         return
     counted = (
@@ -50,13 +51,15 @@ def reset_damping(state: State, term: int) -> None:
     """End the delay that follows repeated failovers, and stop counting the failovers up to
     `term`."""
     if term > state.network.undamped_term:
-        state.network.undamped_term, state.network.damped_until = term, float("-inf")
+        state.network.damped_until = float("-inf")
+        state.network.undamped_term = term
 
 
 def note_heartbeat(state: State, name: str, peer: Peer) -> None:
     """Note whether this heartbeat of member `name` ends a long silence. If the interrupted link was
     the primary's, and failovers are being delayed (damped), the damping period starts again."""
-    register, heard_at = state.register, max(peer.heard_at, state.agent.awake_since)
+    register = state.register
+    heard_at = max(peer.heard_at, state.agent.awake_since)
     if register is None or peer.closed or peer.heard_at < state.started_at:
         return
     if state.now - heard_at >= state.settings.suspect_after:

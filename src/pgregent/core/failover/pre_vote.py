@@ -56,14 +56,13 @@ def pre_vote(state: State, register: Register, mine: Suspicion) -> frozenset[Inc
     if not has_evidence and may_be_own_isolation(state, register.primary.name):
         return Reason("waiting_for_primary", f"{state.me.name} was just cut off itself")
     nodes = {register.primary, *register.sync_set.members}
-    decided, limit = (
-        has_evidence or len(holders & nodes) * 2 > len(nodes),
-        state.settings.suspect_after,
-    )
+    decided = has_evidence or len(holders & nodes) * 2 > len(nodes)
+    limit = state.settings.suspect_after
     if register.sync_set.asynchronous:
         decided = has_evidence and state.recent_record(register.primary.name) is not None
     elif not has_evidence and _may_be_cut_link(state, register, holders):
-        decided, limit = False, limit + DCS_RECONNECT
+        decided = False
+        limit = limit + DCS_RECONNECT
     # While the channel works, the primary writes its heartbeat to the DCS only rarely.
     has_stopped = state.dcs.ok and state.silent_for(register.primary.name) >= limit
     if decided or has_stopped:
@@ -72,6 +71,7 @@ def pre_vote(state: State, register: Register, mine: Suspicion) -> frozenset[Inc
 
 
 def _may_be_cut_link(state: State, register: Register, holders: frozenset[Incarnation]) -> bool:
-    primary, one = register.primary.name, state.me.name
+    primary = register.primary.name
+    one = state.me.name
     is_one_site = all(is_local(state, member.name, one) for member in holders)
     return is_one_site and is_remote(state, one, primary) and state.recent_record(primary) is None

@@ -50,7 +50,8 @@ def replace_leader(state: State, role: Standby, register: Register) -> None:
     the alphabetically first of the remaining members takes over. Does nothing while the cluster is
     paused or this member is shutting down."""
     name = register.primary.name
-    record, silent = state.recent_record_or_dcs(name), state.silent_for(name)
+    record = state.recent_record_or_dcs(name)
+    silent = state.silent_for(name)
     if record is not None and record.state is PgState.STANDBY and not record.leaving:
         role.leader_ran_at = state.now
     ran_at = max(role.leader_ran_at, state.started_at, state.dcs.register_seen_at)
@@ -80,7 +81,8 @@ def leader_candidates(state: State) -> dict[str, tuple[int, int, int]]:
     timeline and LSN of the member's end of WAL, and its priority. This member is listed even if it
     has a fault, so that it does not leave the lead to a member with less WAL."""
     found: dict[str, tuple[int, int, int]] = {}
-    own, settings = state.postgres, state.settings
+    own = state.postgres
+    settings = state.settings
     if own.state is PgState.STANDBY and own.position is not None and not settings.nofailover:
         found[state.me.name] = (own.position.timeline, own.position.lsn, state.priority)
     for name in state.peers:

@@ -32,7 +32,8 @@ def suspicion(state: State, register: Register) -> Suspicion | None:
     hangs, PostgreSQL answers, and n2 waits for a heartbeat until 15.0 s. If n1's agent instead
     reports a crash at 10.1 s, n2 has evidence at once.
     """
-    name, term = register.primary.name, register.term
+    name = register.primary.name
+    term = register.term
     peer = state.peer(name)
     record = peer.record
     if record is not None and not peer.closed and peer.heard_at >= state.started_at:

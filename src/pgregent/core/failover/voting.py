@@ -129,7 +129,8 @@ def vote_in_election(state: State, register: Register) -> None:
     vote = state.server.vote
     if vote is not None and vote.round == early_round(register.seq - 1):
         # No register in between could have lifted the seal.
-        state.server.vote, state.server.voted_at = replace(vote, round=register.round), state.now
+        state.server.vote = replace(vote, round=register.round)
+        state.server.voted_at = state.now
     # A stuck server is not restarted at once: the other members may not need its vote, or may be
     # streaming its WAL.
     if not restart_if_stuck(state, CATCH_UP_LIMIT if vote else FAILOVER_TIME):
@@ -149,7 +150,8 @@ def elect_winner(state: State, register: Register) -> Register | None:
     counted, waits = required_sync_sets(state, register, cast)
     if waits is not None:
         state.server.awaited_primary_at = state.now
-    anywhere, cast = cast, prefer_site(state, register, cast)
+    anywhere = cast
+    cast = prefer_site(state, register, cast)
     winner = choose_winner(counted, cast)
     if (found := catch_up_plan(counted, cast)) is not None:
         # Fetch the WAL of a voter that is passed over only for its site, so that it needs no
@@ -237,10 +239,18 @@ def _catch_up(
     later_timeline = cast[state.me].position.timeline != vote.position.timeline
     if record is None or not (record.state is PgState.STOPPED or is_locked(record)):
         state.why += f"; streaming the missing WAL from {source.name}"
-        request(state, CatchUp(register.round, source, vote.position.lsn, later_timeline))
+        request(
+            state,
+            CatchUp(
+                round=register.round,
+                source=source,
+                until=vote.position.lsn,
+                later_timeline=later_timeline,
+            ),
+        )
     elif not later_timeline:
         state.why += f"; fetching the missing WAL from the disk of {source.name}"
-        request(state, CompleteWal(register.round, source, vote.position.lsn))
+        request(state, CompleteWal(round=register.round, source=source, until=vote.position.lsn))
 
 
 def end_catching_up(state: State, register: Register) -> None:

@@ -18,7 +18,9 @@ def instruct_guard(state: State) -> None:
     """Tell the guard for how long PostgreSQL may run. A standby has no deadline. The primary may
     run until its lease or its short lease ends, whether or not the server responds. Any other
     server, such as a replaced primary, keeps the deadlines that the guard already has."""
-    register, server, running = state.register, state.server, state.postgres.state
+    register = state.register
+    server = state.server
+    running = state.postgres.state
     server.short_lease.holders = ()
     if register is None or register.term == 0:
         return

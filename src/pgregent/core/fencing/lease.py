@@ -76,7 +76,8 @@ def guard_deadline(state: State) -> float | None:
     at 100.4 s. One standby suffices, so the deadline is 100.6 + 5 = 105.6 s. If n2 had also
     confirmed a restart announced in that heartbeat, the deadline would be 100.6 + 30 = 130.6 s.
     """
-    until, register = lease_end(state), state.register
+    until = lease_end(state)
+    register = state.register
     if until is None or register is None or state.now < state.agent.restart_since:
         return until
     if register.sync_set.asynchronous:
@@ -143,11 +144,13 @@ def renew_deadline(state: State, register: Register) -> None:
 def send_deadline(state: State, at: float | None, grace: float = 0.0) -> None:
     """Send the deadline `at` (None: no limit) to the guard if it has changed enough, or if it is
     time to repeat it in case the guard missed it."""
-    server, sent = state.server, state.server.deadline
+    server = state.server
+    sent = state.server.deadline
     moved = at != sent and (at is None or sent is None or abs(at - sent) >= DEADLINE_STEP)
     if moved or state.now >= server.repeat_deadline_at:
-        server.deadline, server.repeat_deadline_at = at, state.now + RETRY_AFTER
-        state.out.append(Deadline(at, grace))
+        server.repeat_deadline_at = state.now + RETRY_AFTER
+        server.deadline = at
+        state.out.append(Deadline(at=at, grace=grace))
 
 
 def handle_deadline_confirmed(state: State, event: DeadlineConfirmed) -> None:

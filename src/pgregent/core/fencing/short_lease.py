@@ -88,7 +88,8 @@ def _responsive_standbys(state: State, register: Register, lease: ShortLease) ->
         return []
     found: list[Incarnation] = []
     for member in members:
-        peer, silent_at = state.peer(member.name), lease.silent_at.get(member.name, float("-inf"))
+        peer = state.peer(member.name)
+        silent_at = lease.silent_at.get(member.name, float("-inf"))
         if peer.closed or state.now - granted_at(state, register, member) > lease.seconds / 2:
             if state.now - silent_at < PUT_EVERY:
                 lease.silent_at[member.name] = state.now
@@ -101,7 +102,8 @@ def _forget_void_promises(state: State, register: Register, lease: ShortLease) -
     """Forget the short lease promises on which no standby can rely any more: those made under an
     earlier version of the register, and those that expired before any election began."""
     if lease.seq != register.seq and not register.electing:
-        lease.seq, lease.promised_at = register.seq, {}
+        lease.seq = register.seq
+        lease.promised_at = {}
     for member, promised_at in list(lease.promised_at.items()):
         no_election_at = max(state.dcs.confirmed_at, granted_at(state, register, member))
         if no_election_at > promised_at + promise_validity(register) * DRIFT:
@@ -131,7 +133,8 @@ def send_suspend_at(state: State, at: float | None) -> None:
     resend = lease.pending is not None and state.now - lease.sent_at >= RETRY_AFTER
     if (changed or resend) and (at is None or at > state.now):
         state.process.suspends += 1
-        lease.suspend_at, lease.sent_at = at, state.now
+        lease.suspend_at = at
+        lease.sent_at = state.now
         lease.confirmed = lease.confirmed and at is not None
         lease.pending = Suspend(at, state.process.suspends)
         state.out.append(lease.pending)
@@ -142,7 +145,8 @@ def handle_suspend_confirmed(state: State, event: SuspendConfirmed) -> None:
     Replies to earlier orders are ignored, since they do not show the guard's current setting."""
     lease = state.server.short_lease
     if event.effect == lease.pending:
-        lease.pending, lease.confirmed = None, event.effect.at is not None
+        lease.confirmed = event.effect.at is not None
+        lease.pending = None
 
 
 # --- a standby ---------------------------------------------------------------------------------
@@ -157,7 +161,7 @@ def note_promise(state: State, peer: Peer, record: Record, echo_sent_at: float) 
     register = record.register
     if register is not None and state.me.id in record.short_lease_for:
         until = echo_sent_at + promise_validity(register)
-        peer.promise = Promise(register.seq, record.short_lease, until)
+        peer.promise = Promise(seq=register.seq, seconds=record.short_lease, until=until)
 
 
 def promised_suspension(state: State, register: Register) -> float:

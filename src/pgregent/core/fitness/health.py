@@ -85,7 +85,8 @@ def is_still_committing(state: State) -> bool:
 
 def lasting_fault(state: State) -> Fault | None:
     """The local server's disk or session fault, if it has lasted long enough to act on."""
-    fault, limit = state.postgres.fault, give_up_fault_after(state.settings.suspect_after)
+    fault = state.postgres.fault
+    limit = give_up_fault_after(state.settings.suspect_after)
     return fault if fault is not None and fault.seconds >= limit else None
 
 

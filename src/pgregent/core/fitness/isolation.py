@@ -30,6 +30,7 @@ def may_be_own_isolation(state: State, name: str) -> bool:
         return False
     began, ended = state.network.isolated
     if state.now - state.network.contact_at >= ISOLATED_AFTER:
-        began, ended = state.network.contact_at, state.now
+        began = state.network.contact_at
+        ended = state.now
     silent = ended - max(peer.heard_at, state.started_at)
     return state.now - ended < SETTLE_TIME and 0.0 < silent <= 2 * (ended - began)

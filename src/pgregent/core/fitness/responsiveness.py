@@ -34,7 +34,7 @@ class SessionError:
     after_authentication: bool
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Responses:
     """What an agent has seen of its server's responses. All times are on the agent's clock."""
 
@@ -65,7 +65,9 @@ class Responses:
     def forget_server(self) -> None:
         """Forget the responses and faults of a server that has exited."""
         self.responded_at = self.login_took = self.login_late_for = 0.0
-        self.login_unanswered, self.session_error, self.queries_hang_since = False, None, inf
+        self.login_unanswered = False
+        self.session_error = None
+        self.queries_hang_since = inf
 
 
 def is_unresponsive(facts: Responses, now: float, *, login_pending: bool) -> bool:
@@ -171,11 +173,16 @@ def login_hang(facts: Responses) -> Fault | None:
     """Return the fault of a server that answers queries but leaves logins waiting, if it does."""
     seconds = facts.login_late_for - LOGIN_HANGS_AFTER
     text = "every new session fails (no response)"
-    return Fault(text, seconds, of_disk=False, restart_helps=False) if seconds > 0 else None
+    return (
+        Fault(text=text, seconds=seconds, of_disk=False, restart_helps=False)
+        if seconds > 0
+        else None
+    )
 
 
 def session_fault(error: SessionError, now: float) -> Fault:
     """Return the fault of a server that fails every new session with this error. The cause of an
     error after authentication is in the server's files or settings, so a restart does not help."""
-    text, restart_helps = f"every new session fails ({error.text})", not error.after_authentication
-    return Fault(text, now - error.since, of_disk=False, restart_helps=restart_helps)
+    text = f"every new session fails ({error.text})"
+    restart_helps = not error.after_authentication
+    return Fault(text=text, seconds=now - error.since, of_disk=False, restart_helps=restart_helps)

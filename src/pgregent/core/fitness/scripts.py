@@ -16,7 +16,8 @@ from pgregent.core.timing import PRE_PROMOTE_FAILED, RETRY_AFTER
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
 
-PRE_PROMOTE, BEFORE_STOP = "pre_promote", "before_stop"
+PRE_PROMOTE = "pre_promote"
+BEFORE_STOP = "before_stop"
 
 
 def ensure_pre_promote(state: State, register: Register) -> bool:
@@ -66,11 +67,12 @@ def _is_failing_over(state: State) -> bool:
 
 
 def _ensure_ended(state: State, name: str, command: tuple[str, ...]) -> bool:
-    script, term = state.scripts.current, state.register.term if state.register is not None else 0
+    script = state.scripts.current
+    term = state.register.term if state.register is not None else 0
     if script is None or script.effect.name != name or not _is_wanted(state, script, state.now):
         state.scripts.count += 1
         script = state.scripts.current = Script(
-            RunScript(name, state.scripts.count, command), term, state.now
+            effect=RunScript(name, state.scripts.count, command), term=term, since=state.now
         )
         state.out.append(script.effect)
         state.announce("script", _running(state, script))
@@ -89,7 +91,8 @@ def handle_script_result(state: State, answer: ScriptEnded) -> None:
 
 
 def _note_end(state: State, script: Script, failure: str) -> None:
-    name, script.ended = script.effect.name, True
+    name = script.effect.name
+    script.ended = True
     if not failure:
         if name == PRE_PROMOTE:
             state.scripts.pre_promote_retry = None
@@ -98,11 +101,13 @@ def _note_end(state: State, script: Script, failure: str) -> None:
     state.announce("failed", error)
     if name == PRE_PROMOTE:
         retry = state.scripts.pre_promote_retry = state.scripts.pre_promote_retry or Retry(
-            None, state.now
+            target=None, since=state.now
         )
-        retry.failures, retry.error = retry.failures + 1, error
+        retry.failures = retry.failures + 1
+        retry.error = error
         pause = PRE_PROMOTE_FAILED.pause(retry.failures)
-        retry.due, retry.due_epoch = state.now + pause, state.epoch + pause
+        retry.due = state.now + pause
+        retry.due_epoch = state.epoch + pause
         state.scripts.current = None
 
 

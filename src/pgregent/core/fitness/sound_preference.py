@@ -24,7 +24,8 @@ def unfit_by_comparison(state: State) -> tuple[Problem, ...]:
     """A problem that marks this standby as unfit, if it has such a fault and another eligible
     standby has none. The problem is dropped if an election takes too long, so that this standby can
     still win."""
-    register, fault = state.register, _partial_fault(state.postgres.problems)
+    register = state.register
+    fault = _partial_fault(state.postgres.problems)
     if not fault or not register or register.primary == state.me:
         return ()
     if register.electing and not can_wait_for_better(state, register):
@@ -38,7 +39,7 @@ def unfit_by_comparison(state: State) -> tuple[Problem, ...]:
         for record in state.recent_records()
     )
     text = f"{fault}, so another standby is preferred"
-    return (Problem(kinds.MEMBER_UNFIT, text),) if has_better else ()
+    return (Problem(kind=kinds.MEMBER_UNFIT, text=text),) if has_better else ()
 
 
 def _partial_fault(problems: Iterable[Problem]) -> str:

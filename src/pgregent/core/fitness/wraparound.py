@@ -2,12 +2,13 @@
 
 from dataclasses import dataclass
 
-OLD_ID, CRITICAL_ID = 1_500_000_000, 2_000_000_000
+OLD_ID = 1_500_000_000
+CRITICAL_ID = 2_000_000_000
 """The ages at which an unfrozen transaction or multixact ID counts as old, and as critical.
 PostgreSQL stops assigning IDs shortly before an age of 2^31."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class OldestId:
     """The database with the oldest unfrozen transaction ID or multixact ID, and that ID's age."""
 

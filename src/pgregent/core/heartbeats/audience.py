@@ -20,7 +20,8 @@ def accepts_slow_beats(state: State) -> bool:
 def slow_heartbeat_peers(state: State) -> frozenset[str]:
     """The other standbys to which this standby sends routine heartbeats less often. Both sides must
     accept the lower rate, and neither may be the other's upstream."""
-    own, register = state.heartbeats.published, state.register
+    own = state.heartbeats.published
+    register = state.register
     if own is None or register is None or not _is_bystander(own):
         return frozenset()
     near = (register.primary.name, own.replicate_from, own.upstream)

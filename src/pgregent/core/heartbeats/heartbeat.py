@@ -59,7 +59,9 @@ def serving(state: State) -> bool:
 def record_of(state: State) -> Record:
     """Describe this member's current state as a heartbeat, without advancing the heartbeat's
     number."""
-    settings, postgres, short_lease = state.settings, state.postgres, state.server.short_lease
+    settings = state.settings
+    postgres = state.postgres
+    short_lease = state.server.short_lease
     heard = {
         name: peer.record.beat
         for name, peer in state.peers.items()
@@ -205,7 +207,8 @@ def publish(state: State) -> None:
         return
     state.heartbeats.beat += 1
     record = record_of(state)
-    state.heartbeats.published, state.heartbeats.published_at = record, state.now
+    state.heartbeats.published = record
+    state.heartbeats.published_at = state.now
     state.heartbeats.sent_at[state.heartbeats.beat] = state.now
     if len(state.heartbeats.sent_at) > KEEP_BEATS:
         del state.heartbeats.sent_at[next(iter(state.heartbeats.sent_at))]
@@ -264,11 +267,9 @@ def _put(state: State, record: Record, last: Record | None, *, unheard: bool) ->
     # The primary has all WAL high-water marks: if it writes first, the standbys need not.
     period = min(every, EARLY * PUT_EVERY) if state.is_primary else every
     if late_vote or announces or overdue or state.now - state.heartbeats.put_at >= period:
-        state.heartbeats.put_at, state.heartbeats.put_vote, state.heartbeats.mark_delegated = (
-            state.now,
-            record.vote,
-            primary_stores_mark,
-        )
+        state.heartbeats.put_vote = record.vote
+        state.heartbeats.put_at = state.now
+        state.heartbeats.mark_delegated = primary_stores_mark
         needed = late_vote or announces or unheard or every < PUT_EVERY
         if_absent = not needed and _is_equivalent(state.dcs.own_record, record, primary_stores_mark)
         state.out.append(PutMember(record, if_absent))
@@ -328,7 +329,8 @@ def _has_hardly_moved(stored: Record, record: Record) -> bool:
             **{f"told:{name}": at for name, at in one.reported_wal_ends.items()},
         }
 
-    old, new = positions(stored), positions(record)
+    old = positions(stored)
+    new = positions(record)
     return old.keys() == new.keys() and all(
         old[key].timeline == at.timeline and abs(at.lsn - old[key].lsn) <= IDLE_WAL
         for key, at in new.items()
@@ -365,7 +367,8 @@ def _may_be_unheard(state: State, distant: frozenset[str]) -> bool:
 
 def _has_changed(state: State, last: Record, serves: bool) -> bool:
     """Whether something that all other members act on has changed since the heartbeat `last`."""
-    vote, suspicion = state.server.vote, state.suspicion
+    vote = state.server.vote
+    suspicion = state.suspicion
     if not _has_another_register(state, last):
         is_news = last.vote != vote or last.suspicion != suspicion or last.grant != grant_for(state)
     else:

@@ -18,19 +18,23 @@ def problems(state: State) -> tuple[Problem, ...]:
     """This member's problems to show to the operator: those observed on PostgreSQL, plus at most
     one derived here, such as a lasting fault, stuck replication, or too much lag for a failover."""
     if (fault := lasting_fault(state)) is not None:
-        return (*state.postgres.problems, Problem(MEMBER_UNFIT, fault.text))
+        return (*state.postgres.problems, Problem(kind=MEMBER_UNFIT, text=fault.text))
     if state.postgres.control_error and not _is_changing_files(state):
-        return (*state.postgres.problems, Problem(MEMBER_UNFIT, state.postgres.control_error))
-    upstream, error = state.server.upstream, state.postgres.upstream_error
+        return (
+            *state.postgres.problems,
+            Problem(kind=MEMBER_UNFIT, text=state.postgres.control_error),
+        )
+    upstream = state.server.upstream
+    error = state.postgres.upstream_error
     if upstream is not None and error and _should_accept_logins(state, upstream.name):
         text = f"cannot stream from {upstream.name}: {error}"
-        return (*state.postgres.problems, Problem(STANDBY_STUCK, text))
+        return (*state.postgres.problems, Problem(kind=STANDBY_STUCK, text=text))
     if upstream is not None and state.now - state.server.without_wal_since > LONG_WAIT:
         cause = error or "see PostgreSQL's log on this standby for the cause"
         if not state.postgres.streaming and state.postgres.replay_lsn < state.server.wal_end:
             cause = "replay is paused, or blocked by a query"
         text = f"no WAL from {upstream.name} for over a minute; {cause}"
-        return (*state.postgres.problems, Problem(STANDBY_STUCK, text))
+        return (*state.postgres.problems, Problem(kind=STANDBY_STUCK, text=text))
     if state.server.lagged_for <= SETTLE_TIME or not _all_lag(state):
         return state.postgres.problems
     text = (
@@ -38,7 +42,7 @@ def problems(state: State) -> tuple[Problem, ...]:
         f"({state.settings.maximum_lag} bytes), so none would take over: reduce the write load, "
         "raise that limit, or use synchronous replication"
     )
-    return (*state.postgres.problems, Problem(FAILOVER_LAG, text))
+    return (*state.postgres.problems, Problem(kind=FAILOVER_LAG, text=text))
 
 
 def _is_changing_files(state: State) -> bool:
@@ -56,13 +60,15 @@ def _should_accept_logins(state: State, name: str) -> bool:
 def note_problems(state: State) -> None:
     """After each observation of PostgreSQL, track how long replication has been stuck or lagging
     and how long commits have been blocked, and log new problems of the server or the sites."""
-    server, postgres = state.server, state.postgres
+    server = state.server
+    postgres = state.postgres
     end = max(postgres.replay_lsn, postgres.position.lsn if postgres.position else 0)
     # PostgreSQL reconnects only after it has replayed its local WAL.
     replays = postgres.replay_delayed or postgres.replay_lsn != server.replay_lsn
     waits = end == server.wal_end and not replays and _upstream_has_more(state, end)
     server.without_wal_since = min(server.without_wal_since, state.now) if waits else float("inf")
-    server.wal_end, server.replay_lsn = end, postgres.replay_lsn
+    server.replay_lsn = postgres.replay_lsn
+    server.wal_end = end
     server.lags_since = min(server.lags_since, state.now) if _all_lag(state) else float("inf")
     server.lagged_for = max(0.0, state.now - server.lags_since)
     is_blocked = server.opened and (postgres.commit_waits or _lacks_confirmations(state))
@@ -71,13 +77,14 @@ def note_problems(state: State) -> None:
         p: at for p, at in state.agent.problems_seen.items() if state.now - at < REMEMBERED_FOR
     }
     for found in postgres.problems:
-        problem = Problem(found.kind, without_next_attempt(found.text))
+        problem = Problem(kind=found.kind, text=without_next_attempt(found.text))
         if problem not in known:
             state.announce("problem", problem.text)
         known[problem] = state.now
     state.agent.problems_seen = known
     # These are announced each time: they come and go with the sync set, whose changes are damped.
-    before, state.agent.site_problems = state.agent.site_problems, site_problems(state)
+    before = state.agent.site_problems
+    state.agent.site_problems = site_problems(state)
     for problem in state.agent.site_problems:
         if problem not in before:
             state.announce("problem", problem.text)
@@ -85,7 +92,8 @@ def note_problems(state: State) -> None:
 
 def _lacks_confirmations(state: State) -> bool:
     """Whether too few standbys confirm WAL for the sync set that PostgreSQL has loaded."""
-    postgres, sync_sets = state.postgres, state.register.sync_sets if state.register else ()
+    postgres = state.postgres
+    sync_sets = state.register.sync_sets if state.register else ()
     stuck = {n for n, (_, at) in state.server.unconfirmed.items() if state.now - at > RESPONSE_GAP}
     confirming = {w.application_name.lower() for w in postgres.walsenders if w.streaming} - stuck
     return any(
@@ -98,7 +106,8 @@ def _lacks_confirmations(state: State) -> bool:
 def _upstream_has_more(state: State, end: int) -> bool:
     """Whether this is a standby that should be receiving WAL after `end`. A walreceiver can show
     "streaming" without getting any."""
-    upstream, postgres = state.server.upstream, state.postgres
+    upstream = state.server.upstream
+    postgres = state.postgres
     if upstream is None or postgres.state is not PgState.STANDBY or state.reads_archive:
         return False
     if state.is_standby_leader:
@@ -111,7 +120,8 @@ def _upstream_has_more(state: State, end: int) -> bool:
 
 def _all_lag(state: State) -> bool:
     """Whether this is an asynchronous primary, and all members that stream from it lag too much."""
-    register, postgres = state.register, state.postgres
+    register = state.register
+    postgres = state.postgres
     if register is None or not state.is_primary or postgres.state is not PgState.PRIMARY:
         return False
     if postgres.position is None or not register.sync_sets or not register.sync_set.asynchronous:

@@ -204,7 +204,7 @@ def begin_accepted_loss(state: State, asked: AcceptLoss) -> None:
     if refusal:
         state.announce("refused", f"failover: {refusal}")
         return
-    _begin(state, AcceptingLoss(state.now, asked))
+    _begin(state, AcceptingLoss(since=state.now, request=asked))
 
 
 def _begin(state: State, operation: AcceptingLoss) -> None:
@@ -216,7 +216,8 @@ def _may_give_up_damaged_wal(state: State, register: Register) -> bool:
     """Whether this standby may discard its WAL from a damaged record onward, and take over without
     an operator. That needs an asynchronous failover that no other voter can win, and a loss within
     maximum_lag_on_failover."""
-    repair, end = state.server.repair, state.postgres.position
+    repair = state.server.repair
+    end = state.postgres.position
     if not (register.electing and state.postgres.damaged_wal) or repair is None or end is None:
         return False
     if state.now - repair.since < STEP_TIMEOUT or state.settings.paused:
@@ -240,14 +241,18 @@ def _may_give_up_damaged_wal(state: State, register: Register) -> bool:
 def plan_accepted_loss(state: State) -> None:
     """Take the next step to promote this member although commits are lost: start an election, then
     record this member as its winner. The ordinary election code casts the vote in between."""
-    operation, register = state.operations.accepted_loss, state.register
+    operation = state.operations.accepted_loss
+    register = state.register
     if register is None:
         return
     if operation is None:
         if _may_give_up_damaged_wal(state, register):
             missing = tuple(m.name for m in missing_members(state, register))
             _begin(
-                state, AcceptingLoss(state.now, AcceptLoss(register.seq, missing), automatic=True)
+                state,
+                AcceptingLoss(
+                    since=state.now, request=AcceptLoss(register.seq, missing), automatic=True
+                ),
             )
         return
     asked = operation.request
@@ -319,7 +324,8 @@ def _why_not_best(state: State, register: Register) -> str:
 
 
 def _cancel(state: State, why: str) -> None:
-    state.operations.accepted_loss, state.operations.last.accepted_loss_failure = None, why
+    state.operations.accepted_loss = None
+    state.operations.last.accepted_loss_failure = why
     state.announce("refused", f"failover: cancelled: {why}")
 
 

@@ -26,10 +26,12 @@ counts as healthy enough to get the primary role back (failback)."""
 def plan_failback(state: State, role: Primary, register: Register) -> None:
     """Begin a switchover to the preferred member or site (a failback) if all conditions are met.
     Otherwise record the reason, for the operator to see."""
-    settings, failback = state.settings, role.failback
+    settings = state.settings
+    failback = role.failback
     to = settings.failback_member or (settings.failback_site and f"site {settings.failback_site}")
     if not to or _is_wanted(state, state.me.name):
-        failback.healthy_since, failback.why = {}, ""
+        failback.healthy_since = {}
+        failback.why = ""
         return
     healthy = [
         name for name in role.streams if _is_wanted(state, name) and _is_fit(state, role, name)
@@ -37,7 +39,7 @@ def plan_failback(state: State, role: Primary, register: Register) -> None:
     failback.healthy_since = {n: failback.healthy_since.get(n, state.now) for n in healthy}
     able = [name for name in healthy if could_commit(state, role.streams[name].member)]
     name = min(able or healthy, key=lambda one: (failback.healthy_since[one], one), default="")
-    asked = Switchover(register.term, name, is_failback=True)
+    asked = Switchover(term=register.term, candidate=name, is_failback=True)
     if why := _why_failback_is_barred(state, register) or _why_not_yet(state, role, asked):
         failback.why = Reason(code_of(why), f"no failback to {to} now: {why}")
         return
@@ -87,7 +89,8 @@ def _why_failback_is_barred(state: State, register: Register) -> str:
 
 
 def _why_not_yet(state: State, role: Primary, asked: Switchover) -> str:
-    after, failback = state.settings.failback_after, role.failback
+    after = state.settings.failback_after
+    failback = role.failback
     if not asked.candidate:
         return "no such standby is healthy, and streams from the primary"
     if state.now - failback.healthy_since[asked.candidate] < after:
@@ -122,5 +125,6 @@ def _keeps_up(state: State, failback: Failback, name: str) -> bool:
     failback to a lagging standby, clients would have to wait until its replay has caught up."""
     if state.now - failback.sampled_at > SETTLE_TIME:
         end = state.postgres.position
-        failback.sampled_at, failback.wal_end = state.now, end.lsn if end is not None else 0
+        failback.wal_end = end.lsn if end is not None else 0
+        failback.sampled_at = state.now
     return 0 < failback.wal_end <= replay_lsns(state)[name]

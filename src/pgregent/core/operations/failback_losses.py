@@ -18,7 +18,8 @@ def ensure_losses_checked(state: State, failback: Failback, candidate: str, sinc
     """Before an automatic switchover back to the preferred member, start a check for running
     backups and unlogged tables, unless the same check has begun at or after `since`. Returns
     whether its result has arrived."""
-    last, unlogged = failback.search, not state.settings.failback_empties_unlogged
+    last = failback.search
+    unlogged = not state.settings.failback_empties_unlogged
     if last is None or last.at < since or (last.candidate, last.unlogged) != (candidate, unlogged):
         failback.search = FindLosses(candidate, unlogged, state.now)
         state.out.append(failback.search)

@@ -205,7 +205,14 @@ def with_switchover(state: State, register: Register, target: Incarnation, end: 
     others = tuple(m for m in register.sync_set.members if m != target and _stays(state, m))
     others += tuple(m for m in _streaming_spares(state, register) if m not in (target, *others))
     # The shutdown checkpoint is the last record; the candidate's promotion will tell its exact end.
-    entry = Term(term, target, register.term, end + SHUTDOWN_RECORD_SIZE, why, state.epoch)
+    entry = Term(
+        term=term,
+        primary=target,
+        parent=register.term,
+        start=end + SHUTDOWN_RECORD_SIZE,
+        why=why,
+        at=state.epoch,
+    )
     retired, proved = retire_sync_sets(register, {state.me: Position(register.term, end)})
     entry = replace(entry, by_choice=is_chosen, by_failback=is_failback, acknowledged_end=proved)
     return replace(

@@ -72,10 +72,8 @@ def begin_reinitialize(state: State, from_leader: bool) -> None:
         return
     # A restart may still be waiting to start the data directory that is replaced now.
     end_restart(state, Reason("reinitializing", "the member is being reinitialized"))
-    state.operations.reinit, state.rejoining.clone_failure = (
-        Reinitializing(state.now, from_leader),
-        "",
-    )
+    state.operations.reinit = Reinitializing(state.now, from_leader)
+    state.rejoining.clone_failure = ""
     reset_pauses(state)
     why = "reinitialization requested by the operator: cloning the primary"
     state.announce("reinitialize", why)

@@ -23,7 +23,8 @@ from pgregent.core.types.register import Register
 
 def removal_refusal(state: State, asked: Remove) -> str:
     """Why this member refuses to remove another from the cluster; empty if it agrees."""
-    register, name = state.register, asked.name
+    register = state.register
+    name = asked.name
     if register is not None and register.is_standby_cluster:
         return Reason(
             "standby_cluster", f"this is a standby cluster: just stop the agent of {name}"

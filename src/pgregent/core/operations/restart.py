@@ -68,7 +68,7 @@ def begin_restart(state: State, asked: Restart) -> None:
     if isinstance(state.role, Standby):
         state.role.suspicion = None
     state.operations.restart = Restarting(
-        state.now, ends_sessions=asked.ends_sessions, stopped=not state.running
+        since=state.now, ends_sessions=asked.ends_sessions, stopped=not state.running
     )
     if not state.running:
         state.allow_start(True)
@@ -116,4 +116,5 @@ def end_restart(state: State, why: str) -> None:
     cause."""
     if state.operations.restart is not None:
         state.announce("refused", f"restart: cancelled: {why}")
-        state.operations.restart, state.operations.last.restart_failure = None, why
+        state.operations.restart = None
+        state.operations.last.restart_failure = why

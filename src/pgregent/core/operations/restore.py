@@ -151,20 +151,34 @@ def _store(state: State, register: Register, operation: CuttingOver) -> None:
     if not why and state.now - operation.since > GONE_AFTER:
         why = Reason("timed_out", f"the DCS has not stored it within {GONE_AFTER:.0f} s")
     if why:
-        work.request, work.failure = None, why
+        work.request = None
+        work.failure = why
         state.announce("refused", f"restore: {why}")
         return
     write_new_term(state, _with_restore(state, register, operation))
 
 
 def _with_restore(state: State, register: Register, operation: CuttingOver) -> Register:
-    asked, member, last = operation.request, operation.member, register.restore
-    old = register.primary, register.system_id, state.epoch
+    asked = operation.request
+    member = operation.member
+    last = register.restore
+    old_primary = register.primary
+    old_system_id = register.system_id
+    old_until = state.epoch
     if last is not None and last.unfenced:
-        old = last.old_primary, last.old_system_id, last.old_until  # That restore never served.
+        # That restore never served.
+        old_primary = last.old_primary
+        old_system_id = last.old_system_id
+        old_until = last.old_until
     former = dict.fromkeys((register.system_id, *(last.former_system_ids if last else ())))
     restore = Restore(
-        *(register.seq + 1, member, asked.timeline, state.epoch, *old),
+        id=register.seq + 1,
+        member=member,
+        term=asked.timeline,
+        at=state.epoch,
+        old_primary=old_primary,
+        old_system_id=old_system_id,
+        old_until=old_until,
         former_system_ids=tuple(former)[:FORMER_CLUSTERS],
         unfenced=_unfenced(register),
         stopped=asked.stopped,
@@ -182,7 +196,9 @@ def _with_restore(state: State, register: Register, operation: CuttingOver) -> R
         sync_sets=(make_sync_set(state, member, ()),),
         electing=False,
         system_id=asked.system_id,
-        terms=(Term(asked.timeline, member, 0, 0, why, state.epoch),),
+        terms=(
+            Term(term=asked.timeline, primary=member, parent=0, start=0, why=why, at=state.epoch),
+        ),
         why=why,
         restore=restore,
     )
@@ -194,7 +210,8 @@ def _with_restore(state: State, register: Register, operation: CuttingOver) -> R
 def plan_cut_over(state: State, register: Register) -> bool:
     """Take this member's next step in switching the cluster to a restored backup. Returns False if
     no restore occupies the member, so that its ordinary logic runs."""
-    work, restore = state.operations.restore_work, register.restore
+    work = state.operations.restore_work
+    restore = register.restore
     if work.request is not None:
         _store(state, register, work.request)
     if restore is None:
@@ -221,7 +238,8 @@ def plan_cut_over(state: State, register: Register) -> bool:
 def _replace_data(state: State, register: Register, restore: Restore) -> bool:
     """For a restore, stop PostgreSQL and rename the data directory from before the restore. Returns
     False once this member has no such data in place."""
-    postgres, installs = state.postgres, _installs(state, register, restore)
+    postgres = state.postgres
+    installs = _installs(state, register, restore)
     if isinstance(state.running_effect, SetAside):
         return True
     if state.me in register.named or _has_new_data(state, register, restore):
@@ -246,13 +264,20 @@ def _replace_data(state: State, register: Register, restore: Restore) -> bool:
     if not state.stopped or state.running_effect is not None:
         immediate = postgres.state is PgState.UNKNOWN or state.is_suspended
         request(
-            state, Stop(immediate), preempt=immediate or not isinstance(state.running_effect, Stop)
+            state,
+            Stop(immediate=immediate),
+            preempt=immediate or not isinstance(state.running_effect, Stop),
         )
     elif installs and restore.unfenced:
         _await_fence(state, register, restore)
     else:
         state.explain("restoring", "restore: setting the old data aside")
-        request(state, SetAside(restore, installs, postgres.state is not PgState.ABSENT))
+        request(
+            state,
+            SetAside(
+                restore=restore, install=installs, has_data=postgres.state is not PgState.ABSENT
+            ),
+        )
     return True
 
 
@@ -322,7 +347,8 @@ def _why_unfenced(
 def note_set_aside(state: State, effect: SetAside) -> None:
     """Note that a restore has renamed this member's old data directory. Unless the restored
     directory has taken its place, the member continues without data, and will be cloned."""
-    register, restore = state.register, effect.restore
+    register = state.register
+    restore = effect.restore
     assert register is not None
     if effect.install and state.postgres.state is not PgState.ABSENT:
         return  # The next decision checks the directory, as it would after a crash.

@@ -40,8 +40,11 @@ def begin_leaving(state: State, *, cluster: bool) -> None:
         pause = next(
             (op.pause for op in state.operations.shutdowns if is_pausing(state, op)), Pause()
         )
-        state.operations.leaving = Leaving(state.now, checkpointed, pause=pause, cluster=cluster)
-    state.operations.leaving.cluster, state.agent.restart_since = cluster, float("inf")
+        state.operations.leaving = Leaving(
+            since=state.now, checkpointed=checkpointed, pause=pause, cluster=cluster
+        )
+    state.agent.restart_since = float("inf")
+    state.operations.leaving.cluster = cluster
     renew_eligibility(state)
 
 

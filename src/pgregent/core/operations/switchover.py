@@ -134,7 +134,7 @@ def begin_switchover(state: State, asked: Switchover) -> None:
         _note_end(state, refusal)
         return
     state.operations.switchover = SwitchingOver(
-        state.now,
+        since=state.now,
         ends_sessions=asked.ends_sessions,
         request=asked,
         first_replayed=replay_lsns(state),
@@ -148,7 +148,8 @@ def begin_switchover(state: State, asked: Switchover) -> None:
 def plan_switchover(state: State, register: Register, switchover: SwitchingOver) -> bool:
     """Take the next step of the switchover. Returns True only once PostgreSQL was told to stop.
     Until then, and after the switchover's end, the member does its ordinary work."""
-    role, asked = state.role, switchover.request
+    role = state.role
+    asked = switchover.request
     if not isinstance(role, Primary) or register.term != asked.term:
         return end_switchover(state, "")
     if register.electing:
@@ -187,7 +188,8 @@ def _stop_when_ready(state: State, role: Primary, switchover: SwitchingOver, nam
                 return end_switchover(state, Reason("candidate_lags", why))
             waiting = f": still accepting writes while {name} replays {behind}"
             state.operations.preparing = _SWITCHOVER + waiting
-            switchover.checkpointed, switchover.checkpoints = False, 0
+            switchover.checkpointed = False
+            switchover.checkpoints = 0
             return False
         plan_checkpoint(state, switchover)
     if not ensure_checkpointed(state, switchover, _SWITCHOVER):

@@ -59,7 +59,8 @@ def plan_checkpoint(state: State, switchover: SwitchingOver) -> None:
         switchover.checkpointed = False
     if not switchover.checkpointed and begin_checkpoint(state):
         switchover.checkpoints += 1
-        switchover.checkpoint_at, switchover.checkpoint_lsn = state.now, _wal_end(state)
+        switchover.checkpoint_lsn = _wal_end(state)
+        switchover.checkpoint_at = state.now
 
 
 def _wal_end(state: State) -> int:

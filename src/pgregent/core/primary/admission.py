@@ -18,7 +18,9 @@ def admits_clients(state: State) -> bool:
     """Whether the entry point (the clients' proxy) may send clients to this newly promoted primary
     before its takeover is complete. synchronous_standby_names must be set, enough synchronous
     standbys must have the WAL up to the promotion, and the primary's lease must be valid."""
-    register, role, server = state.register, state.role, state.server
+    register = state.register
+    role = state.role
+    server = state.server
     if server.opened or register is None or register.electing or not isinstance(role, Primary):
         return False
     if role.requests_failover or server.closed_to_clients or state.operations.shutdowns:
@@ -36,7 +38,8 @@ def _standbys_have_all_wal(state: State, role: Primary, register: Register) -> b
     """Whether as many healthy synchronous standbys as a commit needs have all WAL up to this
     primary's promotion, so that no failover can lose that WAL. False if the promotion skipped a
     timeline: a member on the skipped timeline could win an election without that WAL."""
-    promotion, sync_set = role.promotion, register.sync_set
+    promotion = role.promotion
+    sync_set = register.sync_set
     if promotion is None or promotion.parent != register.term - 1:
         return False
     have = 0

@@ -20,7 +20,9 @@ from pgregent.core.types.register import Register, Term
 def is_restored(state: State, register: Register) -> bool:
     """Whether a backup seems to have been restored into this stopped primary's data directory: the
     data is on another timeline than the one that this primary wrote."""
-    postgres, durable, role = state.postgres, state.durable, state.role
+    postgres = state.postgres
+    durable = state.durable
+    role = state.role
     stopped = postgres.state is PgState.STOPPED and postgres.was_primary
     if not isinstance(role, Primary) or not stopped:
         return False
@@ -62,6 +64,6 @@ def serving_backup(state: State, register: Register) -> Register:
         register,
         term=term,
         sync_sets=(make_sync_set(state, state.me, ()),),
-        terms=(Term(term, state.me, 0, 0, why, state.epoch),),
+        terms=(Term(term=term, primary=state.me, parent=0, start=0, why=why, at=state.epoch),),
         why=why,
     )

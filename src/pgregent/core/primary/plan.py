@@ -49,7 +49,8 @@ def plan_primary(state: State, role: Primary, register: Register) -> None:
     """Choose the next step of the member that the register names as the primary: promote or restart
     PostgreSQL, serve clients, react to an election, or ask another member to take over."""
     if is_restored(state, register):
-        role.requests_failover, state.why = True, why_not_served(state, register)
+        state.why = why_not_served(state, register)
+        role.requests_failover = True
         if register.electing:
             # The standbys go on with the cluster, and must not take this WAL for the primary's.
             state.durable = new_incarnation(state.durable, Stage.CLONE)
@@ -121,7 +122,8 @@ def _handle_fault(state: State, role: Primary, register: Register) -> bool:
     if fault is None or state.settings.paused:
         return False
     if has_healthy_candidate(state, register, fault):
-        role.requests_failover, state.why = True, Reason("requesting_failover", fault.text)
+        state.why = Reason("requesting_failover", fault.text)
+        role.requests_failover = True
         return True
     return state.dcs.ok and restart_if_sessions_fail(state)
 
@@ -157,7 +159,8 @@ def _plan_during_election(state: State, role: Primary, register: Register) -> No
             apply_sync_set(state, register)
         elif postgres.answered_at > state.dcs.register_seen_at or is_only_suspended(state):
             # Another barrier re-arms it, and shows that acknowledgements still come.
-            role.may_cancel_election, role.cancelled_round = False, register.round
+            role.cancelled_round = register.round
+            role.may_cancel_election = False
             state.server.confirmed = state.server.barrier = None
             why = f"election cancelled: {state.me.name} is healthy and remains the primary"
             write_register(state, with_election_cancelled(register, why))

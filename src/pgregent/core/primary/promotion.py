@@ -26,7 +26,8 @@ from pgregent.core.wal.timelines import loss_accepted_after
 
 def promote(state: State, role: Primary, register: Register) -> None:
     end_catching_up(state, register)
-    role.requests_failover, postgres = False, state.postgres
+    postgres = state.postgres
+    role.requests_failover = False
     if postgres.position is None:
         state.explain("promoting", "finding the end of WAL before the promotion")
         return
@@ -81,7 +82,12 @@ def promote(state: State, role: Primary, register: Register) -> None:
     standbys = tuple(member.name for member in register.sync_set.members)
     timeline = postgres.position.timeline
     sent = sent_by_earlier_primaries(state, timeline)
-    effect = Promote(register.term, standbys, sent, loss_accepted_after(register, timeline))
+    effect = Promote(
+        term=register.term,
+        standbys=standbys,
+        sent_lsn=sent,
+        accepts_loss=loss_accepted_after(register, timeline),
+    )
     request(state, effect)
 
 

@@ -65,7 +65,8 @@ def _has_never_served(state: State, register: Register) -> bool:
     """Whether this member was elected for the current term, but has certainly acknowledged no
     commit in it. The agent can know that, because all commits block until it sets the real
     synchronous_standby_names."""
-    served, winner = state.process.may_have_served, register.primary
+    served = state.process.may_have_served
+    winner = register.primary
     if served is None or served >= register.term or register.acknowledged_end is None:
         return False
     # The memory may be from a snapshot too. Then the standbys or the register show the new term.

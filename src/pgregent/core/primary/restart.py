@@ -47,7 +47,8 @@ def resume_as_primary(state: State, role: Primary, register: Register) -> None:
 def wal_end_while_starting(state: State, register: Register) -> Position | None:
     """The end of WAL of a primary that was started as a standby to check its WAL, and does not
     accept connections yet; None in any other situation."""
-    postgres, promoted = state.postgres, state.durable.promoted == register.term
+    postgres = state.postgres
+    promoted = state.durable.promoted == register.term
     return postgres.position if postgres.state is PgState.STARTING and promoted else None
 
 

@@ -124,7 +124,7 @@ def apply_sync_set(state: State, register: Register) -> None:
     empty = not synchronous_standby_names(sync_set)
     checkpoint = state.process.names_were_empty and not empty
     # An older sync set of k = 0 may have been dropped while a walsender slept through it all.
-    effect = ApplySyncSet(sync_set, checkpoint, all_walsenders=sync_set.k > 1)
+    effect = ApplySyncSet(sync_set=sync_set, checkpoint=checkpoint, all_walsenders=sync_set.k > 1)
     request(state, effect, preempt=isinstance(state.running_effect, ApplySyncSet))
 
 
@@ -144,8 +144,11 @@ def _with_fork_point(role: Primary, register: Register) -> Register:
 
 
 def _open(state: State, role: Primary, register: Register) -> None:
-    state.server.opened, state.process.start_failures, role.wal_verified = True, 0, False
-    state.process.has_served, role.fenced_on = True, -1
+    state.server.opened = True
+    state.process.start_failures = 0
+    role.wal_verified = False
+    state.process.has_served = True
+    role.fenced_on = -1
     outage = max(0.0, state.now - state.served_at) if state.served_at > 0 else 0.0
     why = f"accepting writes as the primary of term {register.term}"
     upgrade = register.committed_upgrade
@@ -197,17 +200,20 @@ def _note_streams(
     """Record since when each standby has been streaming, and count how often each was removed from
     the synchronous standby set while it was not streaming."""
     for member in streaming:
-        stream = role.streams.setdefault(member.name, Stream(member))
+        stream = role.streams.setdefault(member.name, Stream(member=member))
         since = stream.since if stream.member == member else float("inf")
-        stream.member, stream.since = member, min(since, state.now)
+        stream.since = min(since, state.now)
+        stream.member = member
     for stream in role.streams.values():
         if stream.member not in streaming:
             stream.since = float("inf")
         if state.now - stream.removed_at >= state.settings.damping_period:
             stream.removals = 0
-        was_member, stream.is_member = stream.is_member, stream.member in sync_set.members
+        was_member = stream.is_member
+        stream.is_member = stream.member in sync_set.members
         if was_member and not stream.is_member and stream.member not in streaming:
-            stream.removals, stream.removed_at = stream.removals + 1, state.now
+            stream.removals = stream.removals + 1
+            stream.removed_at = state.now
 
 
 def _too_early_to_join(
@@ -228,7 +234,8 @@ def _is_ready(state: State, stream: Stream) -> bool:
     repeated removals. A lagging standby waits at most CATCH_UP_LIMIT longer, since its lag would
     only grow while commits do not wait for it."""
     pause = REJOINING.pause(stream.removals - 1) if stream.removals > 1 else 0.0
-    waited, end = state.now - stream.since - pause, state.postgres.position
+    waited = state.now - stream.since - pause
+    end = state.postgres.position
     names = application_names(state, stream.member)
     senders = (w for w in state.postgres.walsenders if w.application_name.lower() in names)
     lag = end.lsn - max((w.flush_lsn for w in senders), default=0) if end is not None else 0

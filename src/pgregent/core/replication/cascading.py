@@ -98,7 +98,8 @@ def ensure_timeline_verified(state: State, register: Register, source: Incarnati
     """Whether this standby may follow `source`, or be promoted. If it has streamed from another
     standby, its newest timeline must first be shown not to come from a manual promotion. For that
     check, this function stops the server from receiving WAL (seals it)."""
-    durable, position = state.durable, state.postgres.position
+    durable = state.durable
+    position = state.postgres.position
     same_upstream = (durable.cascaded_from, durable.cascaded_in_term) == (source, register.term)
     if durable.cascaded_from == NOBODY or same_upstream:
         return True
@@ -119,11 +120,9 @@ def verify_timeline(state: State, reached: int) -> bool:
     """After streaming from another standby, check that the newest timeline received, `reached`, did
     not come from a manual promotion. Returns False while that is unproven; if it stays so, the
     member is marked for a clone. Call this only while the server receives no WAL."""
-    cascade, since, register = (
-        state.durable.cascaded_from,
-        state.durable.cascaded_in_term,
-        state.register,
-    )
+    cascade = state.durable.cascaded_from
+    since = state.durable.cascaded_in_term
+    register = state.register
     if cascade == NOBODY or register is None:
         return True
     known = reached <= since or _was_written_by(register, reached, cascade)
@@ -163,7 +162,8 @@ def _follows_timeline(state: State, cascade: Incarnation, timeline: int) -> bool
 def configured_upstream(state: State, register: Register) -> Record | None:
     """The last heartbeat of the standby that this member's tag replicatefrom names. None if the tag
     is unset or names the primary, or if the chain of such tags has a cycle or an unknown member."""
-    name, seen = state.settings.replicate_from, {state.me.name}
+    name = state.settings.replicate_from
+    seen = {state.me.name}
     first = state.last_record(name)
     while name and name != register.primary.name:
         if name in seen or (record := state.last_record(name)) is None:

@@ -28,7 +28,8 @@ def maintain_slots(state: State, role: Primary | Standby) -> None:
         and name not in (kept, state.me.name)
     }
     cascading = {n: r for n, r in heard.items() if r is not None and r.replicate_from}
-    names, downstreams = tuple(heard), tuple[str, ...]()
+    names = tuple(heard)
+    downstreams = tuple[str, ...]()
     ends = tuple((n, r.replay_lsn) for n, r in cascading.items())
     streaming = tuple(n for n, r in heard.items() if r is None or not r.nostream)
     if state.is_primary:
@@ -42,5 +43,5 @@ def maintain_slots(state: State, role: Primary | Standby) -> None:
         last.members,
         last.downstreams,
     ) or state.now - last.at > PUT_EVERY:
-        role.slots = SlotsRequest(state.now, names, downstreams)
-        state.out.append(Slots(names, downstreams, ends))
+        role.slots = SlotsRequest(at=state.now, members=names, downstreams=downstreams)
+        state.out.append(Slots(members=names, downstreams=downstreams, cascading=ends))

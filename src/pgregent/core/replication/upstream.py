@@ -8,7 +8,7 @@ from pgregent.core.state import State
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Register
 
-REMOTE = Incarnation("the other cluster", "remote")
+REMOTE = Incarnation(name="the other cluster", id="remote")
 """The upstream cluster's server, whose address is in the dynamic configuration."""
 NO_UPSTREAM = Reason(
     "no_upstream",

@@ -32,7 +32,7 @@ class Majority(Enum):
     UNKNOWN = "unknown"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Remainder:
     """What a loss leaves of the DCS. If the majority is lost, at most `left` of its `total` servers
     remain, and `down` has the hosts of those that were found not to serve."""
@@ -53,7 +53,7 @@ def dcs_after_loss(
     total = ensemble.voters or len(servers)
     # A single address may be that of a proxy, and so may more addresses than there are servers.
     if len(servers) < 2 or sum(server.serves is True for server in servers) > total:
-        return Remainder(Majority.UNKNOWN)
+        return Remainder(majority=Majority.UNKNOWN)
     unlisted = max(0, total - len(servers))
     running = [server for server in servers if server.serves is not False]
     if 2 * (len(running) + unlisted) <= total:  # Then some are only out of this member's reach.
@@ -61,10 +61,10 @@ def dcs_after_loss(
     left = [server for server in running if server.host.lower() not in lost]
     if 2 * (len(left) + unlisted) <= total:
         down = tuple(server.host for server in servers if server.serves is False)
-        return Remainder(Majority.LOST, len(left) + unlisted, total, down)
+        return Remainder(majority=Majority.LOST, left=len(left) + unlisted, total=total, down=down)
     if not unlisted and all(server.host.lower() in spared for server in running):
-        return Remainder(Majority.KEPT)
+        return Remainder(majority=Majority.KEPT)
     serving = [server.host.lower() for server in left if server.serves]
     at_risk = sorted((serving.count(host) for host in set(serving) - spared), reverse=True)
     certain = len(serving) - sum(at_risk[:others])
-    return Remainder(Majority.KEPT if 2 * certain > total else Majority.UNKNOWN)
+    return Remainder(majority=Majority.KEPT if 2 * certain > total else Majority.UNKNOWN)

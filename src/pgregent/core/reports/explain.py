@@ -58,7 +58,8 @@ def _all_lag(state: State, own: Record, register: Register) -> bool:
 
 def explain_silence(state: State, name: str) -> str:
     """A sentence that says how long a member has been silent, and what depends on it."""
-    register, why = state.register, f"no heartbeat for {state.silent_for(name):.0f} s"
+    register = state.register
+    why = f"no heartbeat for {state.silent_for(name):.0f} s"
     if register is None or register.term == 0:
         return why
     if register.primary.name == name:

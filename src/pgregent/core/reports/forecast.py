@@ -23,7 +23,7 @@ _DCS_LOST = "the DCS would lose its majority"
 _IF_DCS_SURVIVES = ", if the DCS keeps its majority"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Loss:
     """What would happen if some hosts were lost, as shown in /pgregent/status."""
 
@@ -37,7 +37,7 @@ class Loss:
     """Whether it is unknown if the DCS would keep its majority."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Forecasts:
     failover: str
     """Who would take over if the primary's host failed, or why nobody could."""
@@ -51,9 +51,9 @@ def forecasts(state: State, own: Record, dcs: Ensemble | None) -> Forecasts:
     file."""
     register = state.register
     if register is not None and register.is_standby_cluster:
-        return Forecasts("a standby cluster has no primary", {}, {})
+        return Forecasts(failover="a standby cluster has no primary", hosts={}, sites={})
     if register is None or not (register.term and register.sync_sets):
-        return Forecasts("there is no primary yet", {}, {})
+        return Forecasts(failover="there is no primary yet", hosts={}, sites={})
     names = sorted({*all_records(state, own), register.primary.name})
     hosts = {name: judge_loss(state, own, register, dcs, (name,)) for name in names}
     sites = {
@@ -61,7 +61,7 @@ def forecasts(state: State, own: Record, dcs: Ensemble | None) -> Forecasts:
         for site, members in members_by_site(state).items()
     }
     failover = _describe_failover(state, own, register, hosts[register.primary.name])
-    return Forecasts(failover, hosts, sites)
+    return Forecasts(failover=failover, hosts=hosts, sites=sites)
 
 
 def judge_loss(
@@ -78,7 +78,7 @@ def judge_loss(
     hosts = frozenset(host_of[name] for name in members if name in host_of)
     neighbours = sorted(n for n, host in host_of.items() if host in hosts and n not in members)
     lost = (*members, *neighbours)
-    left = Remainder(Majority.KEPT)
+    left = Remainder(majority=Majority.KEPT)
     if dcs is not None and host_of:
         left = _dcs_without(state, dcs, hosts, frozenset(host_of.values()) - hosts, is_site=is_site)
     judge = _with_primary if register.primary.name in lost else _without_primary
@@ -121,7 +121,12 @@ def _with_primary(
         text = f"writes would stop, because no standby could take over: {obstacle}"
         if dcs.majority is Majority.LOST:
             text += f" ({_describe_remainder(dcs)})"
-        return Loss(lost, loses, True, f"{text}; commits could be lost" if loses else text)
+        return Loss(
+            members=lost,
+            loses_commits=loses,
+            stops_writes=True,
+            text=f"{text}; commits could be lost" if loses else text,
+        )
     text = f"{' or '.join(able)} would take over, "
     if register.sync_set.asynchronous:
         text += f"after {silence_timeout(state):.1f} s, "
@@ -136,13 +141,14 @@ def _with_primary(
     winner = next(member for member in running if member.name == able[0])
     if blocks := _next_sync_set(state, own, winner, lost).strict:
         text += "; synchronous_mode_strict would then block commits until a standby is back"
-    return Loss(lost, loses, blocks, text)
+    return Loss(members=lost, loses_commits=loses, stops_writes=blocks, text=text)
 
 
 def _without_primary(
     state: State, own: Record, register: Register, lost: tuple[str, ...], dcs: Remainder
 ) -> Loss:
-    sync_set, after = register.sync_set, _next_sync_set(state, own, register.primary, lost)
+    sync_set = register.sync_set
+    after = _next_sync_set(state, own, register.primary, lost)
     is_named = any(member.name in lost for member in sync_set.members)
     needs_dcs = is_named and not _keeps_committing(state, own, sync_set, lost)
     who = "this member" if len(lost) == 1 else "these members"
@@ -165,11 +171,12 @@ def _without_primary(
             text += "; new commits would be in one site only"
     if dcs.majority is Majority.LOST:
         text += f"; {_DCS_LOST} ({_describe_remainder(dcs)}), so no failover would be possible"
-    return Loss(lost, False, is_stopped, text)
+    return Loss(members=lost, loses_commits=False, stops_writes=is_stopped, text=text)
 
 
 def _describe_failover(state: State, own: Record, register: Register, loss: Loss) -> str:
-    primary, host_of = register.primary.name, _hosts(state, own)
+    primary = register.primary.name
+    host_of = _hosts(state, own)
     lost = [name for name, host in host_of.items() if host == host_of.get(primary)]
     able, obstacle = _successors(state, own, register, lost, loss.stops_dcs)
     if not able:

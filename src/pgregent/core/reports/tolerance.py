@@ -16,7 +16,8 @@ from pgregent.core.types.settings import Settings
 
 def silence_timeout(state: State) -> float:
     """Seconds of silence after which the primary's host would be replaced now."""
-    register, seconds = state.register, state.settings.suspect_after
+    register = state.register
+    seconds = state.settings.suspect_after
     damped = state.settings.damped_timeout if is_damped(state) else 0.0
     if register is None or not register.sync_sets:
         return max(seconds, damped)

@@ -39,7 +39,7 @@ class Condition(StrEnum):
     STANDBY_CLUSTER = "standby_cluster"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
     condition: Condition
     primary: str
@@ -69,16 +69,26 @@ def current_records(state: State, own: Record) -> Records:
 def verdict(state: State, own: Record) -> Verdict:
     """Judge whether the cluster accepts writes and, if not, why and what would help. `own` is this
     member's heartbeat record."""
-    register, heard = state.register, current_records(state, own)
+    register = state.register
+    heard = current_records(state, own)
     if register is None or not (register.term or register.is_standby_cluster):
-        return Verdict(Condition.NO_PRIMARY if state.dcs.ok else Condition.UNKNOWN, "", state.why)
-    name, record = register.primary.name, heard.get(register.primary.name)
+        return Verdict(
+            condition=Condition.NO_PRIMARY if state.dcs.ok else Condition.UNKNOWN,
+            primary="",
+            summary=state.why,
+        )
+    name = register.primary.name
+    record = heard.get(register.primary.name)
     condition = Condition.UNKNOWN if _is_in_doubt(state, register, heard) else Condition.NO_PRIMARY
     if register.is_standby_cluster:
         if record is None or record.state is not PgState.STANDBY:
-            return Verdict(condition, name, f"the standby leader {name} is not running")
+            return Verdict(
+                condition=condition,
+                primary=name,
+                summary=f"the standby leader {name} is not running",
+            )
         summary = f"this is a standby cluster, and {name} is its leader"
-        return Verdict(Condition.STANDBY_CLUSTER, name, summary)
+        return Verdict(condition=Condition.STANDBY_CLUSTER, primary=name, summary=summary)
     since = state.served_at if state.served_at > float("-inf") else None
     summary = f"{name}, the primary of term {register.term}, "
     if register.electing:
@@ -95,8 +105,15 @@ def verdict(state: State, own: Record) -> Verdict:
             record.requests_failover or state.suspicion or _general_obstacle(state, register, heard)
         ):
             reason = Reason("waiting_for_primary", f"the standbys wait for {name}")
-            return Verdict(condition, name, summary, since, reason)
-    return _with_obstacle(state, register, heard, Verdict(condition, name, summary, since))
+            return Verdict(
+                condition=condition, primary=name, summary=summary, since=since, reason=reason
+            )
+    return _with_obstacle(
+        state,
+        register,
+        heard,
+        Verdict(condition=condition, primary=name, summary=summary, since=since),
+    )
 
 
 def _is_in_doubt(state: State, register: Register, heard: Records) -> bool:
@@ -122,15 +139,19 @@ def _answers_probes(state: State, name: str) -> bool:
 
 
 def _with_primary(state: State, register: Register, heard: Records) -> Verdict:
-    name, sync_set = register.primary.name, register.sync_set
-    record, summary = heard[name], f"{name} is primary of term {register.term}"
-    blocked = Verdict(Condition.COMMITS_BLOCKED, name, summary)
+    name = register.primary.name
+    sync_set = register.sync_set
+    record = heard[name]
+    summary = f"{name} is primary of term {register.term}"
+    blocked = Verdict(condition=Condition.COMMITS_BLOCKED, primary=name, summary=summary)
     if record.suspended:
         return replace(blocked, reason=Reason("suspended", record.why))
     if record.stalled and (faults := [p.text for p in record.problems if p.kind == MEMBER_UNFIT]):
         return replace(blocked, reason=Reason("unfit", faults[-1]), remedy=f"repair {name}")
     if not (record.blocked_for or sync_set.strict):
-        return Verdict(Condition.WRITABLE, name, f"{summary}; {sync_set.effect}")
+        return Verdict(
+            condition=Condition.WRITABLE, primary=name, summary=f"{summary}; {sync_set.effect}"
+        )
     streaming = {n for n, r in heard.items() if r.streaming}
     members = tuple(m.name for m in sync_set.members)
     needed = tuple(n for n in members if n not in streaming)
@@ -159,7 +180,8 @@ def _general_obstacle(state: State, register: Register, heard: Records) -> Reaso
 
 def _with_obstacle(state: State, register: Register, heard: Records, outage: Verdict) -> Verdict:
     """The verdict `outage`, completed with the reason why no standby takes over, and the remedy."""
-    name, running = outage.primary, (PgState.STANDBY, PgState.PRIMARY)
+    name = outage.primary
+    running = (PgState.STANDBY, PgState.PRIMARY)
     if name not in heard and not register.electing and _answers_probes(state, name):
         reason = Reason("primary_unknown", f"PostgreSQL on {name} still responds")
         remedy = f"start the agent of {name}, or repair the network to it"
@@ -173,7 +195,8 @@ def _with_obstacle(state: State, register: Register, heard: Records, outage: Ver
     shortfall = missing_voters(register, wal_ends(voters))
     general = _general_obstacle(state, register, heard)
     reason = general or (shortfall.reason if shortfall else _refusal(state, register, voters))
-    remedies, needed = [_REMEDIES.get(code_of(reason), "")], ()
+    remedies = [_REMEDIES.get(code_of(reason), "")]
+    needed = ()
     if general and shortfall:
         reason += f"; also, {shortfall.reason}"
     if shortfall or code_of(reason) == "lag_blocks_failover":

@@ -6,7 +6,7 @@ from pgregent.core.routing.routes import TimedRecord
 from pgregent.core.timing import RECOVERY_LIMIT
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class PauseTimer:
     """Tracks the primary's latest request to pause a pooler, and when that pause must end."""
 
@@ -20,7 +20,8 @@ class PauseTimer:
         accepts clients."""
         if primary is not None and (request := primary.record.pause) is not None:
             if request.number != self.number:
-                self.number, self.limit_at = request.number, now + request.limit
+                self.number = request.number
+                self.limit_at = now + request.limit
             self.requested_at = primary.at
         elif serves:
             self.number = 0

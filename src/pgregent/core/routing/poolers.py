@@ -117,11 +117,9 @@ def _begin_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
         pause.skipped += tuple(silent)
         state.announce("pooler", f"going ahead although transactions may fail: {why}")
     # Heartbeat numbers never repeat, so no answer to an earlier request counts for this one.
-    pause.number, pause.began_at, pause.attempts = (
-        state.heartbeats.beat + 1,
-        state.now,
-        pause.attempts + 1,
-    )
+    pause.number = state.heartbeats.beat + 1
+    pause.began_at = state.now
+    pause.attempts = pause.attempts + 1
 
 
 def _check_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
@@ -142,7 +140,8 @@ def _check_attempt(state: State, operation: Shutdown, pause: Pause) -> None:
             pause.complete = True
             state.announce("pooler", f"going ahead, which ends the remaining sessions: {why}")
             return
-        pause.number, pause.retry_at = 0, state.now + RETRY_AFTER
+        pause.retry_at = state.now + RETRY_AFTER
+        pause.number = 0
         if last:
             remedy = "try again later, or use --terminate to end such sessions"
             pause.refusal = Reason("pooler_busy", f"{why}: {remedy}")

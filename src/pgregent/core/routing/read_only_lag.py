@@ -17,7 +17,9 @@ from pgregent.core.types.record import Record
 
 def measure_replay_lag(state: State) -> None:
     """Once a second, note the primary's end of WAL, and compare each standby with it."""
-    lag, register, limit = state.replay_lag, state.register, state.settings.read_only_max_lag
+    lag = state.replay_lag
+    register = state.register
+    limit = state.settings.read_only_max_lag
     if register is None or state.now - lag.measured_at < READ_EVERY:
         return
     lag.measured_at = state.now
@@ -51,7 +53,9 @@ def _note_wal_end(lag: ReplayLag, lsn: int, now: float, limit: float) -> None:
 def _compare(state: State, record: Record, limit: float) -> None:
     """Exclude a standby from new read-only sessions if its replay lag exceeds `limit` seconds.
     Admit it again once its lag has stayed below half the limit for a while."""
-    lag, name, now = state.replay_lag, record.incarnation.name, state.now
+    lag = state.replay_lag
+    name = record.incarnation.name
+    now = state.now
     seconds = now - next((at for at, lsn in lag.wal_ends if lsn > record.replay_lsn), now)
     was_lagging = name in lag.exceeded_at
     if seconds > (limit / 2 if was_lagging else limit):

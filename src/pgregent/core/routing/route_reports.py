@@ -12,7 +12,7 @@ from pgregent.core.types.register import Register, Term
 PATH = "/pgregent/routes"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RouteReport:
     """One report in the stream from an agent to a gate. Other releases rely on the field names."""
 
@@ -53,7 +53,10 @@ def routing_record(record: Record) -> Record:
 def routing_register(register: Register) -> Register:
     """A smaller copy of the register for gates. Its history keeps one term for each member that has
     been the primary, which is enough to recognise the cluster."""
-    terms = {t.primary.base: Term(t.term, t.primary, 0, 0, at=t.at) for t in register.terms}
+    terms = {
+        t.primary.base: Term(term=t.term, primary=t.primary, parent=0, start=0, at=t.at)
+        for t in register.terms
+    }
     return replace(register, terms=tuple(terms.values()), upgrade=None, others={})
 
 

@@ -21,7 +21,7 @@ class TimedRecord:
     at: float
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Routes:
     """Where clients of the entry point go. A server that restarts must leave the routes first:
     while it is in them, held clients are let in as soon as it accepts connections."""
@@ -79,7 +79,7 @@ def route(
     if newest_seen is not None:
         registers.append(newest_seen)
     if not registers:
-        return Routes(None, 0, (), "no agent has been reached yet")
+        return Routes(primary=None, term=0, standbys=(), reason="no agent has been reached yet")
     newest = max(registers, key=lambda r: r.seq)
     fresh = [h.record for h in known if now - h.at <= stale_after]
     stale = [h.record for h in known if now - h.at > stale_after]
@@ -90,9 +90,9 @@ def route(
     current = [r for r in able if r.incarnation.name not in lagging]
     chosen = [r for r in current if site and site_key(r.site or "") == site_key(site)] or current
     held = Routes(
-        None,
-        newest.term,
-        tuple((r.host, r.port) for r in chosen),
+        primary=None,
+        term=newest.term,
+        standbys=tuple((r.host, r.port) for r in chosen),
         lagging=tuple((r.host, r.port) for r in able if r.incarnation.name in lagging),
         remote=tuple((r.host, r.port) for r in current if all(r is not one for one in chosen)),
         silent=tuple((r.host, r.port) for r in silent),

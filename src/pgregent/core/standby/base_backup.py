@@ -18,8 +18,11 @@ from pgregent.core.types.register import Incarnation, Register
 def ensure_clone(state: State, register: Register) -> bool:
     """Start a base backup unless a suitable one is complete or running; returns whether one is
     complete. The member keeps its own data until then."""
-    source, donor = clone_upstream(state, register), clone_donor(state, register)
-    wanted = PrepareClone(source, register.term, donor, state.reinit_from_leader)
+    source = clone_upstream(state, register)
+    donor = clone_donor(state, register)
+    wanted = PrepareClone(
+        source=source, term=register.term, donor=donor, basebackup=state.reinit_from_leader
+    )
     if state.rejoining.clone_ready == wanted:
         return True
     state.rejoining.clone_ready = None
@@ -70,7 +73,8 @@ def handle_clone_result(state: State, answer: Done | Failed) -> None:
         return
     state.rejoining.clone_in_progress = None
     if isinstance(answer, Done):
-        state.rejoining.clone_ready, state.rejoining.clone_from_primary = effect, False
+        state.rejoining.clone_ready = effect
+        state.rejoining.clone_from_primary = False
     elif effect.donor not in (None, effect.source):
         state.rejoining.clone_from_primary = True
         state.announce("failed", f"base backup of {effect.donor.name}: {answer.reason}")
@@ -79,5 +83,6 @@ def handle_clone_result(state: State, answer: Done | Failed) -> None:
         state.announce("failed", f"base backup: {answer.reason}")
         if state.operations.reinit:
             # The member's own data is intact: the operator decides whether to try again.
-            state.operations.reinit, state.rejoining.clone_failure = None, answer.reason
+            state.rejoining.clone_failure = answer.reason
+            state.operations.reinit = None
             state.announce("refused", "reinitialize: cancelled: the base backup failed")

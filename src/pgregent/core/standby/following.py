@@ -37,7 +37,8 @@ def follow(state: State, role: Standby, register: Register) -> None:
     if not has_upstream(state):
         state.why = NO_UPSTREAM
         return
-    source, name = choose_upstream(state, role, register), application_name(state, register)
+    source = choose_upstream(state, role, register)
+    name = application_name(state, register)
     if not _is_configured_for(state, source, register.term, name):
         if ensure_timeline_verified(state, register, source):
             what = "primary" if source == register.primary else "cascading upstream"
@@ -115,7 +116,8 @@ def _wal_may_be_damaged(state: State, register: Register) -> bool:
     """Whether this standby must wait before it streams from the elected member, which has not
     replayed all its WAL yet. That WAL could be damaged, and would overwrite the intact copy here.
     Usually no wait is needed, because the standby has no slot there before the promotion."""
-    name, settings = register.primary.name, state.settings
+    name = register.primary.name
+    settings = state.settings
     record = state.peer(name).record
     if record is None or record.state is not PgState.STANDBY or record.position is None:
         return False

@@ -131,7 +131,8 @@ def _waits_for_former_upstream(state: State, role: Standby, register: Register) 
 def _restart_brings_wal(state: State, register: Register) -> bool:
     """Whether a restart could help this stuck standby: it receives no WAL although the primary is
     serving, and no restart was tried recently in this term."""
-    stuck, record = state.postgres.stuck, state.recent_record(register.primary.name)
+    stuck = state.postgres.stuck
+    record = state.recent_record(register.primary.name)
     if stuck is None or stuck.streams or state.postgres.state is PgState.STARTING:
         return False
     sends = record is not None and primary_serves(state, register) and not is_locked(record)
@@ -148,7 +149,8 @@ def _start_standby(state: State, role: Standby, register: Register) -> None:
         return
     if not register.is_standby_cluster and _wait_for_primary(state, register):
         return
-    cascade, stage = state.durable.cascaded_from.name, state.durable.stage
+    cascade = state.durable.cascaded_from.name
+    stage = state.durable.stage
     reached = max(state.postgres.disk_timeline, state.postgres.newest_history)
     is_detached = role.detached_in_term == register.term
     keep_data_without_upstream(state, register)

@@ -49,13 +49,11 @@ def try_restore_backup(state: State, register: Register) -> bool:
     away = state.recent_record_or_dcs(name) is None and not state.dcs.lost
     if not away or waited < state.settings.startup_grace or not can_be_spared(state, register):
         return False
-    effect = Clone(register.primary, register.term, backup_of=register.system_id)
+    effect = Clone(source=register.primary, term=register.term, backup_of=register.system_id)
     if state.operations.leaving is None and request(state, effect):
         # The stage stays: if this fails, the operator may put a data directory there manually.
-        state.durable, state.rejoining.clone_failure = (
-            new_incarnation(state.durable, state.durable.stage),
-            "",
-        )
+        state.durable = new_incarnation(state.durable, state.durable.stage)
+        state.rejoining.clone_failure = ""
         state.explain(
             "cloning", "the data directory is empty, and there is no primary: restoring a backup"
         )
@@ -73,11 +71,13 @@ def replace_data(state: State, register: Register, how: Rejoin, because: str) ->
     if how is Rejoin.CLONE and has_data and state.settings.paused and not state.operations.reinit:
         state.explain("paused", f"{because}; will clone once the cluster is resumed")
         return
-    source, term = clone_upstream(state, register), register.term
+    source = clone_upstream(state, register)
+    term = register.term
     cause = Reason("rewinding" if how is Rejoin.REWIND else "cloning", because)
     if register.is_standby_cluster:
         away = why_upstream_unavailable(state, register)
-        state.why, ready = away or cause, not away
+        state.why = away or cause
+        ready = not away
     else:
         state.why = cause + f"; will {how.value} once {source.name} accepts writes in term {term}"
         ready = can_be_spared(state, register) and primary_serves(state, register)
@@ -91,23 +91,24 @@ def replace_data(state: State, register: Register, how: Rejoin, because: str) ->
         return
     if how is Rejoin.REWIND:
         effect = _rewind(state, register)
-        stage, donor = Stage.REWIND, effect.source
+        stage = Stage.REWIND
+        donor = effect.source
     else:
-        stage, donor = Stage.CLONE, clone_donor(state, register)
-        effect = Clone(source, term, donor, state.reinit_from_leader)
+        stage = Stage.CLONE
+        donor = clone_donor(state, register)
+        effect = Clone(source=source, term=term, donor=donor, basebackup=state.reinit_from_leader)
     state.durable = new_incarnation(before, stage)
     if how is Rejoin.CLONE and keeps:
         # One rename replaces a usable directory by a complete clone. Whichever of the two
         # is there after a failure can be started, and may be all that is left of the cluster.
         state.durable = replace(state.durable, stage=Stage.NONE, promoted=before.promoted)
     if not request(state, effect):
-        state.durable, state.why = before, cause
+        state.durable = before
+        state.why = cause
         return
-    state.operations.reinit, state.rejoining.diverged_at, state.rejoining.clone_failure = (
-        None,
-        0,
-        "",
-    )
+    state.operations.reinit = None
+    state.rejoining.diverged_at = 0
+    state.rejoining.clone_failure = ""
     state.why = cause + f"; {cause.code} from {donor.name}"
     state.announce("rejoin", state.why, how=how.value)
 
@@ -117,10 +118,10 @@ def _rewind(state: State, register: Register) -> Rewind:
     save the diverged WAL if that may hold the only copy of acknowledged commits, or if this member
     reported that WAL in an election."""
     if register.is_standby_cluster:
-        return Rewind(REMOTE, 0, state.rejoining.diverged_at)
+        return Rewind(source=REMOTE, term=0, lost_from=state.rejoining.diverged_at)
     left = fork_from(register, state.postgres.disk_timeline)
     lost_from = left.start if left is not None and left.lossy else 0
     voted = state.rejoining.voted_end
     if voted and (fork := fork_from(register, voted.timeline)) and voted.lsn > fork.start:
         lost_from = lost_from or fork.start
-    return Rewind(register.primary, register.term, lost_from)
+    return Rewind(source=register.primary, term=register.term, lost_from=lost_from)

@@ -82,7 +82,8 @@ def stop_if_diverged(state: State, register: Register) -> bool:
     """In a standby cluster, stop a server that can no longer replicate from the upstream cluster;
     returns whether it is being stopped. The server keeps running, and can be promoted, until a
     rewind is possible or a new base backup is complete."""
-    postgres, stage = state.postgres, state.durable.stage
+    postgres = state.postgres
+    stage = state.durable.stage
     starts = postgres.state is PgState.STARTING
     if not (starts or postgres.state is PgState.STANDBY):
         return False
@@ -122,7 +123,8 @@ def _leader_has_diverged_too(state: State, register: Register, lsn: int) -> bool
     """Whether the standby cluster's leader may also have diverged from the upstream cluster at
     `lsn`. This member's rewind then waits for the leader's. Otherwise it would fetch the abandoned
     timelines' history files from the leader again, and might need WAL that the leader lacks."""
-    record, own = state.recent_record(register.primary.name), state.postgres.position
+    record = state.recent_record(register.primary.name)
+    own = state.postgres.position
     if state.is_standby_leader or lsn == NEEDS_CLONE:
         return False
     if own is None or record is None or record.position is None:
@@ -144,7 +146,8 @@ def _rejoin_method(state: State, lsn: int) -> tuple[Rejoin, str]:
 def reclone_if_promoted_manually(state: State, register: Register) -> None:
     """Mark this member to be cloned if somebody promoted it manually. It must not vote until then:
     its new timeline may have the same number as a real primary's, but different WAL."""
-    postgres, durable = state.postgres, state.durable
+    postgres = state.postgres
+    durable = state.durable
     timeline = 0
     if postgres.state is PgState.PRIMARY and postgres.position is not None:
         timeline = postgres.position.timeline
@@ -155,7 +158,8 @@ def reclone_if_promoted_manually(state: State, register: Register) -> None:
     if timeline and timeline not in own and durable.stage is Stage.NONE:
         why = f"this member was promoted manually to timeline {timeline}, and will be recloned"
         state.announce("refused", why)
-        state.durable, state.server.vote = replace(durable, stage=Stage.CLONE), None
+        state.durable = replace(durable, stage=Stage.CLONE)
+        state.server.vote = None
 
 
 def reclone_if_source_replaced(state: State, register: Register) -> bool:
@@ -220,7 +224,8 @@ def clone_if_stuck(state: State, role: Standby, register: Register) -> None:
         state.rejoining.stuck_clones = 0
     moves = replays or state.server.streaming_steadily or state.settings.nostream
     if moves or state.settings.paused or not primary_serves(state, register):
-        state.server.stuck_lsn, state.server.stuck_since = lsn, state.now
+        state.server.stuck_lsn = lsn
+        state.server.stuck_since = state.now
         return
     if postgres.streaming:
         return  # The next observation shows whether it streams indeed.
@@ -228,10 +233,8 @@ def clone_if_stuck(state: State, role: Standby, register: Register) -> None:
         return
     if postgres.upstream_error:
         state.server.stuck_since = state.now  # Neither a restart nor a clone would let it log in.
-    waited, limit = (
-        state.now - state.server.stuck_since,
-        RECLONING.pause(state.rejoining.stuck_clones + 1),
-    )
+    waited = state.now - state.server.stuck_since
+    limit = RECLONING.pause(state.rejoining.stuck_clones + 1)
     if waited > STEP_TIMEOUT and state.process.started_at < state.dcs.register_seen_at:
         # Its recovery may wait for a timeline of a promotion that came to nothing.
         state.explain("not_streaming", f"{state.why}; restarting PostgreSQL")

@@ -35,7 +35,7 @@ from pgregent.core.types.settings import Settings
 BEATS_PER_RUN = 1 << 32
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class State:
     """Everything that one agent knows. `now` is the time of the event being handled (CLOCK_BOOTTIME
     in production), and `out` collects the actions (effects) that the core requests."""
@@ -83,11 +83,12 @@ class State:
         durable = replace(durable, beats=beat + BEATS_PER_RUN)
         server = ServerRun(requested_term=durable.followed_while_starting)
         server.short_lease = ShortLease.inherited(durable, now)
-        state = cls(settings, durable, started_at=now, now=now, server=server)
+        state = cls(settings=settings, durable=durable, started_at=now, now=now, server=server)
         state.heartbeats.beat = beat
         if state.in_election:
             # An earlier agent may have had the server take WAL from another voter.
-            server.catching_up, state.dcs.register_seen_at = True, now
+            server.catching_up = True
+            state.dcs.register_seen_at = now
         return state
 
     @property
@@ -104,7 +105,8 @@ class State:
     @property
     def is_primary(self) -> bool:
         """Whether the newest register names this member, with its current data, as the primary."""
-        register, me = self.durable.register, self.durable.incarnation
+        register = self.durable.register
+        me = self.durable.incarnation
         if register is None:
             return False
         primary = register.primary  # Each step asks this many times, and `==` would be a call.
@@ -148,16 +150,18 @@ class State:
     def update_role(self) -> None:
         """Reset the role-specific state, `role`, if this member has become the primary or a
         standby, or is now the primary of another term."""
-        role, register = self.role, self.register
+        role = self.role
+        register = self.register
         if register is None or not self.is_primary:
             self.role = role if isinstance(role, Standby) else Standby()
         elif isinstance(role, Standby) or (role.term, role.incarnation) != (register.term, self.me):
-            self.role = Primary(register.term, self.me)
+            self.role = Primary(term=register.term, incarnation=self.me)
 
     def forget_data(self) -> None:
         """Reset the role and any plans to rewind or clone, after a restore or an upgrade has
         replaced the data to which they applied."""
-        self.role, self.rejoining = Standby(), Rejoining()
+        self.role = Standby()
+        self.rejoining = Rejoining()
         self.update_role()
 
     def allow_start(self, may_start: bool) -> None:
@@ -205,7 +209,8 @@ class State:
     @property
     def has_foreign_data(self) -> bool:
         """Whether the data directory belongs to another cluster."""
-        register, own = self.register, self.postgres.system_id
+        register = self.register
+        own = self.postgres.system_id
         if register is None or not register.system_id or not own:
             return False
         return own != register.system_id and self.durable.stage is Stage.NONE
@@ -304,4 +309,6 @@ class State:
     def announce(self, event: str, why: str, *, outage: float = 0.0, how: str = "") -> None:
         """Add an entry to the operators' event log: what was decided, and why in one sentence."""
         term = self.register.term if self.register else 0
-        self.out.append(Announce(event, why, term, self.me.name, outage, how))
+        self.out.append(
+            Announce(event=event, why=why, term=term, member=self.me.name, outage=outage, how=how)
+        )

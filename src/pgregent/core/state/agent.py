@@ -12,7 +12,7 @@ from pgregent.core.types.register import Incarnation, Position
 from pgregent.core.types.settings import Settings
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class AgentRun:
     """The state of the agent's own process, as opposed to PostgreSQL's."""
 
@@ -38,7 +38,7 @@ class AgentRun:
     """The problems concerning sites (data centres) that were found at the last observation."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Heartbeats:
     """Tracks when this agent sent its heartbeats (status messages) to the other members and to the
     DCS; see core/heartbeats/heartbeat.py."""
@@ -57,7 +57,7 @@ class Heartbeats:
     how much WAL this member has."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Network:
     """What this agent remembers of network faults, to tell when it was cut off itself
     (core/fitness/isolation.py) and to delay repeated failovers (core/failover/damping.py)."""
@@ -71,7 +71,7 @@ class Network:
     undamped_term: int = 0
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class WalMarks:
     """The highest WAL positions known of the members, by the id of each member's data directory
     (incarnation). They reveal lost WAL."""
@@ -113,7 +113,7 @@ class ReplayLag:
     which its lag was too high to admit sessions again."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Script:
     """One run of a user's pre_promote or before_stop script, started in `term`."""
 

@@ -6,7 +6,7 @@ from pgregent.core.effects import WriteRegister
 from pgregent.core.types.record import Record
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class RegisterLoss:
     """Notes that the DCS has lost data. This object exists while the register in the DCS is
     missing, or is older than this member's copy."""
@@ -27,7 +27,7 @@ class RegisterLoss:
         return self.blocker or "restoring the DCS keys"
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class DcsView:
     """What this agent knows from its reads and writes of the DCS. It is kept while the agent
     runs."""

@@ -11,7 +11,7 @@ from pgregent.core.types.record import UpgradeReport
 from pgregent.core.types.register import Incarnation, SyncSet, Upgrade
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Pause:
     """The primary's attempts to pause the connection poolers before a planned shutdown; see
     core/routing/poolers.py."""
@@ -29,7 +29,7 @@ class Pause:
     refusal: str = ""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Shutdown:
     """An operation that shuts PostgreSQL down cleanly, after a checkpoint."""
 
@@ -113,7 +113,7 @@ class RollingBack:
     """Whether the agent has requested the start of the old version's PostgreSQL."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class UpgradeWork:
     """This member's progress in a major upgrade: the running step, the last failure, and what is
     done."""
@@ -172,7 +172,7 @@ class Reinitializing:
     from_leader: bool = False
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class AcceptingLoss:
     """The progress of a failover that promotes this standby although it lacks commits, as with
     `pgregent failover --accept-loss`."""
@@ -186,7 +186,7 @@ class AcceptingLoss:
     allows."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Outcomes:
     """The results of the last operations, for commands that wait for them. Each `*_failure` field
     holds the reason for a failure, and is empty after a success."""

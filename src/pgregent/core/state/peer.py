@@ -7,7 +7,7 @@ from pgregent.core.types.record import Record
 from pgregent.core.types.register import Position
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Promise:
     """An asynchronous primary's promise to this standby (the short lease): its PostgreSQL is frozen
     `seconds` after the last heartbeat that the standby has confirmed, so a failover need not wait
@@ -19,7 +19,7 @@ class Promise:
     until: float
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Peer:
     """What is known of another member."""
 
@@ -85,7 +85,8 @@ class Peer:
         if record.stalled:
             self.stalled_at = now
         term = record.register.term if record.register is not None else 0
-        end, wrote = record.position, self.primary_wal_end
+        end = record.position
+        wrote = self.primary_wal_end
         if record.state is PgState.PRIMARY and end is not None and end.timeline == term:
             self.primary_wal_end = end
         elif wrote and record.vote and record.vote.position.timeline == wrote.timeline:

@@ -15,7 +15,7 @@ class CannotFollow:
     """Why the member needs a new base backup; empty if pg_rewind is enough."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Rejoining:
     """The state of rewinding or cloning this member. Only a restore or an upgrade resets it. A
     change of role does not, because a base backup keeps running if this member is promoted."""

@@ -8,7 +8,7 @@ from pgregent.core.types.record import Suspicion
 from pgregent.core.types.register import Incarnation, SyncSet
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class SlotsRequest:
     """When, and for which members, the agent last requested the maintenance of replication
     slots."""
@@ -18,7 +18,7 @@ class SlotsRequest:
     downstreams: tuple[str, ...] = ()
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Stream:
     """A standby that has streamed from this primary; see core/primary/serving.py."""
 
@@ -32,7 +32,7 @@ class Stream:
     `removals` counts these removals."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Failback:
     """The state of the automatic switchover back to the preferred member or site; see
     core/operations/failback.py."""
@@ -51,7 +51,7 @@ class Failback:
     none is needed."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Primary:
     """The state that only a primary needs. It exists while the register names this member as the
     primary of `term`, even during an election to replace it."""
@@ -91,7 +91,7 @@ class Primary:
         return stream is not None and stream.member == member and stream.since < float("inf")
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Standby:
     """The state that only a standby needs, kept until this member becomes the primary. The leader
     of a standby cluster also has this role."""

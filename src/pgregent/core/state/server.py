@@ -9,7 +9,7 @@ from pgregent.core.types.record import Vote
 from pgregent.core.types.register import Incarnation, Position, SyncSet
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class ShortLease:
     """An asynchronous primary's promises to its standbys that its PostgreSQL is frozen `seconds`
     after losing contact with them, which allows a faster failover. Also holds the matching orders
@@ -45,14 +45,16 @@ class ShortLease:
         """A new agent's initial state for a server that may already be running. If this member is
         an asynchronous primary, assume that the previous agent has just promised every standby to
         freeze PostgreSQL soon after losing contact (the short lease)."""
-        lease, register = cls(suspend_at=float("-inf")), durable.register
+        lease = cls(suspend_at=float("-inf"))
+        register = durable.register
         if register is not None and register.sync_sets and register.primary == durable.incarnation:
             members = register.sync_set.members if register.sync_set.asynchronous else ()
-            lease.seq, lease.promised_at = register.seq, dict.fromkeys(members, now)
+            lease.seq = register.seq
+            lease.promised_at = dict.fromkeys(members, now)
         return lease
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class WalRepair:
     """The repair of the damaged WAL record at `lsn`; see core/wal/damaged_wal.py."""
 
@@ -62,7 +64,7 @@ class WalRepair:
     next_at: float = float("-inf")
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class ServerRun:
     """What the agent knows of one run of PostgreSQL. Each new run begins with these defaults."""
 
@@ -169,7 +171,7 @@ class ServerRun:
     """Whether the end of this stopped server's WAL could not be read from disk."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Process:
     """Facts about the local PostgreSQL that are kept across its restarts and across changes of
     role. For example, a primary that was replaced may still be running."""

@@ -108,4 +108,4 @@ def missing_data_disk(data_dir: str, mount_point: str) -> Storage:
 
 def storage_problem(storage: Storage) -> Problem:
     is_missing = storage.condition is StorageCondition.MISSING
-    return Problem(STORAGE_MISSING if is_missing else STORAGE_INCOMPLETE, storage.text)
+    return Problem(kind=STORAGE_MISSING if is_missing else STORAGE_INCOMPLETE, text=storage.text)

@@ -37,7 +37,8 @@ def stop_without_storage(state: State) -> bool:
 
 def explain_storage(state: State) -> None:
     """Name the disk that a stopped server waits for, whatever its role wanted to do."""
-    storage, operations = state.postgres.storage, state.operations
+    storage = state.postgres.storage
+    operations = state.operations
     if storage is None or storage.allows_start or not state.stopped:
         return
     if operations.leaving or operations.reinit or isinstance(state.running_effect, Clone):
@@ -53,7 +54,8 @@ def explain_storage(state: State) -> None:
 def storage_loss_refusal(state: State) -> str:
     """Why this member refuses `pgregent disks --accept-loss`, which lets it run on the storage that
     it has; empty if it agrees."""
-    register, storage = state.register, state.postgres.storage
+    register = state.register
+    storage = state.postgres.storage
     if register is None:
         return NO_CLUSTER
     if storage is None:

@@ -30,9 +30,11 @@ def site_problems(state: State) -> tuple[Problem, ...]:
     reports = state.server.opened and not awaits_sites(state, register)
     if register.electing or not (reports if state.is_primary else is_older):
         return ()
-    found = [Problem(SITE_UNKNOWN, why) for why in _why_sites_unknown(state)]
+    found = [Problem(kind=SITE_UNKNOWN, text=why) for why in _why_sites_unknown(state)]
     if state.settings.cross_site.promises_two_sites and (why := _why_one_site(state, register)):
-        found.append(Problem(SITE_UNPROTECTED, f"the loss of one site could lose commits: {why}"))
+        found.append(
+            Problem(kind=SITE_UNPROTECTED, text=f"the loss of one site could lose commits: {why}")
+        )
     return tuple(found)
 
 
@@ -72,7 +74,8 @@ def _why_one_site(state: State, register: Register) -> str:
 def site_refusal(state: State, site: str) -> str:
     """Why no switchover can go to this site: it has no members, or the primary is not known to
     support sites. Empty otherwise, or if no site is requested."""
-    known, register = members_by_site(state), state.register
+    known = members_by_site(state)
+    register = state.register
     if not site:
         return ""
     if register is not None and configured_site(state, register.primary.name) is None:
@@ -86,7 +89,8 @@ def site_refusal(state: State, site: str) -> str:
 def settings_refusal(state: State, new: Settings) -> str:
     """Why to refuse the `new` site or failback settings, for example because they name an unknown
     site or member; empty if they fit the current members."""
-    old, after = state.settings, replace(state, settings=new)
+    old = state.settings
+    after = replace(state, settings=new)
     is_changed = (old.cross_site, old.sites) != (new.cross_site, new.sites)
     if is_changed and new.cross_site is not CrossSite.ANY:
         if unknown := _why_sites_unknown(after):

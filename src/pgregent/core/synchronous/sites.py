@@ -25,7 +25,8 @@ def configured_site(state: State, name: str) -> str | None:
 def site_of(state: State, name: str) -> str:
     """The member's site name, normalised for comparison; empty if the member has no site, or the
     setting `sites` leaves its site out."""
-    key, listed = site_key(configured_site(state, name) or ""), state.settings.sites
+    key = site_key(configured_site(state, name) or "")
+    listed = state.settings.sites
     return key if not listed or key in map(site_key, listed) else ""
 
 
@@ -113,6 +114,7 @@ def _in_turns(state: State, primary: str, standbys: Iterable[Incarnation]) -> li
     sites: dict[str, list[Incarnation]] = {}
     for member in standbys:
         sites.setdefault(site_of(state, member.name), []).append(member)
-    unknown, local = sites.pop("", []), sites.pop(site_of(state, primary), [])
+    unknown = sites.pop("", [])
+    local = sites.pop(site_of(state, primary), [])
     turns = chain.from_iterable(zip_longest(*sites.values(), local))
     return [*(member for member in turns if member is not None), *unknown]

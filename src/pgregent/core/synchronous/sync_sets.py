@@ -62,8 +62,8 @@ def make_sync_set(state: State, primary: Incarnation, members: tuple[Incarnation
     chosen = select_by_site(state, primary.name, ranked)
     k = _wanted_k(state, len(chosen))
     if k < state.settings.minimum_k:
-        return SyncSet(primary, 0, (), strict=True)
-    return SyncSet(primary, k, tuple(sorted(chosen)) if k else ())
+        return SyncSet(primary=primary, k=0, members=(), strict=True)
+    return SyncSet(primary=primary, k=k, members=tuple(sorted(chosen)) if k else ())
 
 
 def _asynchronous_set(
@@ -75,10 +75,10 @@ def _asynchronous_set(
     record = state.last_record(primary.name)
     knows = record is not None and record.knows_leases
     if not members or not (primary == state.me or knows):
-        return SyncSet(primary, 0, ())
+        return SyncSet(primary=primary, k=0, members=())
     restarts = primary == state.me and state.now >= state.agent.restart_since
     lease = max(asynchronous_lease(state.settings), AGENT_RESTART_LIMIT if restarts else 0.0)
-    return SyncSet(primary, 0, tuple(sorted(members)), lease=lease)
+    return SyncSet(primary=primary, k=0, members=tuple(sorted(members)), lease=lease)
 
 
 def _wanted_k(state: State, members: int) -> int:
@@ -99,14 +99,17 @@ def transitional_set(sync_sets: tuple[SyncSet, ...], sync_set: SyncSet) -> tuple
     if max((r.k for r in real), default=0) < 2:
         return ()
     members = {m for r in real for m in r.members}
-    mixed = SyncSet(sync_set.primary, min(r.k for r in real), tuple(sorted(members)))
+    mixed = SyncSet(
+        primary=sync_set.primary, k=min(r.k for r in real), members=tuple(sorted(members))
+    )
     return () if mixed in (*sync_sets, sync_set) else (mixed,)
 
 
 def note_walsenders(state: State) -> None:
     """Record since when each walsender has not confirmed pending WAL."""
     position = state.postgres.position
-    before, state.server.unconfirmed = state.server.unconfirmed, {}
+    before = state.server.unconfirmed
+    state.server.unconfirmed = {}
     if position is None:
         return
     for walsender in state.postgres.walsenders:
@@ -168,7 +171,8 @@ def streaming_members(state: State) -> frozenset[Incarnation]:
             found.add(record.incarnation)
     if state.settings.synchronous:
         # After a network fault, WAL flows only from TCP's next retransmission on.
-        new, limit = found - set(register.sync_set.members), state.settings.suspect_after
+        new = found - set(register.sync_set.members)
+        limit = state.settings.suspect_after
         found -= {m for m in new if _unconfirmed_for(state, m) >= limit}
     return frozenset(found)
 
@@ -214,7 +218,8 @@ def desired_sync_set(state: State, streaming: frozenset[Incarnation]) -> tuple[S
     lower = (m for m in members | streaming if _sync_priority(state, m) < highest)
     spared = {m for m in lower if _is_outranked(state, m, streaming)}
     why = [f"{m.name} has a lower sync_priority" for m in sorted(members & spared)]
-    members, streaming = members - spared, streaming - spared
+    members = members - spared
+    streaming = streaming - spared
     for member in [m for m in state.server.missing_since if m in streaming or m not in members]:
         del state.server.missing_since[member]
     met = len(members & streaming) >= _wanted_k(state, len(members))
@@ -243,7 +248,8 @@ def waits_only_for_predecessor(state: State, register: Register) -> bool:
     a barrier would prove nothing new (tests/model/election.py). This does not hold after a restart
     of the server, which makes this term's unacknowledged commits visible.
     """
-    role, (*older, newest) = state.role, register.sync_sets
+    role = state.role
+    *older, newest = register.sync_sets
     if not (state.settings.minimum_k and older and isinstance(role, Primary) and role.promotion):
         return False
     if state.server.closed_to_clients or role.promotion.parent != register.term - 1:
@@ -340,7 +346,8 @@ def _is_connecting(state: State, member: Incarnation) -> bool:
     """Whether `member` is probably still connecting to this new primary, which does not serve
     clients yet. That is assumed of a healthy standby that needs no rewind; connecting takes about
     ten round trips."""
-    record, register = state.recent_record(member.name), state.register
+    record = state.recent_record(member.name)
+    register = state.register
     if state.server.opened or record is None or record.position is None or register is None:
         return False
     fork = next((t.start for t in register.terms if t.term == register.term), 0)
@@ -374,7 +381,8 @@ def _site_may_be_failing(state: State, member: Incarnation) -> bool:
     """Whether to delay removing a failed standby because it is in the primary's site, which may be
     failing as a whole. The other sites could elect a primary now, but not while the synchronous
     standby set is changing, since the `transitional_set` includes that standby."""
-    register, me = state.register, state.me.name
+    register = state.register
+    me = state.me.name
     assert register is not None
     by_site = cross_site_mode(state, me).promises_two_sites
     return (
@@ -401,7 +409,8 @@ def with_old_sets_dropped(register: Register, why: str) -> Register:
 
 def check_standby_names(state: State) -> None:
     """Have the sync set applied again if somebody else has changed synchronous_standby_names."""
-    applied, postgres = state.server.applied, state.postgres
+    applied = state.server.applied
+    postgres = state.postgres
     same = applied is None or postgres.standby_names == synchronous_standby_names(applied)
     if same or postgres.state is not PgState.PRIMARY or state.running_effect is not None:
         state.server.names_differ = 0

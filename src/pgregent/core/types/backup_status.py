@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class BackupStatus:
     """One member's report on backups, WAL archiving and restore tests. Times are Unix times: 0
     means never, and None that the member does not know."""

@@ -18,7 +18,7 @@ class Stage(Enum):
     WAL from the primary that it was rewound from."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Durable(Stored):
     """The state that has to survive a crash. The agent syncs each change to disk before acting on
     it.

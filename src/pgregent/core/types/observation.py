@@ -19,7 +19,7 @@ class PgState(Enum):
     PRIMARY = "primary"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Walsender:
     """A row of pg_stat_replication."""
 
@@ -31,7 +31,7 @@ class Walsender:
     replay_lsn: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Problem:
     """A condition that endangers backups, logical consumers or a future failover, although the
     cluster still works. `kind` is a value from problem_kinds.py, or from a newer release. `text`
@@ -41,7 +41,7 @@ class Problem:
     text: str
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Fault:
     """Why a running server cannot commit or accept sessions, and for how many seconds that was so
     at the time of the observation."""
@@ -96,7 +96,7 @@ class Storage:
 NEEDS_CLONE = -1
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Divergence:
     """Why a member of a standby cluster cannot replicate from the upstream cluster, as found by the
     last comparison of their WAL histories."""

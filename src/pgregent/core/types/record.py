@@ -18,7 +18,7 @@ class UpgradeReport:
     failure: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Vote:
     """A member's vote in the election `round`. A vote names no candidate. It reports where the
     member's WAL ends, after the member has stopped receiving WAL from the old primary (sealed)."""
@@ -60,7 +60,7 @@ class PauseRequest:
     limit: float
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PoolerReport:
     """A report to the agents from a watcher, the process that controls one connection pooler:
     whether the pooler has paused, and whether it serves clients."""

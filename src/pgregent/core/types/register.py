@@ -18,7 +18,7 @@ def stored_as(key: str) -> Mapping[str, str]:
     return {"key": key}
 
 
-@dataclass(frozen=True, slots=True, order=True)
+@dataclass(frozen=True, slots=True, order=True, kw_only=True)
 class Incarnation:
     """A member's identity: its name, and an id for its current data. A clone or a rewind gives the
     member a new id, because it may no longer have the commits that it once confirmed."""
@@ -38,7 +38,7 @@ class Incarnation:
         return self.id.partition(".")[0]
 
 
-NOBODY = Incarnation("", "")
+NOBODY = Incarnation(name="", id="")
 """A placeholder for no member, for example as the primary of a term that was skipped."""
 
 
@@ -61,7 +61,7 @@ class Stored:
     """Unknown fields of a newer release. This one ignores them, and writes them back."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SyncSet(Stored):
     """A synchronous standby set (sync set): `primary` acknowledges a commit once the
     primary itself and `k` of the standbys in `members` have flushed it.
@@ -132,7 +132,7 @@ class SyncSet(Stored):
         return f"ANY {self.k} ({names})" if self.k else "the primary alone"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Term(Stored):
     """One period with one primary, which writes the timeline numbered `term`. That
     timeline forks from timeline `parent` at the LSN `start`. Until the promotion is recorded,
@@ -162,13 +162,17 @@ class Term(Stored):
     if the term began in another way, or if an older release recorded it."""
 
 
-PREPARING, UPGRADING, CANCELLED = "preparing", "upgrading", "cancelled"
-ANALYZING, UPGRADED, FINISHED = "analyzing", "upgraded", "finished"
+PREPARING = "preparing"
+UPGRADING = "upgrading"
+CANCELLED = "cancelled"
+ANALYZING = "analyzing"
+UPGRADED = "upgraded"
+FINISHED = "finished"
 """The phases of a major upgrade. ANALYZING, UPGRADED and FINISHED come after the commit, the
 register write that switches the cluster to the new version. The other phases come before it."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Upgrade(Stored):
     """The cluster's last major upgrade, to version `major` in `bin_dir`; see core/upgrade.
 
@@ -202,7 +206,7 @@ class Upgrade(Stored):
     cluster's."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Restore(Stored):
     """The cluster's last restore from a backup. At time `at`, the data directory prepared on
     `member` became the cluster's data, on timeline `term`. `id` is the version (`seq`) of the
@@ -228,7 +232,7 @@ class Restore(Stored):
     is_undo: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Register(Stored):
     """The value in the DCS that names the primary. It changes only by compare-and-swap (CAS), and
     each change raises its version number, `seq`."""

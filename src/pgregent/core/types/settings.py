@@ -29,7 +29,7 @@ class CrossSite(Enum):
         return self in (CrossSite.PREFER_REMOTE, CrossSite.REMOTE_ONLY, CrossSite.BALANCED)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
     """The configuration values on which this member's decisions depend. Durations are in
     seconds."""

@@ -2,7 +2,9 @@
 
 from dataclasses import dataclass
 
-NOT_APPLIED, OVERRIDDEN, LOCAL = "setting_not_applied", "setting_overridden", "setting_local"
+NOT_APPLIED = "setting_not_applied"
+OVERRIDDEN = "setting_overridden"
+LOCAL = "setting_local"
 """Why PostgreSQL does not use a setting from pgregent's configuration.
 
 NOT_APPLIED: PostgreSQL has rejected or not yet loaded it, or a file that the agent writes is
@@ -11,7 +13,7 @@ value. LOCAL, often harmless: a role or database has its own value, the agent se
 logical slots need, or this server cannot use the parameter or pg_hba.conf line."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Unapplied:
     """A configured setting that is not in effect. `setting` is its name, or empty if any setting
     may be affected. `text` leaves out the values, which may contain secrets."""

@@ -117,7 +117,8 @@ def plan_removal_of_old_version(state: State, upgrade: Upgrade) -> None:
 def handle_upgrade_result(state: State, answer: UpgradeEnded) -> None:
     """Record the success or failure of an upgrade step. The result is ignored if another step has
     been started since."""
-    own, effect = state.operations.upgrade_work, answer.effect
+    own = state.operations.upgrade_work
+    effect = answer.effect
     if own.effect != effect:
         return
     own.effect = None
@@ -128,20 +129,24 @@ def handle_upgrade_result(state: State, answer: UpgradeEnded) -> None:
         _note_failure(state, effect, answer.failure)
         return
     note_success(state, effect)
-    own.failed, own.failures, operation = None, 0, state.operations.upgrade
+    operation = state.operations.upgrade
+    own.failed = None
+    own.failures = 0
     match effect, answer.result:
         case PrepareUpgrade(), _ if operation is not None:
             operation.prepared = True
         case DrainConsumers(), _ if operation is not None:
             operation.drained = True
         case RunUpgrade(), Upgraded() as result if operation is not None:
-            operation.result, operation.progressed_at = result, state.now
+            operation.result = result
+            operation.progressed_at = state.now
         case CopyUpgrade(upgrade), _:
             own.report = UpgradeReport(upgrade.id)
         case InstallUpgrade(upgrade), Installed(usable):
             _note_installed(state, upgrade, usable)
         case RevertUpgrade(), _:
-            state.durable, own.report = replace(state.durable, upgrade=0), None
+            state.durable = replace(state.durable, upgrade=0)
+            own.report = None
         case ConcludeUpgrade(upgrade), _:
             own.concluded = upgrade.id
         case RemoveOldVersion(upgrade), _:
@@ -155,7 +160,8 @@ def _note_failure(state: State, effect: UpgradeEffect, failure: str) -> None:
     if (own.failed, own.failure) != (effect, failure):
         state.announce("failed", f"upgrade: {failure}")
     own.failures = own.failures + 1 if own.failed == effect else 1
-    own.failed, own.failure = effect, failure
+    own.failed = effect
+    own.failure = failure
     note_failure(state, effect, failure)
     if isinstance(effect, CopyUpgrade):
         own.report = UpgradeReport(effect.upgrade.id, failure)
@@ -184,10 +190,11 @@ def _note_installed(state: State, upgrade: Upgrade, usable: bool) -> None:
 def end_upgrading(state: State) -> None:
     """End the primary's upgrade operation. If the upgrade has stopped PostgreSQL, continue as a
     planned restart, so that the standbys start no failover and the poolers stay paused."""
-    operation, state.operations.upgrade = state.operations.upgrade, None
+    operation = state.operations.upgrade
+    state.operations.upgrade = None
     register = state.register
     stays = state.is_primary and register is not None and not register.electing
     if operation is not None and operation.stopped and stays and state.operations.leaving is None:
         state.operations.restart = Restarting(
-            state.now, pause=operation.pause, pause_limit=operation.pause_limit, stopped=True
+            since=state.now, pause=operation.pause, pause_limit=operation.pause_limit, stopped=True
         )

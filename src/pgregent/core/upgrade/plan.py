@@ -37,7 +37,8 @@ def plan_upgrade(state: State, register: Register) -> bool:
 
 
 def _plan(state: State, register: Register) -> bool:
-    pending, committed = register.pending_upgrade, register.committed_upgrade
+    pending = register.pending_upgrade
+    committed = register.committed_upgrade
     if committed is not None and state.durable.upgraded != committed.id:
         return _plan_change_of_version(state, register, committed)
     if (operation := state.operations.upgrade) is not None:

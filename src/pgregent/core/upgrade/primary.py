@@ -80,23 +80,32 @@ def handle_upgrade_request(
     """Handle an operator's request to begin, abort or finish a major upgrade. A request that names
     an outdated register version or another upgrade is ignored. Finishing lets the members delete
     the old version's data."""
-    register, operation = state.register, state.operations.upgrade
+    register = state.register
+    operation = state.operations.upgrade
     if register is None:
         return
     match asked:
         case StartUpgrade() if why := upgrade_refusal(state, asked.kept):
             state.announce("refused", f"upgrade: {why}")
-        case StartUpgrade(seq, bin_dir, major, ends_sessions, kept) if seq == register.seq:
+        case StartUpgrade(
+            seq=seq, bin_dir=bin_dir, major=major, ends_sessions=ends_sessions, kept=kept
+        ) if seq == register.seq:
             # A recovery stops looking for newer timelines at the first that has no history file. So
             # if one is skipped, an old backup never follows the new cluster's.
             term = 2 + register.newest_term
             upgrade = Upgrade(
-                *(seq + 1, PREPARING, bin_dir, major, term),
-                *(register.term, register.round, register.system_id),
+                id=seq + 1,
+                phase=PREPARING,
+                bin_dir=bin_dir,
+                major=major,
+                term=term,
+                from_term=register.term,
+                round=register.round,
+                old_system_id=register.system_id,
                 kept=kept,
             )
             state.operations.upgrade = Upgrading(
-                state.now,
+                since=state.now,
                 ends_sessions=ends_sessions,
                 pause_limit=UPGRADE_PAUSE,
                 upgrade=upgrade,
@@ -142,7 +151,8 @@ def plan_pending(state: State, register: Register, upgrade: Upgrade) -> bool:
             state.explain("upgrading", f"upgrade: cancelling: {why}")
         elif operation is not None:
             # PostgreSQL was never stopped, so it serves again, with or without the DCS.
-            operation.holding, operation.pause = False, Pause()
+            operation.pause = Pause()
+            operation.holding = False
         return holds
     record_upgrade_files(state, upgrade)
     if not operation.stopped:
@@ -225,8 +235,11 @@ def _commit_when_ready(
     """Commit the upgrade in the DCS once all standbys have built their new data directories, or
     enough have and the rest take too long. A standby that stays on the old version for a rollback
     must have all old WAL first, and does not count as upgraded."""
-    ready, working, failures = list[Incarnation](), dict[str, tuple[int, int]](), list[str]()
-    listed, could_count = (*operation.standbys.members, *register.sync_set.members), False
+    ready = list[Incarnation]()
+    working = dict[str, tuple[int, int]]()
+    failures = list[str]()
+    listed = (*operation.standbys.members, *register.sync_set.members)
+    could_count = False
     failed = set[str]()
     for name in sorted(state.peers):
         record = state.recent_record(name)
@@ -243,7 +256,8 @@ def _commit_when_ready(
     if any(mark > operation.progress.get(name, mark) for name, mark in working.items()):
         operation.progressed_at = state.now
     operation.progress = working
-    before, waited = operation.standbys, state.now - operation.progressed_at
+    before = operation.standbys
+    waited = state.now - operation.progressed_at
     is_kept = not upgrade.kept or any(m.name == upgrade.kept for m in ready)
     ready = [m for m in ready if m.name != upgrade.kept]
     counted = tuple(m for m in ready if m in listed)
@@ -294,7 +308,10 @@ def _committed(
         term=term,
         system_id=system_id,
         sync_sets=(make_sync_set(state, state.me, counted),),
-        terms=(*register.terms, Term(term, state.me, 0, 0, why, state.epoch))[-MAX_TERMS:],
+        terms=(
+            *register.terms,
+            Term(term=term, primary=state.me, parent=0, start=0, why=why, at=state.epoch),
+        )[-MAX_TERMS:],
         upgrade=replace(upgrade, phase=ANALYZING, committed_at=state.epoch),
         why=why,
     )
@@ -304,7 +321,8 @@ def plan_conclusion(state: State, register: Register, upgrade: Upgrade) -> None:
     """After a committed upgrade, have the current primary gather planner statistics and prepare the
     WAL archive for the new version. Then record in the register that the upgrade is complete. After
     CONCLUDE_ATTEMPTS failures, record that anyway, with the error."""
-    own, effect = state.operations.upgrade_work, ConcludeUpgrade(upgrade)
+    own = state.operations.upgrade_work
+    effect = ConcludeUpgrade(upgrade)
     gives_up = own.failed == effect and own.failures >= CONCLUDE_ATTEMPTS
     if not serving(state):
         return

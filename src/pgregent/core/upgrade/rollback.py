@@ -100,7 +100,8 @@ def plan_kept(state: State, register: Register, upgrade: Upgrade) -> None:
     if own.rollback is not None:
         if not (why := _plan_rollback(state, register, upgrade, own.rollback)):
             return
-        own.rollback, own.rollback_failure = None, why
+        own.rollback = None
+        own.rollback_failure = why
         state.announce("refused", f"upgrade: no rollback: {why}")
     state.explain("kept", "kept on the old version, and stopped until `pgregent upgrade --finish`")
     if (
@@ -144,11 +145,22 @@ def _rolled_back(
     state: State, register: Register, asked: RollBackUpgrade, end: Position
 ) -> Register:
     why = f"rolled back to PostgreSQL {asked.major}, giving up the commits since the upgrade"
-    own = Vote(register.round, end, state.postgres.newest_history, eligible=True)
+    own = Vote(
+        round=register.round,
+        position=end,
+        newest_history=state.postgres.newest_history,
+        eligible=True,
+    )
     promoted = with_loss_accepted(state, register, {state.me: own}, why)
     upgrade = Upgrade(
-        *(promoted.seq, ANALYZING, asked.bin_dir, asked.major, promoted.term),
-        *(register.term, register.round, register.system_id),
+        id=promoted.seq,
+        phase=ANALYZING,
+        bin_dir=asked.bin_dir,
+        major=asked.major,
+        term=promoted.term,
+        from_term=register.term,
+        round=register.round,
+        old_system_id=register.system_id,
         start_lsn=end.lsn,
         is_rollback=True,
     )

@@ -27,7 +27,9 @@ from pgregent.core.wal.timelines import fork_from
 def damage_problem(lsn: int) -> Problem:
     """The problem of a standby whose replay cannot get past `lsn`."""
     where = f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
-    return Problem(MEMBER_UNFIT, f"the WAL record at {where} is damaged, so replay cannot continue")
+    return Problem(
+        kind=MEMBER_UNFIT, text=f"the WAL record at {where} is damaged, so replay cannot continue"
+    )
 
 
 def replayable_end(member: Postgres | Record) -> Position | None:
@@ -39,7 +41,8 @@ def replayable_end(member: Postgres | Record) -> Position | None:
 def repair_wal(state: State, register: Register) -> float:
     """If this standby's WAL is damaged, try to repair it from another member. Returns the seconds
     for which the damage has remained unrepaired, or 0 if there is nothing to repair."""
-    postgres, server = state.postgres, state.server
+    postgres = state.postgres
+    server = state.server
     end = postgres.position
     if end is None or not postgres.damaged_wal or isinstance(state.running_effect, Stop):
         return 0.0
@@ -51,8 +54,9 @@ def repair_wal(state: State, register: Register) -> float:
         state.durable = replace(state.durable, promoting=0)
     text = damage_problem(postgres.replay_lsn).text
     if server.repair is None or server.repair.lsn != postgres.replay_lsn:
-        server.repair = WalRepair(postgres.replay_lsn, state.now)
-    repair, sources = server.repair, _intact_copies(state, register, end)
+        server.repair = WalRepair(lsn=postgres.replay_lsn, since=state.now)
+    repair = server.repair
+    sources = _intact_copies(state, register, end)
     if state.settings.paused:
         state.explain("damaged_wal", f"{text}; it is repaired once the cluster is resumed")
         repair.since = state.now
@@ -84,14 +88,16 @@ def _intact_copies(state: State, register: Register, end: Position) -> list[Repa
     """The possible repairs: one for each running member that has replayed the WAL record which is
     damaged on this standby, and so has an intact copy of it."""
     found: list[RepairWal] = []
-    fork, start = fork_from(register, end.timeline), state.postgres.replay_lsn
+    fork = fork_from(register, end.timeline)
+    start = state.postgres.replay_lsn
     for name in sorted(state.peers):
         record = state.recent_record_or_dcs(name)
         if record is None or record.position is None or record.has_cascaded_wal:
             continue
         # Any other primary may have been promoted manually.
         is_primary = record.state is PgState.PRIMARY and record.incarnation == register.primary
-        timeline, common = record.position.timeline, min(end.lsn, record.replay_lsn)
+        timeline = record.position.timeline
+        common = min(end.lsn, record.replay_lsn)
         if timeline != end.timeline:
             common = min(common, fork.start) if fork and timeline == register.term else 0
         if common > start and (is_primary or record.state is PgState.STANDBY):

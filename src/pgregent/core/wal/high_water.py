@@ -58,7 +58,8 @@ def note_own_vote(state: State) -> None:
     """When this member votes, record the end of its complete WAL records as a high-water mark, so
     that a loss of WAL in a restart is noticed. A restart cuts the WAL off at any damaged record,
     and no earlier heartbeat may have reported the last commits."""
-    register, own = state.register, state.heartbeats.published
+    register = state.register
+    own = state.heartbeats.published
     if own is not None and own.vote is not None:
         note_high_water(state, own)
     if register is None or is_takeover_complete(register):

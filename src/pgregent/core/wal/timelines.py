@@ -79,7 +79,7 @@ def loss_accepted_after(register: Register, timeline: int) -> bool:
 def accepted_loss(term: int, start: int, why: str, at: float) -> Term:
     """The history entry which records that the operator accepted a loss of commits. It is a term
     without a primary, just before the new primary's term. `start` is that primary's end of WAL."""
-    return Term(term, NOBODY, 0, start, why, at)
+    return Term(term=term, primary=NOBODY, parent=0, start=start, why=why, at=at)
 
 
 def is_accepted_loss(term: Term) -> bool:

@@ -7,10 +7,20 @@ from pgregent.doctor.facts import Cluster
 from pgregent.doctor.findings import Finding, finding
 
 COMPARED = (
-    *("wal_level", "shared_preload_libraries", "track_commit_timestamp", "max_connections"),
-    *("max_prepared_transactions", "max_locks_per_transaction", "max_worker_processes"),
-    *("max_wal_senders", "max_replication_slots", "max_slot_wal_keep_size", "archive_timeout"),
-    *("ssl", "TimeZone", "default_text_search_config"),
+    "wal_level",
+    "shared_preload_libraries",
+    "track_commit_timestamp",
+    "max_connections",
+    "max_prepared_transactions",
+    "max_locks_per_transaction",
+    "max_worker_processes",
+    "max_wal_senders",
+    "max_replication_slots",
+    "max_slot_wal_keep_size",
+    "archive_timeout",
+    "ssl",
+    "TimeZone",
+    "default_text_search_config",
 )
 """The PostgreSQL parameters that should be equal on all members, whatever the size of their
 hosts."""
@@ -31,7 +41,8 @@ def check_differences(cluster: Cluster) -> Iterator[Finding]:
 
 
 def _compare_commands(cluster: Cluster, name: str, leader: str) -> Iterator[Finding]:
-    own, theirs = cluster.facts[name].commands, cluster.facts[leader].commands
+    own = cluster.facts[name].commands
+    theirs = cluster.facts[leader].commands
     for key in _differing(own, theirs):
         if key in OF_STANDBYS or not cluster.is_never_promoted(name):
             text = f"{key} differs from that of {leader}"
@@ -45,7 +56,8 @@ def _compare_parameters(cluster: Cluster, name: str, leader: str) -> Iterator[Fi
     servers = cluster.servers()
     if name not in servers or leader not in servers:
         return
-    own, theirs = servers[name].settings, servers[leader].settings
+    own = servers[name].settings
+    theirs = servers[leader].settings
     statuses = (status for member, status in cluster.answers() if member in (name, leader))
     pending = {str(key) for status in statuses for key in status.get("pending_restart") or ()}
     for key in _differing(own, theirs):

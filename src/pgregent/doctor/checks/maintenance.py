@@ -47,10 +47,12 @@ def _check_expiry(name: str, file: CertificateFile) -> Iterator[Finding]:
     # A chain needs all its certificates. A CA file may keep an old CA beside its successor.
     if file.is_ca and len(due) < len(file.left):
         left = max(due)
-        which, severity = "one of the CAs", WARNING if left > 0 else NOTE
+        which = "one of the CAs"
+        severity = WARNING if left > 0 else NOTE
     else:
         left = max(due) if file.is_ca else min(due)
-        which, severity = "the certificate", CRITICAL if left < DAY else WARNING
+        which = "the certificate"
+        severity = CRITICAL if left < DAY else WARNING
     text = f"{which} in {file.key} ({file.path}) {format_expiry(left)}"
     yield finding("certificate_expiry", name, text, severity)
 

@@ -153,7 +153,8 @@ def _plugin_refusal(catalog: Catalog, plugin: str) -> str:
 
 
 def check_archivers(cluster: Cluster) -> Iterator[Finding]:
-    catalogs, servers = _catalogs(cluster), cluster.servers()
+    catalogs = _catalogs(cluster)
+    servers = cluster.servers()
     if not any(catalog.has_archiver for catalog in catalogs.values()):
         return
     for name, catalog in catalogs.items():

@@ -47,7 +47,8 @@ def check_commits(cluster: Cluster) -> Iterator[Finding]:
         or register.electing
     ):
         return
-    sync_set, primary = register.sync_set, register.primary.name
+    sync_set = register.sync_set
+    primary = register.primary.name
     if not sync_set.asynchronous:
         return
     yield finding("asynchronous", None, "replication is asynchronous: a failover can lose commits")
@@ -63,7 +64,8 @@ def check_commits(cluster: Cluster) -> Iterator[Finding]:
 def check_members(cluster: Cluster) -> Iterator[Finding]:
     members = {m["name"]: m for m in cluster.members}
     for name in sorted({*members, *cluster.statuses}):
-        member, own = members.get(name), cluster.statuses.get(name)
+        member = members.get(name)
+        own = cluster.statuses.get(name)
         if own is None:
             yield finding(
                 "agent_unreachable", name, "its agent does not answer, so its host was not checked"
@@ -108,7 +110,8 @@ def check_limits(cluster: Cluster) -> Iterator[Finding]:
     """Report the members whose max_wal_senders or max_replication_slots would be too low for a
     primary: it needs one of each for every standby and other consumer, and one for a base
     backup."""
-    servers, standbys = cluster.servers(), len(cluster.members) - 1
+    servers = cluster.servers()
+    standbys = len(cluster.members) - 1
     leader = servers.get(cluster.leader or "")
     for name, server in servers.items():
         both = (server, leader or server)
@@ -117,7 +120,8 @@ def check_limits(cluster: Cluster) -> Iterator[Finding]:
             "max_replication_slots": max(len(one.slots) for one in both),
         }
         for key, count in used.items():
-            limit, needed = int(server.settings[key]), max(count, standbys) + 1
+            limit = int(server.settings[key])
+            needed = max(count, standbys) + 1
             if limit < needed:
                 text = (
                     f"{key} is {limit}, but the standbys, other consumers and a clone need {needed}"

@@ -77,7 +77,9 @@ async def read_catalog(config: ServerConfig) -> tuple[Catalog, str]:
             errors += await rows(_IDENT_ERRORS)
         read_only = [
             ReadOnly(
-                row.get("database", ""), row.get("role", ""), row.get("sourcefile", "ALTER ROLE")
+                database=row.get("database", ""),
+                role=row.get("role", ""),
+                source=row.get("sourcefile", "ALTER ROLE"),
             )
             for row in await rows(_READ_ONLY, ROLE_CONF, ROLE_CONF)
             + await rows(DEFAULTS, "default_transaction_read_only")

@@ -65,10 +65,13 @@ async def visit_databases(config: ServerConfig, unchecked: list[Unchecked]) -> D
         remaining = {row["name"] for row in await sql.fetch(conn, _NAMES, timeout=TIMEOUT_S)}
     for why, names in visits.skipped.items():
         if quoted := [f'"{name}"' for name in sorted(names) if name in remaining]:
-            unchecked.append(Unchecked(f"database {format_list(quoted)}", why))
+            unchecked.append(Unchecked(what=f"database {format_list(quoted)}", why=why))
     errors = {name: error for name, error in sorted(visits.errors.items()) if name in remaining}
     return Databases(
-        errors, visits.missing, tuple(sorted(visits.changed)), tuple(sorted(visits.unusable))
+        login_errors=errors,
+        missing_libraries=visits.missing,
+        changed_collations=tuple(sorted(visits.changed)),
+        unusable_collations=tuple(sorted(visits.unusable)),
     )
 
 
@@ -90,7 +93,8 @@ async def configured_libraries(conn: sql.Connection) -> dict[str, str]:
 
 class _Visits:
     def __init__(self, config: ServerConfig, libraries: Libraries) -> None:
-        self._config, self._libraries = config, libraries
+        self._config = config
+        self._libraries = libraries
         self.errors: dict[str, str] = {}
         self.missing: dict[str, str] = {}
         self.changed: list[str] = []
@@ -110,7 +114,9 @@ class _Visits:
             self.missing.setdefault(library, user)
 
     async def visit(self, name: str) -> None:
-        config, conn, limit = self._config, None, time_limit(TIMEOUT_S)
+        config = self._config
+        conn = None
+        limit = time_limit(TIMEOUT_S)
         try:
             async with asyncio.timeout(limit):
                 conn = await sql.connect(

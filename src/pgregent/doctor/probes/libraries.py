@@ -18,15 +18,16 @@ _FILES: LiteralString = "SELECT name FROM pg_ls_dir(%s, true, false) name"
 class Libraries:
     """The libraries of the server of `conn`. Its methods raise Refused and Unavailable."""
 
-    def __init__(self, conn: sql.Connection, libdir: str, path: str) -> None:
-        self._conn, self._libdir = conn, libdir
+    def __init__(self, *, conn: sql.Connection, libdir: str, path: str) -> None:
+        self._conn = conn
+        self._libdir = libdir
         self._path = [directory for directory in path.split(":") if directory]
         self._listed: dict[str, set[str]] = {}
 
     @classmethod
     async def of(cls, conn: sql.Connection) -> Self:
         (row,) = await sql.fetch(conn, _PLACES, timeout=TIMEOUT_S)
-        return cls(conn, **row)
+        return cls(conn=conn, **row)
 
     async def installed(self) -> set[str]:
         """Return the names that need no directory."""

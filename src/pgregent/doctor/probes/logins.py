@@ -20,7 +20,7 @@ _CROWDED_ATTEMPTS = 3
 """The other members try at the same time, and may hold the last free connection for a moment."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Login:
     """See FailedLogin."""
 
@@ -35,7 +35,9 @@ def needed_logins(
     config: ServerConfig, upstreams: Mapping[str, sql.Server], *, rewinds: bool
 ) -> Iterator[Login]:
     """Yield the logins to this member's own server, and to those that it may have to follow."""
-    yield Login("superuser", config.superuser, config.name, config.local)
+    yield Login(
+        role="superuser", credentials=config.superuser, member=config.name, server=config.local
+    )
     roles = {"replication": config.replication}
     if config.superuser.has_secret:
         roles["superuser"] = config.superuser
@@ -44,9 +46,17 @@ def needed_logins(
     ):
         roles["rewind"] = config.rewind_role
     for member, server in upstreams.items():
-        yield from (Login(role, one, member, server) for role, one in roles.items())
+        yield from (
+            Login(role=role, credentials=one, member=member, server=server)
+            for role, one in roles.items()
+        )
     if (cluster := config.upstream_cluster) is not None and cluster.host:
-        yield Login("replication", config.replication, "", sql.Server(cluster.host, cluster.port))
+        yield Login(
+            role="replication",
+            credentials=config.replication,
+            member="",
+            server=sql.Server(cluster.host, cluster.port),
+        )
 
 
 async def try_logins(logins: list[Login], unchecked: list[Unchecked]) -> tuple[FailedLogin, ...]:
@@ -61,11 +71,19 @@ async def try_logins(logins: list[Login], unchecked: list[Unchecked]) -> tuple[F
                 error = await _login_error(login)
             except TimeoutError:
                 what = f"logins to {member or 'the upstream cluster'}"
-                unchecked.append(Unchecked(what, f"no answer within {time_limit(LOGIN_S):g} s"))
+                unchecked.append(
+                    Unchecked(what=what, why=f"no answer within {time_limit(LOGIN_S):g} s")
+                )
                 return
             if error:
                 user = login.credentials.user
-                failed[number] = FailedLogin(login.role, user, member, error, login.from_file)
+                failed[number] = FailedLogin(
+                    role=login.role,
+                    user=user,
+                    member=member,
+                    error=error,
+                    from_file=login.from_file,
+                )
 
     await asyncio.gather(*map(on_server, {login.member for login in logins}))
     return tuple(failed[number] for number in sorted(failed))
@@ -88,9 +106,11 @@ async def _login_error(login: Login) -> str:
 
 
 async def _log_in(login: Login) -> str:
-    credentials, database = login.credentials, ""
+    credentials = login.credentials
+    database = ""
     if login.role == "replication":
-        credentials, database = credentials.for_replication(), "replication"
+        credentials = credentials.for_replication()
+        database = "replication"
     is_own = login.role == "superuser"
     async with sql.session(
         login.server, credentials, timeout=2 * LOGIN_S, dbname=database, superuser=is_own

@@ -33,7 +33,9 @@ from pgregent.doctor.probes.programs import missing_programs
 from pgregent.doctor.unchecked import Unchecked
 from pgregent.ports.time_limits import time_limit
 
-FILES_S, STEP_S, POOLERS_S = 5.0, 20.0, 5.0
+FILES_S = 5.0
+STEP_S = 20.0
+POOLERS_S = 5.0
 """Time limits: for reading files, for each of the other steps, and for the poolers' watchers."""
 _RUNNING = (PgState.PRIMARY, PgState.STANDBY)
 _THREAD = "probes"
@@ -55,9 +57,13 @@ async def run_probes(
     if state.is_kept:
         return Probes()
     if not state.running:
-        return Probes(unchecked=(Unchecked("starts and logins", "PostgreSQL is not running"),))
+        return Probes(
+            unchecked=(Unchecked(what="starts and logins", why="PostgreSQL is not running"),)
+        )
     if state.register is not None and state.register.pending_upgrade is not None:
-        return Probes(unchecked=(Unchecked("starts and logins", "an upgrade is in progress"),))
+        return Probes(
+            unchecked=(Unchecked(what="starts and logins", why="an upgrade is in progress"),)
+        )
     unchecked: list[Unchecked] = []
 
     def step(what: str, work: Awaitable[T], limit: float = STEP_S) -> Awaitable[T | None]:
@@ -151,7 +157,8 @@ async def _refusal(from_file: ServerConfig, server: ServerConfig) -> str:
 def _logins(server: ServerConfig, from_file: ServerConfig | None, state: State) -> list[Login]:
     """Return the logins with the credentials in force, and with only those of the file, as a member
     with a new disk would have them."""
-    upstreams, rewinds = dict(_possible_upstreams(state)), state.settings.use_pg_rewind
+    upstreams = dict(_possible_upstreams(state))
+    rewinds = state.settings.use_pg_rewind
     logins = list(needed_logins(server, upstreams, rewinds=rewinds))
     if from_file is None:
         return logins
@@ -191,6 +198,6 @@ async def _ask_poolers(
 
     await wait_until(lambda: not silent(), time_limit(POOLERS_S))
     why = "its watcher does not answer, or is of an older release"
-    unchecked += [Unchecked(f"pooler {name}", why) for name in silent()]
+    unchecked += [Unchecked(what=f"pooler {name}", why=why) for name in silent()]
     reports = (report for report, _ in state.poolers.reports.values() if report.checked == number)
     return {report.name: report.blocked for report in reports if report.blocked}

@@ -42,7 +42,8 @@ def _host_problem(config: ServerConfig) -> str:
 
 
 def _data_problem(config: ServerConfig) -> str:
-    data, uid = config.data_dir, os.geteuid() if config.owner is None else config.owner.uid
+    data = config.data_dir
+    uid = os.geteuid() if config.owner is None else config.owner.uid
     for path in (data / "PG_VERSION", data / "global" / "pg_control", data / "pg_wal"):
         if not path.exists():
             return f"{os.path.realpath(path)} does not exist"
@@ -77,7 +78,8 @@ def _address_problem(config: ServerConfig) -> str:
         try:
             addresses = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
         except OSError as error:
-            problem, addresses = f"could not resolve {host}: {error.strerror}", []
+            problem = f"could not resolve {host}: {error.strerror}"
+            addresses = []
         for family, kind, _, _, address in addresses:
             try:
                 with socket.socket(family, kind) as sock:
@@ -109,7 +111,8 @@ def unreadable_files(config: ServerConfig, seconds: float) -> tuple[str, ...]:
                     return tuple(found)
                 if entry.is_symlink() or entry.name == "pg_wal":
                     continue
-                path, is_dir = Path(entry), entry.is_dir()
+                path = Path(entry)
+                is_dir = entry.is_dir()
                 with suppress(FileNotFoundError):
                     if not has_access(path, config.owner, os.R_OK | os.X_OK * is_dir):
                         found += [entry.path] if path.exists() else []

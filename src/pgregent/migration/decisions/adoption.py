@@ -23,7 +23,7 @@ _SHOW_PRIMARY = (
 primary."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class EndedTimeline:
     """A past timeline and the LSN at which it ended, from Patroni's key `history` or PostgreSQL's
     history file. Only Patroni also gives the reason, the time (epoch seconds) and the next
@@ -36,7 +36,7 @@ class EndedTimeline:
     successor: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PatroniState:
     """What Patroni's keys say. `running`: the members whose keys show that Patroni still runs."""
 
@@ -63,7 +63,7 @@ class PatroniState:
         return self.leader or self.primary or (self.history[-1].successor if self.history else "")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class DataDir:
     """The facts about a data directory. `wal_end` is 0 if finding it would need a recovery."""
 
@@ -167,7 +167,8 @@ def _join_existing(
     """Decide what `pgregent adopt` does on this host if the cluster's primary has already been
     adopted. Normally the host joins as a standby. Raises Refused if it is a second primary, or its
     timeline has diverged."""
-    me, primary = own.incarnation, register.primary
+    me = own.incarnation
+    primary = register.primary
     if primary.name == me.name:
         return _resume_adoption(own, register)
     if own.register is not None:
@@ -333,14 +334,16 @@ def _take_over(
 ) -> TakeOver:
     fresh = fresh_number(released, now)
     me = own.incarnation
-    parent = data.lineage[-1] if data.lineage else EndedTimeline(0, 0)
-    last = Term(data.timeline, me, parent.timeline, parent.at_lsn, why, now)
+    parent = data.lineage[-1] if data.lineage else EndedTimeline(timeline=0, at_lsn=0)
+    last = Term(
+        term=data.timeline, primary=me, parent=parent.timeline, start=parent.at_lsn, why=why, at=now
+    )
     register = Register(
         seq=fresh,
         round=fresh,
         term=data.timeline,
         primary=me,
-        sync_sets=(SyncSet(me, 0, (), strict),),
+        sync_sets=(SyncSet(primary=me, k=0, members=(), strict=strict),),
         electing=False,
         system_id=data.system_id,
         terms=(*_past_terms(data.lineage, patroni.history), last)[-MAX_TERMS:],
@@ -375,7 +378,8 @@ def why_superseded(register: Register, patroni: PatroniState, promoted: int = 0)
     Agents write Patroni's DCS keys too, so another name in the key `sync` is not always proof. A
     timeline newer than the register's term is proof, because agents never write one.
     """
-    name, term = register.primary.name, register.term
+    name = register.primary.name
+    term = register.term
     if register.is_standby_cluster and patroni.history and patroni.timeline > promoted:
         # The agent of a standby cluster's leader empties the key `history`. Patroni fills it for a
         # primary alone.
@@ -405,12 +409,19 @@ def _past_terms(
     and match no current member's identity."""
     by_timeline = {ended.timeline: ended for ended in history}
     found: list[Term] = []
-    before = EndedTimeline(0, 0)
+    before = EndedTimeline(timeline=0, at_lsn=0)
     for ended in lineage:
         begun = by_timeline.get(before.timeline, before)
-        primary = Incarnation(begun.successor or "unknown", "")
+        primary = Incarnation(name=begun.successor or "unknown", id="")
         found.append(
-            Term(ended.timeline, primary, before.timeline, before.at_lsn, begun.why, begun.at)
+            Term(
+                term=ended.timeline,
+                primary=primary,
+                parent=before.timeline,
+                start=before.at_lsn,
+                why=begun.why,
+                at=begun.at,
+            )
         )
         before = ended
     return tuple(found)

@@ -15,7 +15,7 @@ from pgregent.core.types.register import NOBODY, Register
 from pgregent.migration.decisions.adoption import PatroniState, is_untouched, why_superseded
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Stopped:
     """How this member's data directory was left, if no server runs there."""
 

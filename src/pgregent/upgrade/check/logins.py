@@ -39,8 +39,12 @@ async def failed_logins(programs: Programs) -> list[str]:
 async def refused_libraries(programs: Programs) -> list[str]:
     """Log in with each list of libraries that the server, a role or a database has sessions load,
     and return why some fail."""
-    cluster, found = programs.cluster, list[str]()
-    own = [facts.Default("", "", name, cluster.settings[name]) for name in facts.SESSION_LIBRARIES]
+    cluster = programs.cluster
+    found = list[str]()
+    own = [
+        facts.Default(role="", database="", name=name, value=cluster.settings[name])
+        for name in facts.SESSION_LIBRARIES
+    ]
     users: dict[tuple[str, str], list[str]] = {}
     for one in (*own, *cluster.defaults):
         if one.name in facts.SESSION_LIBRARIES and one.value.strip('"'):

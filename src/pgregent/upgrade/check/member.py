@@ -69,7 +69,8 @@ class _Check:
     report: Report
 
     async def run(self) -> None:
-        config, report = self.config, self.report
+        config = self.config
+        report = self.report
         self.on_step("checking the programs and the configuration")
         version = await asyncio.to_thread(
             installation.check_new_bin_dir, self.bin_dir, config.owner
@@ -86,7 +87,8 @@ class _Check:
         async with config.local_session() as conn:
             number = conn.info.server_version
             report.running = f"{number // 10000}.{number % 10000}"
-            cluster, slots = await facts.cluster(conn), await facts.slots(conn)
+            cluster = await facts.cluster(conn)
+            slots = await facts.slots(conn)
             names = await facts.database_names(conn)
             (is_standby,) = await facts.rows(conn, "SELECT pg_is_in_recovery()")
             if is_major and not is_standby:
@@ -112,7 +114,11 @@ class _Check:
             )
         if not report.blockers:
             logical = dict(config.logical_slots)
-            logical |= {s.name: LogicalSlotConfig(s.database, s.plugin) for s in slots if s.plugin}
+            logical |= {
+                s.name: LogicalSlotConfig(database=s.database, plugin=s.plugin)
+                for s in slots
+                if s.plugin
+            }
             rehearse = is_major and not is_standby
             await self._try(version.major, cluster, databases, logical, rehearse=rehearse)
 
@@ -133,7 +139,8 @@ class _Check:
     def _check_disks(
         self, major: int, cluster: facts.Cluster, databases: Sequence[facts.Database]
     ) -> None:
-        config, blockers = self.config, self.report.blockers
+        config = self.config
+        blockers = self.report.blockers
         blockers += directories.obstacles(config, major)
         if missing := [n for n in _NEW_PROGRAMS if not os.access(self.bin_dir / n, os.X_OK)]:
             blockers.append(f"{self.bin_dir} lacks {', '.join(missing)}: install the client, too")
@@ -167,7 +174,9 @@ class _Check:
     async def _check_primary(
         self, conn: sql.Connection, cluster: facts.Cluster, slots: Sequence[facts.Slot]
     ) -> None:
-        config, blockers, notes = self.config, self.report.blockers, self.report.notes
+        config = self.config
+        blockers = self.report.blockers
+        notes = self.report.notes
         if found := await facts.rows(conn, "SELECT gid FROM pg_prepared_xacts ORDER BY 1"):
             blockers.append(
                 f"pg_upgrade cannot keep prepared transactions ({', '.join(found[:5])}): commit "
@@ -212,7 +221,8 @@ class _Check:
         self, conn: sql.Connection, cluster: facts.Cluster, major: int, *, notes: bool
     ) -> None:
         """Check what this cluster receives by logical replication."""
-        config, found = self.config, list[str]()
+        config = self.config
+        found = list[str]()
         subscriptions = await facts.rows(conn, "SELECT subname FROM pg_subscription ORDER BY 1")
         limit = {**config.unknown_parameters, **config.parameters}.get(ORIGINS, ORIGINS_DEFAULT)
         if major >= ORIGINS_SINCE and len(subscriptions) > int(limit):
@@ -262,7 +272,8 @@ class _Check:
             notes.append(f"{waiting} WAL files are not archived yet, and writes will wait for that")
 
     async def _check_standby(self, slots: Sequence[facts.Slot]) -> None:
-        config, notes = self.config, self.report.notes
+        config = self.config
+        notes = self.report.notes
         async with config.local_session() as conn:
             (delay,) = await facts.rows(conn, "SHOW recovery_min_apply_delay")
             (is_paused,) = await facts.rows(conn, "SELECT pg_is_wal_replay_paused()")
@@ -291,9 +302,10 @@ class _Check:
         rehearse: bool,
     ) -> None:
         """Start the new version on an empty cluster, and load what the databases need."""
-        work_dir, report = self.config.state_dir.absolute() / WORK_DIR, self.report
-        old = Installed(self.config.bin_dir, work_dir / "old")
-        new = Installed(self.bin_dir, work_dir / "new")
+        work_dir = self.config.state_dir.absolute() / WORK_DIR
+        report = self.report
+        old = Installed(bin_dir=self.config.bin_dir, data_dir=work_dir / "old")
+        new = Installed(bin_dir=self.bin_dir, data_dir=work_dir / "new")
         self.on_step(f"loading the extensions into PostgreSQL {report.version}")
         data_dirs = (old.data_dir, new.data_dir)
         async with workspace(work_dir, self.config.owner, cluster, data_dirs) as programs:
@@ -327,7 +339,8 @@ class _Check:
         slots: Mapping[str, LogicalSlotConfig],
     ) -> None:
         """Log in with the libraries that this member's sessions load, and use what they need."""
-        cluster, blockers = programs.cluster, self.report.blockers
+        cluster = programs.cluster
+        blockers = self.report.blockers
         async with programs.server(new, "-c fsync=off"):
             async with programs.session() as conn:
                 await self._check_extensions(conn, databases)

@@ -32,14 +32,18 @@ async def rehearse(
     """`new` is an empty cluster, and `old` does not exist yet. Raises Refused, Unavailable."""
     dump = programs.work_dir / "schema.sql"
     on_step("copying the schema for a rehearsal")
-    source = Upstream(config.name, config.local.host, config.local.port)
+    source = Upstream(name=config.name, host=config.local.host, port=config.local.port)
     login = await prepare_tools_login(
         config, source, config.superuser, programs.work_dir / "pgpass"
     )
     await programs.check(
         old.bin_dir / "pg_dumpall",
-        *("--schema-only", "--no-tablespaces", "--no-role-passwords", "--no-password"),
-        *(f"--dbname={conf_format.upstream_conninfo(login)}", f"--file={dump}"),
+        "--schema-only",
+        "--no-tablespaces",
+        "--no-role-passwords",
+        "--no-password",
+        f"--dbname={conf_format.upstream_conninfo(login)}",
+        f"--file={dump}",
     )
     on_step(f"loading the copy of the schema, with {sum(d.tables for d in databases)} tables")
     await programs.initdb(old, config.major)
@@ -47,9 +51,14 @@ async def rehearse(
         # Without ON_ERROR_STOP, because the first superuser exists already.
         await programs.check(
             old.bin_dir / "psql",
-            *("--no-psqlrc", "--quiet", f"--host={programs.sockets}", f"--port={PORT}"),
-            *(f"--username={programs.cluster.install_user}", "--dbname=postgres"),
-            *(f"--file={dump}", "--output=/dev/null"),
+            "--no-psqlrc",
+            "--quiet",
+            f"--host={programs.sockets}",
+            f"--port={PORT}",
+            f"--username={programs.cluster.install_user}",
+            "--dbname=postgres",
+            f"--file={dump}",
+            "--output=/dev/null",
         )
         exists = f'role "{programs.cluster.install_user}" already exists'
         errors = [error for error in programs.server_errors() if error != exists]

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Report:
     """`blockers` prevent the upgrade; `notes` need the operator's attention. `moves`: the server
     runs from another directory now. `seconds` is how long pg_upgrade took for the schema's copy."""

@@ -25,7 +25,7 @@ _AGAIN_S = 0.5
 Report = Mapping[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
     """`members` are those that have to change to `version`."""
 
@@ -40,7 +40,9 @@ def check_members(target: Target, bin_dir: str) -> Plan:
     statuses = poll_agents_or_fail(target)
     if unfit := [why for name, s in statuses.by_node.items() if (why := _why_unfit(name, s))]:
         raise _blocked(unfit)
-    run, steps, reports = secrets.token_hex(8), Steps(), dict[str, Report]()
+    run = secrets.token_hex(8)
+    steps = Steps()
+    reports = dict[str, Report]()
     while waiting := sorted(statuses.by_node.keys() - reports.keys()):
         for name in waiting:
             started_at = (statuses.by_node[name] or {})["started_at"]
@@ -89,7 +91,8 @@ def _why_unfit(name: str, status: Status | None) -> str:
 
 
 def _judge(reports: Mapping[str, Report], bin_dir: str) -> Plan:
-    blockers, notes = _merged(reports, "blockers"), _merged(reports, "notes")
+    blockers = _merged(reports, "blockers")
+    notes = _merged(reports, "notes")
     first = next(iter(reports.values()))
     if not blockers and len({r["version"] for r in reports.values()}) > 1:
         found = ", ".join(f"{r['version']} on {name}" for name, r in reports.items())
@@ -104,7 +107,9 @@ def _judge(reports: Mapping[str, Report], bin_dir: str) -> Plan:
     if blockers:
         raise _blocked(blockers)
     members = tuple(n for n, r in reports.items() if r["running"] != r["version"] or r["moves"])
-    plan = Plan(first["version"], first["is_major"], members, tuple(notes))
+    plan = Plan(
+        version=first["version"], is_major=first["is_major"], members=members, notes=tuple(notes)
+    )
     if not members:
         say(f"All members already run PostgreSQL {plan.version} from {bin_dir}")
     elif plan.is_major:

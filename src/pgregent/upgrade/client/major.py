@@ -25,7 +25,8 @@ _RECOVERY_S = 60.0
 def run(target: Target, bin_dir: str, version: str, terminate: bool, keep: str) -> None:
     """Start the upgrade, and follow it to its end. The member `keep` stays on the old version."""
     status = poll_agents_or_fail(target).judged
-    upgrade_id, major = status["register"]["seq"] + 1, int(version.partition(".")[0])
+    upgrade_id = status["register"]["seq"] + 1
+    major = int(version.partition(".")[0])
     asked = {"bin_dir": bin_dir, "major": major, "terminate": terminate, "keep": keep}
     call_agent(
         target, str(status["primary"]), UPGRADE, {"action": "start", "id": upgrade_id, **asked}
@@ -125,9 +126,13 @@ def _polls(target: Target) -> Iterator[Statuses]:
 def _follow(target: Target, upgrade_id: int, *, until_decided: bool = False) -> Status:
     """Print the steps until the upgrade has ended, or with `until_decided`, is committed. Return
     the last status."""
-    steps, ended_at, status, clock = Steps(), float("inf"), Statuses({}).judged, IdleClock()
+    steps = Steps()
+    ended_at = float("inf")
+    status = Statuses({}).judged
+    clock = IdleClock()
     for statuses in _polls(target):
-        status, idle = statuses.judged, clock.advance(statuses)
+        status = statuses.judged
+        idle = clock.advance(statuses)
         upgrade = status.get("upgrade")
         if not upgrade or upgrade["id"] != upgrade_id:
             if status["register"]["seq"] >= upgrade_id or steps.seconds > time_limit(
@@ -166,7 +171,8 @@ def _describe(statuses: Statuses, status: Status, phase: str) -> str:
 
 def _report_end(target: Target, status: Status) -> None:
     upgrade = _upgrade_of(status)
-    major, phase = upgrade["major"], upgrade["phase"]
+    major = upgrade["major"]
+    phase = upgrade["phase"]
     if phase == CANCELLED:
         now = "the old version accepts writes" if status["serving"] else status["why"]
         raise Unavailable("upgrade", f"cancelled: {upgrade['why']}; {now}")

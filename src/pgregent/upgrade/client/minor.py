@@ -33,7 +33,8 @@ def warn_of_switchover(target: Target, bin_dir: str, plan: Plan) -> None:
 
 def run(target: Target, bin_dir: str, plan: Plan, terminate: bool) -> None:
     """Update the members of `plan`. Whichever is the primary at the time comes last."""
-    waiting, counted = list(plan.members), _sync_set(poll_agents_or_fail(target).judged)
+    waiting = list(plan.members)
+    counted = _sync_set(poll_agents_or_fail(target).judged)
     try:
         while waiting:
             statuses = poll_agents_or_fail(target)
@@ -79,7 +80,8 @@ def _wait_until_rejoined(
     sites, priorities and cascading can require. Then the member must have caught up, and the set
     must be as large as before this restart, or as at the start of the update (`first_size`)."""
     major, minor = map(int, version.split("."))
-    own, tags = find_member(before, name), before["tags"]
+    own = find_member(before, name)
+    tags = before["tags"]
     # A delayed standby streams only after its delay. Neither commits nor a failover need it.
     needed = own["role"] == "quorum_standby" or name in before["candidates"]
     was_primary = before["primary"] == name and not tags.get("nostream")
@@ -104,7 +106,8 @@ def _wait_until_rejoined(
             return False
         if status["primary"] == name:
             return bool(status["serving"])
-        member, members = find_member(status, name), _sync_set(status)
+        member = find_member(status, name)
+        members = _sync_set(status)
         if (streamed and member["state"] != "streaming") or len(status["register"]["rules"]) > 1:
             return False
         return not counted or name in members or (len(members) >= size and has_caught_up(member))

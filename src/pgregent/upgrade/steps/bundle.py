@@ -27,7 +27,8 @@ _COPY_BYTES = 1 << 20
 
 def write(config: ServerConfig, major: int, checksum_version: int, target: Path) -> None:
     """Describe the new cluster that pg_upgrade has made from the data directory."""
-    old, new = config.data_dir, directories.new_dir(config)
+    old = config.data_dir
+    new = directories.new_dir(config)
     with file_errors("could not pack", name_file=True), create_file(target, None) as out:
         old_names = {
             _inode(old / folder / name): f"{folder}/{name}"
@@ -103,7 +104,8 @@ def unpack(
 ) -> None:
     """Fill the empty `new_dir` from the bundle and this standby's own files. Of the primary's
     replication slots, take only `slots`."""
-    old, new = config.data_dir, directories.new_dir(config)
+    old = config.data_dir
+    new = directories.new_dir(config)
     mode = file_mode(old)
     with file_errors("could not link or create", name_file=True), open(source, "rb") as bundle:
         own = _relation_files(config)

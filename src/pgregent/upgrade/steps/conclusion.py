@@ -55,7 +55,8 @@ class Conclusion:
                 except (Refused, Unavailable) as error:
                     found[f"could not analyze database {name}"] = str(error)
             if target:
-                self._stage, self._errors = self._stage + 1, {}
+                self._stage = self._stage + 1
+                self._errors = {}
             else:
                 failures |= found
         if failures:
@@ -69,7 +70,8 @@ async def _analyze(
     config: ServerConfig, database: str, target: str, errors: dict[int, str]
 ) -> dict[str, str]:
     """Analyze what `errors` lacks or has as failed, and update it. Return the failures."""
-    settings, failures = {"synchronous_commit": "local"}, dict[str, str]()
+    settings = {"synchronous_commit": "local"}
+    failures = dict[str, str]()
     if target:
         settings |= {"default_statistics_target": target, "vacuum_cost_delay": "0"}
     has_only = config.major >= ANALYZE_ONLY_SINCE
@@ -79,7 +81,8 @@ async def _analyze(
         *login, timeout=10.0, dbname=database, settings=settings, superuser=True
     ) as conn:
         for row in await sql.fetch(conn, _TABLES, timeout=facts.TIMEOUT_S):
-            oid, table = row["oid"], (row["nspname"], row["relname"])
+            oid = row["oid"]
+            table = (row["nspname"], row["relname"])
             # Without ONLY, a partitioned table includes its partitions, up to one that fails.
             if any(errors.get(one) == "" for one in (oid, *(() if has_only else row["ancestors"]))):
                 continue

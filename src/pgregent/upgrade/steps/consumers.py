@@ -45,7 +45,8 @@ async def logical_slots(conn: sql.Connection) -> tuple[facts.Slot, ...]:
 async def drain(conn: sql.Connection) -> Drained:
     """End the sessions of a primary that is closed to clients, and wait until all consumers have
     confirmed its last commit. Raises Refused, Unavailable."""
-    until, why = time.monotonic() + CONFIRM_TIMEOUT_S, ""
+    until = time.monotonic() + CONFIRM_TIMEOUT_S
+    why = ""
     while time.monotonic() < until:
         await facts.rows(conn, _END_SESSIONS, sql.APPLICATION_NAME)
         mark = (await sql.fetch(conn, _MARK, timeout=CONFIRM_TIMEOUT_S))[0]

@@ -30,9 +30,11 @@ from pgregent.utilities.atomic_files import (
     set_owner,
 )
 
-PLAN_FILE, MOVED_FILE = "upgrade.json", "upgrade.moved"
+PLAN_FILE = "upgrade.json"
+MOVED_FILE = "upgrade.moved"
 """In the state directory. The second lists what `install` moves into the new cluster."""
-_CONTROL, _DISABLED_CONTROL = "global/pg_control", "global/pg_control.old"
+_CONTROL = "global/pg_control"
+_DISABLED_CONTROL = "global/pg_control.old"
 _NOT_MOVED = re.compile(
     r"postmaster\.(pid|opts)|backup_label.*|backup_manifest|tablespace_map.*|current_logfiles"
     r"|(standby|recovery)\.signal|pg_upgrade_output\.d"
@@ -44,7 +46,7 @@ with them the new version's. What begins with `pgsql_tmp` it never copies, and a
 location may be a mount point, so the directory cannot leave it."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
     """What this member creates for the upgrade `id`, besides `new_dir`: a directory of version
     `major` in each of `tablespaces`, and `wal_dir` if pg_wal is a link. `complete`: all of that is
@@ -74,7 +76,8 @@ def tablespace_links(data_dir: Path) -> list[Path]:
 
 def obstacles(config: ServerConfig, major: int) -> list[str]:
     """Return what keeps this member's directories from being upgraded, with the remedies."""
-    data, mounts = tablespaces.real_data_dir(config).resolve(), mount_points()
+    data = tablespaces.real_data_dir(config).resolve()
+    mounts = mount_points()
     found = [
         f"{path} is a mount point, and cannot be renamed: mount that disk elsewhere, and link to it"
         for path in (data, *data.iterdir())
@@ -123,7 +126,12 @@ def begin(config: ServerConfig, upgrade_id: int, major: int) -> Plan:
         if found := obstacles(config, major):
             raise Refused(found[0])
     wal_dir = str(tablespaces.new_wal_dir(data) or "")
-    plan = Plan(upgrade_id, major, [str(p.resolve()) for p in tablespace_links(data)], wal_dir)
+    plan = Plan(
+        id=upgrade_id,
+        major=major,
+        tablespaces=[str(p.resolve()) for p in tablespace_links(data)],
+        wal_dir=wal_dir,
+    )
     state_files.save(config.state_dir / PLAN_FILE, plan)
     with file_errors("could not create", name_file=True):
         for path in (new_dir(config), *([Path(wal_dir)] if wal_dir else [])):
@@ -191,7 +199,8 @@ def _moved(config: ServerConfig) -> list[str]:
 
 def _move_back(config: ServerConfig) -> None:
     """Undo an interrupted `install`, which has moved the operator's files into the new cluster."""
-    data, new = tablespaces.real_data_dir(config), new_dir(config)
+    data = tablespaces.real_data_dir(config)
+    new = new_dir(config)
     if not (names := _moved(config)):
         return
     if not data.exists() and old_dir(config).exists():
@@ -206,7 +215,9 @@ def _move_back(config: ServerConfig) -> None:
 def install(config: ServerConfig, upgrade_id: int) -> None:
     """Make the new cluster the data directory, if it is complete. The configuration and the
     operator's other files move along."""
-    plan, data, new = read_plan(config), tablespaces.real_data_dir(config), new_dir(config)
+    plan = read_plan(config)
+    data = tablespaces.real_data_dir(config)
+    new = new_dir(config)
     if plan is None or not plan.complete or plan.id != upgrade_id:
         return
     with file_errors("could not rename", name_file=True):
@@ -236,7 +247,8 @@ def install(config: ServerConfig, upgrade_id: int) -> None:
 def remove_old(config: ServerConfig, major: int) -> None:
     """Remove the old cluster's directories, also those on other disks. The cluster now has version
     `major`."""
-    old, data = old_dir(config), config.data_dir
+    old = old_dir(config)
+    data = config.data_dir
     removed = old.with_name(f"{old.name}.removed")
     with file_errors("could not remove", name_file=True):
         if (old / _DISABLED_CONTROL).exists():

@@ -33,7 +33,7 @@ _LOCALE_OPTIONS = {"i": ("icu", "--icu-locale"), "b": ("builtin", "--builtin-loc
 """The provider's name and initdb's option for each value of pg_database.datlocprovider."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Default:
     """A setting of ALTER ROLE or ALTER DATABASE. An empty `role` or `database` stands for all."""
 
@@ -47,7 +47,7 @@ class Default:
         return not self.role and not self.database
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Cluster:
     """`install_user` is the superuser that initdb has created; `template0` its row of
     pg_database. `settings` are the server's, and `defaults` those that some login gets."""
@@ -110,7 +110,7 @@ class Cluster:
         return options
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Database:
     """`extensions` has the installed version of each. `catalog_size` is in bytes. `undumped` are
     users' objects in the system's schemas, which pg_dump leaves out."""
@@ -124,7 +124,7 @@ class Database:
     undumped: list[str]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Slot:
     """A permanent replication slot; a physical one has no `database`."""
 
@@ -207,7 +207,7 @@ async def database(config: ServerConfig, name: str) -> Database:
     )
     async with config.local_session(name) as conn:
         row = (await sql.fetch(conn, query, timeout=TIMEOUT_S))[0]
-    return Database(name, **row)
+    return Database(name=name, **row)
 
 
 async def load_error(conn: sql.Connection, library: str) -> str:

@@ -47,11 +47,13 @@ async def flush(config: ServerConfig, upgrade: Upgrade, observer: Observer) -> C
 
 async def wait_for_replay(conn: sql.Connection, record_lsn: int) -> None:
     """Raises Refused if replay will not pass this record. The primary limits the wait otherwise."""
-    replayed, until = -1, 0.0
+    replayed = -1
+    until = 0.0
     while (lsn := (await status_queries.observe(conn)).replay_lsn) <= record_lsn:
         ended = await facts.rows(conn, _END_BLOCKERS, sql.APPLICATION_NAME)
         if lsn > replayed or ended or await facts.rows(conn, _WILL_ARRIVE, record_lsn):
-            replayed, until = lsn, time.monotonic() + REPLAY_IDLE_S
+            replayed = lsn
+            until = time.monotonic() + REPLAY_IDLE_S
         if time.monotonic() > until:
             raise Refused(f"replay has stopped at {format_lsn(lsn)}, before the end of WAL")
         await asyncio.sleep(0.02)

@@ -28,10 +28,13 @@ from pgregent.core.errors import Refused
 from pgregent.upgrade.steps.facts import PLUGINS, Cluster, Database
 from pgregent.utilities.atomic_files import Owner, file_errors, set_owner, write_file
 
-LOCK, SOCKETS = "lock", "sockets"
+LOCK = "lock"
+SOCKETS = "sockets"
 """In a work directory: the lock file, and a link to the directory of the servers' sockets."""
 PORT = 50432
-ORIGINS, ORIGINS_SINCE, ORIGINS_DEFAULT = "max_active_replication_origins", 18, 10
+ORIGINS = "max_active_replication_origins"
+ORIGINS_SINCE = 18
+ORIGINS_DEFAULT = 10
 """Older versions limit replication origins by max_replication_slots."""
 STOP_TIMEOUT_S = 30.0
 _LOGIN_TRIGGERS_SINCE = 17
@@ -61,7 +64,7 @@ _OVERRIDES = {
 log = logging.getLogger("pgregent")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Installed:
     """A data directory, and the programs of its version."""
 
@@ -69,7 +72,7 @@ class Installed:
     data_dir: Path
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Programs:
     """Programs run in `work_dir` as `owner`. Their servers trust whoever can enter `sockets`."""
 
@@ -159,10 +162,17 @@ class Programs:
         ended = await self.run(
             new.bin_dir / "pg_upgrade",
             # Without --retain, it removes the lists of the objects that it warns of.
-            *("--link", "--retain", "--no-sync", f"--jobs={jobs}"),
-            *(f"--old-bindir={old.bin_dir}", f"--old-datadir={old.data_dir}"),
-            *(f"--new-bindir={new.bin_dir}", f"--new-datadir={new.data_dir}"),
-            *(f"--socketdir={self.sockets}", f"--old-port={PORT}", f"--new-port={PORT}"),
+            "--link",
+            "--retain",
+            "--no-sync",
+            f"--jobs={jobs}",
+            f"--old-bindir={old.bin_dir}",
+            f"--old-datadir={old.data_dir}",
+            f"--new-bindir={new.bin_dir}",
+            f"--new-datadir={new.data_dir}",
+            f"--socketdir={self.sockets}",
+            f"--old-port={PORT}",
+            f"--new-port={PORT}",
             f"--old-options={self._options} -c config_file={self.sockets}/old.conf",
             f"--new-options={self._options}",
             f"--username={self.cluster.install_user}",
@@ -189,7 +199,8 @@ class Programs:
     @contextlib.asynccontextmanager
     async def server(self, which: Installed, *options: str) -> AsyncGenerator[None]:
         """Run a temporary server. If the block fails, `stop_leftovers` has to stop it."""
-        pg_ctl, log_file = which.bin_dir / "pg_ctl", self.work_dir / "server.log"
+        pg_ctl = which.bin_dir / "pg_ctl"
+        log_file = self.work_dir / "server.log"
         given = " ".join((self._options, f"-k {self.sockets} -p {PORT}", *options))
         log_file.unlink(missing_ok=True)
         started = await self.run(pg_ctl, "start", "-D", which.data_dir, "-l", log_file, "-o", given)
@@ -208,7 +219,7 @@ class Programs:
     ) -> AbstractAsyncContextManager[sql.Connection]:
         """Connect to the temporary server."""
         server = sql.Server(str(self.sockets), PORT)
-        login = sql.Credentials(role or self.cluster.install_user, "")
+        login = sql.Credentials(user=role or self.cluster.install_user, password="")
         return sql.session(server, login, timeout=30.0, dbname=database, settings=settings)
 
 
@@ -254,7 +265,7 @@ async def workspace(
             write_file(sockets / "ident", "", owner, durably=False)
             set_owner(sockets, owner)
             set_owner(work_dir, owner)
-        yield Programs(work_dir, sockets, owner, cluster, lock)
+        yield Programs(work_dir=work_dir, sockets=sockets, owner=owner, cluster=cluster, lock=lock)
     finally:
         os.close(lock)
         await clean_up(work_dir, data_dirs)

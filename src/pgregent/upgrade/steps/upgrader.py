@@ -43,14 +43,18 @@ from pgregent.utilities.atomic_files import (
     write_file,
 )
 
-WORK_DIR, BUNDLE = "upgrade-work", "upgrade.bundle"
+WORK_DIR = "upgrade-work"
+BUNDLE = "upgrade.bundle"
 """In the state directory."""
 CHUNK_BYTES = 4 << 20
 BUNDLE_WAIT_S = 1.0
 """Seconds for which a standby's request waits for the bundle."""
 _REPLACED_FILES = (
-    *(conf_format.POSTGRESQL_CONF, conf_format.AUTO_CONF, conf_format.HBA_CONF),
-    *(conf_format.IDENT_CONF, "postmaster.opts"),
+    conf_format.POSTGRESQL_CONF,
+    conf_format.AUTO_CONF,
+    conf_format.HBA_CONF,
+    conf_format.IDENT_CONF,
+    "postmaster.opts",
 )
 """The files of the new cluster for which each member has its own."""
 
@@ -76,8 +80,11 @@ class Upgrader:
         use_bin_dir: Callable[[Path], Awaitable[None]],
         stop_unguarded: Callable[[], Awaitable[object]],
     ) -> None:
-        self._config, self._observer, self._live = config, observer, live
-        self._use_bin_dir, self._stop_unguarded = use_bin_dir, stop_unguarded
+        self._config = config
+        self._observer = observer
+        self._live = live
+        self._use_bin_dir = use_bin_dir
+        self._stop_unguarded = stop_unguarded
         self.fetch: FetchBundle = _no_peer_client
         self.step = ""
         """What the running step has last done, for people."""
@@ -106,7 +113,8 @@ class Upgrader:
 
     async def prepare(self, upgrade: Upgrade) -> None:
         async with self._lock:
-            config, self.step = self._config(), ""
+            config = self._config()
+            self.step = ""
             await asyncio.to_thread(_check_version, config, upgrade)
             async with config.local_session() as conn:
                 self._cluster = await facts.cluster(conn)
@@ -119,7 +127,7 @@ class Upgrader:
     async def _create_new_cluster(
         self, config: ServerConfig, upgrade: Upgrade, wal_dir: str
     ) -> None:
-        new = Installed(Path(upgrade.bin_dir), directories.new_dir(config))
+        new = Installed(bin_dir=Path(upgrade.bin_dir), data_dir=directories.new_dir(config))
         options = [f"--waldir={wal_dir}"] if wal_dir else []
         options += ["--allow-group-access"] if has_group_access(config.data_dir) else []
         async with self._workspace() as run:
@@ -154,10 +162,11 @@ class Upgrader:
     async def _pg_upgrade(
         self, config: ServerConfig, upgrade: Upgrade, before: ControlData
     ) -> None:
-        old = Installed(config.bin_dir, real_data_dir(config).absolute())
-        new = Installed(Path(upgrade.bin_dir), directories.new_dir(config))
+        old = Installed(bin_dir=config.bin_dir, data_dir=real_data_dir(config).absolute())
+        new = Installed(bin_dir=Path(upgrade.bin_dir), data_dir=directories.new_dir(config))
         async with self._workspace() as run:
-            conf_file, databases = config.conf_file, self._databases
+            conf_file = config.conf_file
+            databases = self._databases
             for warning in await run.pg_upgrade(old, new, conf_file, databases, self._report):
                 log.warning("upgrade: %s", warning)
             await self._files(_check_old_cluster, config, before, run.work_dir)
@@ -166,7 +175,8 @@ class Upgrader:
             await role_settings.restore(run, new)
 
     def _check_stopped_cluster(self, config: ServerConfig, upgrade: Upgrade) -> ControlData:
-        control, drained = config.control_data(), self._drained
+        control = config.control_data()
+        drained = self._drained
         if (control.state, control.checkpoint_lsn) != ("shut down", upgrade.checkpoint_lsn):
             raise Refused("PostgreSQL has been started since the agent shut it down")
         slots = slot_files.logical_slot_names(config.data_dir)
@@ -194,7 +204,8 @@ class Upgrader:
 
     async def copy(self, upgrade: Upgrade, source: Upstream) -> None:
         async with self._lock, self._counting_restartpoints():
-            config, self.step = self._config(), ""
+            config = self._config()
+            self.step = ""
             plan = await self._files(directories.read_plan, config)
             if plan is not None and plan.complete and plan.id == upgrade.id:
                 return  # An earlier agent has built it.
@@ -264,7 +275,8 @@ class Upgrader:
             await self._remove_leftovers(config)
 
     async def _remove_leftovers(self, config: ServerConfig) -> None:
-        self._bundle_of, self.step = 0, ""
+        self._bundle_of = 0
+        self.step = ""
         self._bundle_written.clear()
         await self._files((config.state_dir / BUNDLE).unlink, missing_ok=True)
         await self._files(directories.revert, config)

@@ -15,8 +15,12 @@ from pgregent.core.errors import Unavailable
 
 _INDEX = "X-Consul-Index"
 _CONFLICTS = (
-    *("index is stale", "failed index check", "doesn't exist", " exists"),
-    *("failed to lock", "invalid session"),
+    "index is stale",
+    "failed index check",
+    "doesn't exist",
+    " exists",
+    "failed to lock",
+    "invalid session",
 )
 """Parts of the errors of a transaction whose conditions do not hold."""
 _CONSISTENT = {"consistent": ""}
@@ -32,8 +36,8 @@ class Conflict(Exception):
 class Link(HttpLink):
     """Implements network.Link. `base` is the path of the cluster's keys."""
 
-    def __init__(self, url: str, options: ConsulOptions, base: str) -> None:
-        super().__init__("Consul", url, options.tls)
+    def __init__(self, *, url: str, options: ConsulOptions, base: str) -> None:
+        super().__init__(product="Consul", url=url, tls=options.tls)
         self._options = options
         self._base = base
 
@@ -53,13 +57,14 @@ class Link(HttpLink):
     ) -> Response:
         """Return a response with status 200, 404 or 409. Raises Unavailable if the request has no
         effect, and OutcomeUnknown if it may have one."""
-        token, dc = self._options.token, self._options.dc
+        token = self._options.token
+        dc = self._options.dc
         given = {**(query or {}), **({"dc": dc} if dc and not path.startswith("agent/") else {})}
         request = Request(
-            method,
-            f"/v1/{quote(path)}?{urlencode(given)}",
-            None if body is None else json.dumps(body).encode(),
-            {"X-Consul-Token": token} if token else {},
+            method=method,
+            path=f"/v1/{quote(path)}?{urlencode(given)}",
+            body=None if body is None else json.dumps(body).encode(),
+            headers={"X-Consul-Token": token} if token else {},
         )
         response = await self._exchange(request, deadline)
         # This report comes with status 429 if a server is unhealthy.

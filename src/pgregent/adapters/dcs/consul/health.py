@@ -16,7 +16,9 @@ from pgregent.ports.time_limits import time_limit
 
 async def health(options: ConsulOptions, base: str) -> DcsFacts:
     """Return what Consul reports."""
-    return await examine("consul", Link(options.url, options, base), _ask_about_servers)
+    return await examine(
+        "consul", Link(url=options.url, options=options, base=base), _ask_about_servers
+    )
 
 
 async def survey(options: ConsulOptions, base: str) -> Ensemble:
@@ -32,8 +34,8 @@ async def _ask_about_servers(link: Link) -> DcsFacts:
         report: Any = (await link.request("GET", "operator/autopilot/health", deadline)).json()
         servers = tuple(
             DcsServer(
-                f"Consul {one['Name']}",
-                "" if one["Healthy"] else "Consul finds it unhealthy",
+                name=f"Consul {one['Name']}",
+                error="" if one["Healthy"] else "Consul finds it unhealthy",
                 host=host_of(one["Address"]),
             )
             for one in report["Servers"]
@@ -44,5 +46,7 @@ async def _ask_about_servers(link: Link) -> DcsFacts:
     except (KeyError, TypeError):
         why = "Consul has no report on them"
     return DcsFacts(
-        "consul", (DcsServer(link.name),), unchecked=(Unchecked("Consul's servers", why),)
+        "consul",
+        (DcsServer(name=link.name),),
+        unchecked=(Unchecked(what="Consul's servers", why=why),),
     )

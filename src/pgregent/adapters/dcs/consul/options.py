@@ -4,7 +4,7 @@ import ssl
 from dataclasses import dataclass, field
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ConsulOptions:
     """Patroni's section `consul`, with the Consul agent's address as "http://host:port"."""
 

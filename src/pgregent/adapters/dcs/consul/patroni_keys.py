@@ -28,7 +28,10 @@ class ConsulKeys:
         checks: Sequence[str],
         ttl: int,
     ) -> None:
-        self._call, self._versions, self._name, self._checks = call, versions, name, checks
+        self._call = call
+        self._versions = versions
+        self._name = name
+        self._checks = checks
         self._ttl = max(ttl, MIN_TTL_S)
         self._session = ""
         self._renewed_at = 0.0
@@ -94,7 +97,8 @@ class ConsulKeys:
             response = await link.request("PUT", "session/create", deadline, session)
         match response.json():
             case {"ID": str(created)}:
-                self._session, self._renewed_at = created, time.monotonic()
+                self._session = created
+                self._renewed_at = time.monotonic()
                 return created
             case _:
                 raise Unavailable("dcs", f"{link.name}: no session: {response.summary}")

@@ -27,12 +27,14 @@ class ConsulService:
 
     def __init__(
         self,
+        *,
         call: Callable[[], AbstractContextManager[Call[Link]]],
         options: ConsulOptions,
         scope: str,
         member: str,
     ) -> None:
-        self._call, self._options = call, options
+        self._call = call
+        self._options = options
         self._name = service_name(scope)
         self._id = f"{scope}/{member}"
         self._offer: Offer | None = None
@@ -51,7 +53,8 @@ class ConsulService:
             await self._put("register", self._definition(offer))
         elif await self._exists():
             await self._put(f"deregister/{self._id}", None)
-        self._offer, self._confirmed_at = offer, time.monotonic()
+        self._offer = offer
+        self._confirmed_at = time.monotonic()
 
     async def _exists(self) -> bool:
         with self._call() as (link, deadline):
@@ -64,7 +67,8 @@ class ConsulService:
             raise Unavailable("dcs", f"{link.name}: {response.summary}")
 
     def _definition(self, offer: Offer) -> Message:
-        role, options = offer.role.replace("_", "-"), self._options
+        role = offer.role.replace("_", "-")
+        options = self._options
         check = {
             "HTTP": urljoin(offer.api_url, f"/{role}"),
             "Interval": options.service_check_interval,

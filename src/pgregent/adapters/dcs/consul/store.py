@@ -36,19 +36,22 @@ class Watcher(TaskWatcher[Link]):
         index = 0
         seen: dict[str, Entry] | None = None
         while not link.ended.is_set():
-            started, query = time.monotonic(), {"index": index, "wait": f"{WAIT_S:g}s"}
+            started = time.monotonic()
+            query = {"index": index, "wait": f"{WAIT_S:g}s"}
             deadline = started + WAIT_S * _JITTER + time_limit(CALL_TIMEOUT_S)
             try:
                 newest, entries = await link.list(self.prefix, deadline, query)
             except (Unavailable, OutcomeUnknown):
                 # Reads fail as well, and report the reason.
-                newest, entries = 0, None
+                newest = 0
+                entries = None
             if entries is not None and entries != seen:
                 self.complete.set()
                 self.changed.set()
             if newest <= index:
                 await asyncio.sleep(started + RETRY_S - time.monotonic())
-            index, seen = newest, entries
+            index = newest
+            seen = entries
 
 
 class ConsulDcs(NetworkDcs[Link]):
@@ -57,8 +60,10 @@ class ConsulDcs(NetworkDcs[Link]):
     `base` is the path of the cluster's keys.
     """
 
-    def __init__(self, options: ConsulOptions, base: str, client: str) -> None:
-        super().__init__(client, (options.url,), lambda url: Link(url, options, base))
+    def __init__(self, *, options: ConsulOptions, base: str, client: str) -> None:
+        super().__init__(
+            client, (options.url,), lambda url: Link(url=url, options=options, base=base)
+        )
         self._options = options
         self._versions = Versions()
 
@@ -77,7 +82,8 @@ class ConsulDcs(NetworkDcs[Link]):
     async def _cas(
         self, call: Call[Link], key: str, expected_version: int, value: bytes
     ) -> CasResult:
-        (link, deadline), index = call, 0
+        link, deadline = call
+        index = 0
         if expected_version != 0:
             if self._versions.known(key, expected_version) is None:
                 return CasConflict()
@@ -108,4 +114,4 @@ class ConsulDcs(NetworkDcs[Link]):
     def service(self, scope: str, member: str) -> ConsulService | None:
         if not self._options.register_service:
             return None
-        return ConsulService(self._call, self._options, scope, member)
+        return ConsulService(call=self._call, options=self._options, scope=scope, member=member)

@@ -28,7 +28,7 @@ _REVISION, _COMPACTED = (f"etcd_debugging_mvcc_{n}_revision" for n in ("current"
 log = logging.getLogger("pgregent")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Usage:
     """What the member at `url` reported, and when. `compacted`: the last compaction's revision."""
 
@@ -58,11 +58,14 @@ class Compactor:
 
     async def check(self) -> None:
         """Compact if that is due, and log what was done or refused."""
-        usage, first = await self._read_usage(), self._first
+        usage = await self._read_usage()
+        first = self._first
         if usage is None:
             return
         if usage.share < FULL:
-            self._first, self._compacted, self._warning = None, 0, ""
+            self._first = None
+            self._compacted = 0
+            self._warning = ""
         elif first is None or usage.compacted != first.compacted or usage.revision < first.revision:
             self._first = usage
         elif usage.at - first.at >= KEEP_S:
@@ -84,7 +87,11 @@ class Compactor:
                 why = f"{url}: {error}"
                 continue
             return Usage(
-                url, time.monotonic(), used / quota if quota > 0 else 0, revision, compacted
+                url=url,
+                at=time.monotonic(),
+                share=used / quota if quota > 0 else 0,
+                revision=revision,
+                compacted=compacted,
             )
         if why:
             self._warn(f"cannot tell whether etcd fills up ({why})")
@@ -111,7 +118,9 @@ class Compactor:
         log.warning(
             "etcd used %.0f%% of its quota: compacted the history of all its keys up to revision "
             "%d of %d; turn on its automatic compaction",
-            *(100 * usage.share, revision, usage.revision),
+            100 * usage.share,
+            revision,
+            usage.revision,
         )
 
     async def _request(self, url: str, revision: int) -> None:

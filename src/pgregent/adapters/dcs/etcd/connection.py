@@ -21,7 +21,11 @@ Message = Mapping[str, Any]
 """An etcd message in proto3 JSON: int64 is a string; false, zero and empty fields are omitted."""
 
 # gRPC codes of the errors that etcd raises before it writes anything.
-_INVALID, _NOT_FOUND, _DENIED, _PRECONDITION, _UNAUTHENTICATED = 3, 5, 7, 9, 16
+_INVALID = 3
+_NOT_FOUND = 5
+_DENIED = 7
+_PRECONDITION = 9
+_UNAUTHENTICATED = 16
 _NO_EFFECT = frozenset({_INVALID, _NOT_FOUND, _DENIED, _PRECONDITION, _UNAUTHENTICATED})
 # Not in _NO_EFFECT: etcd returns this code for the write that fills its quota, but stores it.
 _EXHAUSTED = 8
@@ -58,7 +62,7 @@ class Link(HttpLink):
     """A connection to one member, with the user's token. Implements network.Link."""
 
     def __init__(self, url: str, options: EtcdOptions, shared: SharedToken | None = None) -> None:
-        super().__init__("etcd", url, options.tls)
+        super().__init__(product="etcd", url=url, tls=options.tls)
         self._login = options.login
         self._token = ""
         self._shared = shared or SharedToken()
@@ -94,7 +98,8 @@ class Link(HttpLink):
         async with asyncio.timeout(turn_by - time.monotonic()) as turn, self._shared.lock:
             turn.reschedule(None)
             # It gets one try: a restored etcd never answers a token that is newer than its data.
-            self._token, self._shared.text = self._shared.text, ""
+            self._token = self._shared.text
+            self._shared.text = ""
             try:
                 if self._token:
                     await self._post("kv/range", _ANY_READ, time.monotonic() + self.limit.seconds)
@@ -135,19 +140,21 @@ class Link(HttpLink):
 
     def _request_to(self, path: str, body: bytes) -> Request:
         headers = {"Authorization": self._token} if self._token else {}
-        return Request("POST", f"/v3/{path}", body, headers)
+        return Request(method="POST", path=f"/v3/{path}", body=body, headers=headers)
 
     async def _post(self, path: str, message: Message, deadline: float) -> Message:
         request = self._request_to(path, json.dumps(message).encode())
         response = await self._exchange(request, deadline)
         answer = self._parse_response(response, needs_header=path != ALARMS)
         if path == "kv/txn":
-            self.revision, self.revision_at = answer["header"].get("revision"), time.monotonic()
+            self.revision = answer["header"].get("revision")
+            self.revision_at = time.monotonic()
         return answer
 
     def _parse_response(self, response: Response, *, needs_header: bool) -> Message:
         """Parse a response. Raises Rejected or OutcomeUnknown."""
-        status, answer = response.status, response.json()
+        status = response.status
+        answer = response.json()
         message: Message = cast(Message, answer) if isinstance(answer, dict) else {}
         # A streamed response nests its first message, or an error, one level down.
         for part in ("result", "error"):

@@ -23,7 +23,8 @@ _SIZE = "etcd_mvcc_db_total_size_in_bytes"
 
 async def health(options: EtcdOptions) -> DcsFacts:
     """Return what the members report."""
-    links, ask = (Link(url, options) for url in options.urls), partial(_ask, tls=options.tls)
+    links = (Link(url, options) for url in options.urls)
+    ask = partial(_ask, tls=options.tls)
     answers = await asyncio.gather(*(examine("etcd3", link, ask) for link in links))
     return DcsFacts(
         "etcd3",
@@ -60,7 +61,9 @@ async def _ask_about_cluster(link: Link) -> DcsFacts:
         members = await link.request("cluster/member/list", {}, deadline)
         alarms = await link.request(ALARMS, {"action": "GET"}, deadline)
     except (Unavailable, OutcomeUnknown) as error:
-        return DcsFacts("etcd3", unchecked=(Unchecked("etcd's members and alarms", str(error)),))
+        return DcsFacts(
+            "etcd3", unchecked=(Unchecked(what="etcd's members and alarms", why=str(error)),)
+        )
     return DcsFacts(
         "etcd3",
         ensemble=sum(not member.get("isLearner") for member in members.get("members", ())),
@@ -71,8 +74,9 @@ async def _ask_about_cluster(link: Link) -> DcsFacts:
 async def _read_size(link: Link, tls: ssl.SSLContext | None) -> DcsFacts:
     try:
         text = await metrics.read(link.url, tls)
-        size, quota = metrics.value(text, _SIZE), max(0, metrics.value(text, metrics.QUOTA))
+        size = metrics.value(text, _SIZE)
+        quota = max(0, metrics.value(text, metrics.QUOTA))
     except metrics.ERRORS as error:
-        gap = Unchecked(f"the quota of {link.name}", str(error) or "no answer")
-        return DcsFacts("etcd3", (DcsServer(link.name),), unchecked=(gap,))
-    return DcsFacts("etcd3", (DcsServer(link.name, size=size, quota=quota),))
+        gap = Unchecked(what=f"the quota of {link.name}", why=str(error) or "no answer")
+        return DcsFacts("etcd3", (DcsServer(name=link.name),), unchecked=(gap,))
+    return DcsFacts("etcd3", (DcsServer(name=link.name, size=size, quota=quota),))

@@ -32,7 +32,9 @@ class EtcdKeys:
         comparison: Callable[[str, int], list[Message] | None],
         ttl: int,
     ) -> None:
-        self._call, self._comparison, self._ttl = call, comparison, ttl
+        self._call = call
+        self._comparison = comparison
+        self._ttl = ttl
         self._lease = ""
         self._renewed_at = 0.0
 
@@ -42,7 +44,8 @@ class EtcdKeys:
         found: dict[str, StoredKey] = {}
         for kv in found_keys(await self._request("kv/txn", {"success": reads})):
             held = bool(self._lease) and kv.get("lease") == self._lease
-            key, value = from_base64(kv["key"]).decode(), from_base64(kv.get("value"))
+            key = from_base64(kv["key"]).decode()
+            value = from_base64(kv.get("value"))
             found[key] = StoredKey(value, int(kv["mod_revision"]), held)
         return found
 
@@ -74,7 +77,8 @@ class EtcdKeys:
 
     async def _grant_lease(self) -> str:
         answer = await self._request("lease/grant", {"TTL": str(self._ttl)})
-        self._lease, self._renewed_at = str(answer["ID"]), time.monotonic()
+        self._lease = str(answer["ID"])
+        self._renewed_at = time.monotonic()
         return self._lease
 
     async def _keep_alive(self) -> None:

@@ -44,7 +44,8 @@ class EtcdDcs(NetworkDcs[Link]):
     async def _cas(
         self, call: Call[Link], key: str, expected_version: int, value: bytes
     ) -> CasResult:
-        before, compare = self._versions.position(), self._comparison(key, expected_version)
+        before = self._versions.position()
+        compare = self._comparison(key, expected_version)
         if compare is None:
             return CasConflict()
         put = {"request_put": {"key": to_base64(key), "value": to_base64(value)}}

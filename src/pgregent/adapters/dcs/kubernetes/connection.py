@@ -42,8 +42,8 @@ class Rejected(Unavailable):
 class Link(HttpLink):
     """Implements network.Link."""
 
-    def __init__(self, url: str, options: KubernetesOptions, scope: str) -> None:
-        super().__init__("Kubernetes", url, options.tls)
+    def __init__(self, *, url: str, options: KubernetesOptions, scope: str) -> None:
+        super().__init__(product="Kubernetes", url=url, tls=options.tls)
         self.refusal = ""
         """Why the scope must not be used, if `connect` found that it belongs to Patroni."""
         self._options = options
@@ -101,7 +101,10 @@ class Link(HttpLink):
         headers = {"Authorization": f"Bearer {self._current_token()}", "Content-Type": kind}
         data = None if body is None else json.dumps(body).encode()
         return Request(
-            method, f"/api/v1/namespaces/{self._options.namespace}/{path}", data, headers
+            method=method,
+            path=f"/api/v1/namespaces/{self._options.namespace}/{path}",
+            body=data,
+            headers=headers,
         )
 
     def _current_token(self) -> str:
@@ -115,7 +118,8 @@ class Link(HttpLink):
         return self._token
 
     def _parse_response(self, response: Response) -> Object:
-        parsed, status = response.json(), response.status
+        parsed = response.json()
+        status = response.status
         answer: Object = cast(Object, parsed) if isinstance(parsed, dict) else {}
         if status in (200, 201, 202) and "metadata" in answer:
             return answer
@@ -156,7 +160,8 @@ class Link(HttpLink):
             if ours:
                 log.error("%s: it may promote a second primary", text)
             else:
-                self.refusal, self.retry_s = text, DENIED_RETRY_S
+                self.refusal = text
+                self.retry_s = DENIED_RETRY_S
                 self.end(text)
                 return
 

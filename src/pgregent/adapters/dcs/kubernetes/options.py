@@ -12,7 +12,7 @@ from pgregent.core.errors import Refused
 _TOKEN_BYTES_MAX = 1 << 16
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class KubernetesOptions:
     """The section `kubernetes`. `url` has no slash at the end."""
 

@@ -22,7 +22,7 @@ _MANAGER = "fieldManager=pgregent"
 class KubernetesDcs(NetworkDcs[Link]):
     """A client for the keys of one scope. A CAS conflicts until this client has read the key."""
 
-    def __init__(self, options: KubernetesOptions, scope: str, client: str) -> None:
+    def __init__(self, *, options: KubernetesOptions, scope: str, client: str) -> None:
         super().__init__(client, (options.url,), self._link_to)
         read_token(options.token_file)
         self._options = options
@@ -40,7 +40,7 @@ class KubernetesDcs(NetworkDcs[Link]):
         return self
 
     def _link_to(self, url: str) -> Link:
-        self._recent.append(Link(url, self._options, self._scope))
+        self._recent.append(Link(url=url, options=self._options, scope=self._scope))
         return self._recent[-1]
 
     def _new_watcher(self, prefix: str) -> Watcher:
@@ -61,7 +61,8 @@ class KubernetesDcs(NetworkDcs[Link]):
             body = config_maps.config_map(self._options, self._scope, key, value)
             write = call.link.request("POST", f"configmaps?{_MANAGER}", call.deadline, body)
         elif (known := self._versions.known(key, expected_version)) is not None:
-            patch, path = config_maps.replacement(key, known, value), f"{_path(key)}?{_MANAGER}"
+            patch = config_maps.replacement(key, known, value)
+            path = f"{_path(key)}?{_MANAGER}"
             write = call.link.request("PATCH", path, call.deadline, patch, _JSON_PATCH)
         else:
             return CasConflict()
@@ -81,7 +82,8 @@ class KubernetesDcs(NetworkDcs[Link]):
             found = await call.link.request("GET", _path(key), call.deadline)
         except (Unavailable, OutcomeUnknown):
             return
-        label, value = config_maps.LABEL, config_maps.label_value(self._scope)
+        label = config_maps.LABEL
+        value = config_maps.label_value(self._scope)
         labels = found["metadata"].get("labels", {})
         if labels.get(label) != value or config_maps.key_of(found) != key:
             raise Unavailable(

@@ -35,7 +35,8 @@ class Feed:
         self._watchers.add(watcher)
         if link is not self._link:
             self._stop()
-            self._link, self._task = link, asyncio.create_task(self._follow(link))
+            self._task = asyncio.create_task(self._follow(link))
+            self._link = link
         elif self._revisions is not None:
             watcher.complete.set()
 
@@ -56,7 +57,8 @@ class Feed:
             try:
                 why = await self._listen(link, await self._list(link))
             except (Unavailable, OutcomeUnknown) as error:
-                why, self._revisions = str(error), None
+                why = str(error)
+                self._revisions = None
             except Exception as error:
                 # A malformed event must not end the watch permanently.
                 why = repr(error)
@@ -68,7 +70,8 @@ class Feed:
     async def _list(self, link: Link) -> int:
         """Wake the watchers that have missed a change, and return the list's revision."""
         revision, entries = await link.list(time.monotonic() + link.limit.seconds)
-        before, self._revisions = self._revisions, {k: e.revision for k, e in entries.items()}
+        before = self._revisions
+        self._revisions = {k: e.revision for k, e in entries.items()}
         if before is None:
             for watcher in self._watchers:
                 watcher.complete.set()

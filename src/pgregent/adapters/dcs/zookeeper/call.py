@@ -100,7 +100,8 @@ def data_request(path: str) -> Request:
 
 def parents(key: str) -> list[str]:
     """Return the paths above the key, the highest first."""
-    path, paths = posixpath.dirname(key), list[str]()
+    path = posixpath.dirname(key)
+    paths = list[str]()
     while path != "/":
         paths.insert(0, path)
         path = posixpath.dirname(path)

@@ -23,15 +23,18 @@ async def health(options: ZookeeperOptions) -> DcsFacts:
     unchecked: list[Unchecked] = []
     standalone = False
     for address, (text, error) in zip(options.hosts, answers, strict=True):
-        name, mode = f"ZooKeeper {address}", found[1] if (found := _MODE.search(text)) else ""
+        name = f"ZooKeeper {address}"
+        mode = found[1] if (found := _MODE.search(text)) else ""
         if mode == "read-only" or "not currently serving" in text:
             error = "it is not part of a majority"
         elif not mode and not error:
             unchecked.append(
-                Unchecked(name, "it does not answer `srvr`; add that to 4lw.commands.whitelist")
+                Unchecked(
+                    what=name, why="it does not answer `srvr`; add that to 4lw.commands.whitelist"
+                )
             )
         standalone = standalone or mode == "standalone"
-        servers.append(DcsServer(name, error, host=host_of(address)))
+        servers.append(DcsServer(name=name, error=error, host=host_of(address)))
     return DcsFacts("zookeeper", tuple(servers), int(standalone), unchecked=tuple(unchecked))
 
 

@@ -38,7 +38,8 @@ def acl(options: ZookeeperOptions) -> list[Any] | None:
         bits = reduce(int.__or__, (int(getattr(Permissions, name)) for name in permissions))
         scheme, colon, rest = principal.partition(":")
         if not colon or scheme not in SCHEMES:
-            scheme, rest = "x509", principal
+            scheme = "x509"
+            rest = principal
         entries.append(ACL(bits, Id(scheme, rest)))
     return entries or None
 
@@ -66,4 +67,4 @@ def login(options: ZookeeperOptions) -> Login | None:
             "pip install pgregent[zookeeper]",
             "missing_package",
         )
-    return Login(user, password)
+    return Login(user=user, password=password)

@@ -15,7 +15,7 @@ from kazoo.protocol.serialization import SASL
 AUTH_FAILED = "SASL authentication failed: check the user and password in zookeeper.auth_data"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Login:
     """A user of the server's JAAS file."""
 

@@ -41,7 +41,8 @@ class Versions:
 
     def record_key(self, link: Link, key: str, stat: Any, marker: str | None) -> None:
         written = (stat.mzxid, stat.czxid, stat.mtime)
-        new, old = KnownKey(link, written, stat.version, marker), self._known.get(key)
+        new = KnownKey(link, written, stat.version, marker)
+        old = self._known.get(key)
         if old is not None and old.link is link and written[0] < old.written[0]:
             # A newer reply overtook this one.
             return

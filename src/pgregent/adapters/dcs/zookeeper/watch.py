@@ -37,7 +37,8 @@ class Watcher(network.Watcher[Link]):
     def start(self, link: Link) -> None:
         self.link = link
         self.complete.clear()
-        self._seen, self._pending = {}, 0
+        self._seen = {}
+        self._pending = 0
         self._callback = link.wrap_callback(lambda event: self._on_event(link, event))
         self._watch_znode(link, self.prefix)
 

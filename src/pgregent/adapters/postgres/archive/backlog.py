@@ -20,7 +20,7 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.utilities.repeated_work import Attempts
 
-PAUSES = Backoff(5.0, 60.0, steady=6)
+PAUSES = Backoff(first=5.0, limit=60.0, steady=6)
 """After a round with a failure."""
 MAX_FAILURES = 3
 """Failures after which a round ends: the archive may be down."""

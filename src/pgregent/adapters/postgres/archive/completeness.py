@@ -43,26 +43,26 @@ FAILING_AFTER = 5.0
 STALLED_AFTER = 60.0
 """Seconds without archiving progress before a report: if the archiver counts failures, and if it
 does not (its command hangs, or is not found)."""
-WAKE_PAUSES = Backoff(10.0, 60.0, steady=6)
+WAKE_PAUSES = Backoff(first=10.0, limit=60.0, steady=6)
 """Before a failing archiver is woken again. On its own it waits for a minute."""
-PASS_PAUSES = Backoff(PASS_EVERY, 10.0, steady=5)
+PASS_PAUSES = Backoff(first=PASS_EVERY, limit=10.0, steady=5)
 """After a pass that failed."""
 SWITCH_EVERY = 2.0
 _ANSWERING = (PgState.PRIMARY, PgState.STANDBY)
 
 FAILING = Problem(
-    ARCHIVE_FAILING,
-    "WAL archiving is failing, so pg_wal grows and backups lack the newest changes; see the "
+    kind=ARCHIVE_FAILING,
+    text="WAL archiving is failing, so pg_wal grows and backups lack the newest changes; see the "
     "PostgreSQL log for the reason",
 )
 STALLED = Problem(
-    ARCHIVE_FAILING,
-    "no WAL has been archived for over a minute although segments are ready: archive_command "
+    kind=ARCHIVE_FAILING,
+    text="no WAL has been archived for over a minute although segments are ready: archive_command "
     "hangs, is not found or is not set; see the PostgreSQL log",
 )
 UNKNOWN = Problem(
-    ARCHIVE_FAILING,
-    "could not query the upstream's archive status, so a failover to this member could leave a "
+    kind=ARCHIVE_FAILING,
+    text="could not query the upstream's archive status, so a failover to this member could leave a "
     "gap in the archive: allow this member's agent to connect to the upstream (pg_hba.conf, "
     "password)",
 )
@@ -74,7 +74,8 @@ class Archiving:
     """Runs the archive maintenance for one member's server."""
 
     def __init__(self, observer: Observer, files: FileRunner) -> None:
-        self._observer, self._files = observer, files
+        self._observer = observer
+        self._files = files
         self._loop: _ArchiveLoop | None = None
         self._job = Job()
         self._backlog = Job()
@@ -130,7 +131,8 @@ class Archiving:
         if self._loop is None:
             self._loop = _ArchiveLoop(self._observer, self._files, config)
             self._job.start(self._loop.run, AFTER_PROMOTION if can_wait else 0.0)
-        self._loop.config, self._loop.upstream = config, upstream
+        self._loop.config = config
+        self._loop.upstream = upstream
         self._standby = seen.state is PgState.STANDBY
         self._system_id = seen.system_id or self._system_id
         is_leader = upstream is not None and upstream.name == FOLLOWED
@@ -196,7 +198,8 @@ class _ArchiveLoop:
     """Checks the archive periodically, in its own session, as long as one postmaster runs."""
 
     def __init__(self, observer: Observer, files: FileRunner, config: ServerConfig) -> None:
-        self._observer, self._files = observer, files
+        self._observer = observer
+        self._files = files
         self.config = config
         self.upstream: Upstream | None = None
         self._conn: sql.Connection | None = None
@@ -206,7 +209,8 @@ class _ArchiveLoop:
         """As of the last pass."""
         self._archived_count = -1
         self._progress_at = time.monotonic()
-        self._passes, self._wakes = Attempts(PASS_PAUSES), Attempts(WAKE_PAUSES)
+        self._passes = Attempts(PASS_PAUSES)
+        self._wakes = Attempts(WAKE_PAUSES)
         self._switched_at = float("-inf")
         self._stuck: tuple[Problem, ...] = ()
         self._guessed = False
@@ -263,7 +267,8 @@ class _ArchiveLoop:
         return archives
 
     async def _disconnect(self) -> None:
-        conn, self._conn = self._conn, None
+        conn = self._conn
+        self._conn = None
         await sql.close(conn)
 
     async def _run_pass(self, config: ServerConfig, conn: sql.Connection) -> bool:
@@ -272,7 +277,11 @@ class _ArchiveLoop:
         self.has_slot = bool(status.slot_lsn)
         self._stuck = await self._check_progress(config, status)
         stored = await asyncio.to_thread(saved_state.read, config.state_dir)
-        notes = stored if stored.system_id == status.system_id else ArchiveState(status.system_id)
+        notes = (
+            stored
+            if stored.system_id == status.system_id
+            else ArchiveState(system_id=status.system_id)
+        )
         if status.timeline and status.mode != "off":
             notes, keep_from = await self._run_primary_pass(config, conn, status, notes)
         elif status.mode == "on" and config.nostream and (not self.upstream or self.upstream.host):
@@ -280,12 +289,14 @@ class _ArchiveLoop:
             watermark = notes.watermark or status.lsn // status.segment_size
             if name := self._observer.restored_segment:
                 watermark = segment_number(name, status.segment_size) + 1
-            notes, keep_from = replace(notes, watermark=watermark, guessed=False), 0
+            notes = replace(notes, watermark=watermark, guessed=False)
+            keep_from = 0
         elif status.mode == "on":
             notes = await self._watermark.update(config, status, self.upstream, notes)
             keep_from = notes.watermark
         else:
-            notes, keep_from = replace(notes, watermark=0, guessed=False), 0
+            notes = replace(notes, watermark=0, guessed=False)
+            keep_from = 0
         self._guessed = notes.guessed and self._watermark.query_failed
         try:
             if notes != stored and (notes.watermark or stored.watermark):
@@ -321,7 +332,8 @@ class _ArchiveLoop:
         busy = self.inherited is not None and self.inherited.needs_success
         now = time.monotonic()
         if status.archived_count != self._archived_count or not (waits or busy):
-            self._archived_count, self._progress_at = status.archived_count, now
+            self._archived_count = status.archived_count
+            self._progress_at = now
             self._wakes.reset()
         stuck_for = now - self._progress_at
         if status.failing_on and stuck_for > FAILING_AFTER:

@@ -121,7 +121,9 @@ def _is_stub(file: BinaryIO) -> bool:
 
 def _store(folder: str, path: str, name: _Name, source: BinaryIO) -> str:
     """Copy `source` into `folder` unless the same file is there. Return a note for the log."""
-    target, temporary, note = os.path.join(folder, name.text), "", ""
+    target = os.path.join(folder, name.text)
+    temporary = ""
+    note = ""
     try:
         for _ in range(_LINK_TRIES):
             action = _resolve_existing(target, path, name, source)
@@ -180,7 +182,8 @@ def _resolve_existing(target: str, path: str, name: _Name, source: BinaryIO) -> 
     if existing is None:
         return None
     with existing:
-        ours, theirs = os.fstat(source.fileno()).st_size, os.fstat(existing.fileno()).st_size
+        ours = os.fstat(source.fileno()).st_size
+        theirs = os.fstat(existing.fileno()).st_size
         common = common_length(source, existing)
         if common == ours == theirs:
             os.fsync(existing.fileno())
@@ -365,7 +368,12 @@ def _parse_name(text: str) -> _Name:
             f"{text!r} is not a WAL file name; expected a segment, .partial, .history or .backup"
         )
     history = bool(match["history"])
-    return _Name(text, int(text[:8], 16), not history and not match["backup"], history)
+    return _Name(
+        text=text,
+        timeline=int(text[:8], 16),
+        segment=not history and not match["backup"],
+        history=history,
+    )
 
 
 def _check_not_truncated(file: BinaryIO, path: str) -> None:

@@ -57,7 +57,8 @@ class ExitWait:
         waiting: list[str] = []
         while not (await asyncio.wait({work}, timeout=POLL_S))[0]:
             await asyncio.to_thread(on_poll)
-            before, now = waiting, time.monotonic()
+            before = waiting
+            now = time.monotonic()
             with contextlib.suppress(OSError):
                 waiting = await asyncio.to_thread(archive_status.ready_files, config)
             if set(before) - set(waiting):

@@ -32,12 +32,15 @@ async def archive_all(
         await archive_queries.commit_locally(conn)
         await archive_queries.switch_segment(conn, status.segment_size)
         left = set(await asyncio.to_thread(archive_status.ready_files, config))
-        count, progress_at = len(left), time.monotonic()
+        count = len(left)
+        progress_at = time.monotonic()
         while left := left & set(await asyncio.to_thread(archive_status.ready_files, config)):
             progress("archiving the newest WAL" + (f": {len(left)} files" if len(left) > 9 else ""))
             if len(left) < count:
-                count, progress_at = len(left), time.monotonic()
-            waited, status = time.monotonic() - progress_at, await archive_queries.status(conn)
+                count = len(left)
+                progress_at = time.monotonic()
+            waited = time.monotonic() - progress_at
+            status = await archive_queries.status(conn)
             if status.failing_on and waited > FAILING_AFTER:
                 return f"archive_command fails for {status.failing_on}; see the PostgreSQL log"
             if waited > FLUSH_STALLED_AFTER + extra_time(status.segment_size):

@@ -31,13 +31,13 @@ MAX_REJECTIONS = 2
 """A file counts as archived after this many failures, each followed by a success with another."""
 PROBES = 4
 """How many history files are looked up in the archive concurrently."""
-HISTORY_PAUSES = Backoff(10.0, 120.0)
+HISTORY_PAUSES = Backoff(first=10.0, limit=120.0)
 """After the history files could not be queued for archiving."""
 
 log = logging.getLogger("pgregent")
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class _PendingFile:
     """A file that is not archived yet."""
 
@@ -51,7 +51,9 @@ class OldTimelineArchiver:
     Refused or Unavailable, and can then be called again."""
 
     def __init__(self, timeline: int, files: FileRunner, wake_archiver: Callable[[], None]) -> None:
-        self.timeline, self._files, self._wake = timeline, files, wake_archiver
+        self.timeline = timeline
+        self._files = files
+        self._wake = wake_archiver
         self._pending: dict[str, _PendingFile] = {}
         self._segments_queued = self._history_queued = False
         self._history = Attempts(HISTORY_PAUSES)
@@ -64,7 +66,7 @@ class OldTimelineArchiver:
             "could not archive the history files of earlier timelines, so a restore may "
             f"stop before timeline {self.timeline}: {self._history.report}"
         )
-        return (Problem(ARCHIVE_FAILING, text),) if self._history.error else ()
+        return (Problem(kind=ARCHIVE_FAILING, text=text),) if self._history.error else ()
 
     @property
     def is_busy(self) -> bool:
@@ -132,7 +134,7 @@ class OldTimelineArchiver:
                 "member could not query the former primary's archive status; check the archive, "
                 "or take a new base backup"
             )
-            await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
+            await self._files(incidents.add, config.state_dir, Problem(kind=ARCHIVE_GAP, text=text))
         here, gone = await asyncio.to_thread(self._find_segments, config, status, watermark)
         if gone:
             text = (
@@ -140,7 +142,7 @@ class OldTimelineArchiver:
                 "primary had not archived them, and the new primary does not have them; take a "
                 "new base backup"
             )
-            await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
+            await self._files(incidents.add, config.state_dir, Problem(kind=ARCHIVE_GAP, text=text))
         # The former primary archived in order, and may have got further than this member knows.
         while here and await lookup.is_archived_by_cp(config, status.command, here[0]):
             await self._files(archive_status.mark_done, config, here.pop(0))
@@ -151,9 +153,11 @@ class OldTimelineArchiver:
     ) -> tuple[list[str], list[str]]:
         """Return the segments from `watermark` to the fork: those in pg_wal, and those missing."""
         history = (config.data_dir / "pg_wal" / history_name(self.timeline)).read_bytes()
-        size, system_id = status.segment_size, status.system_id
+        size = status.segment_size
+        system_id = status.system_id
         ends = [entry.switch_lsn // size for entry in timelines.parse_history(history)]
-        here, gone = list[str](), list[str]()
+        here = list[str]()
+        gone = list[str]()
         for number in range(watermark, ends[-1] if ends else 0):
             name = timelines.segment_in_history(history, self.timeline, number, size)
             try:
@@ -216,7 +220,8 @@ class OldTimelineArchiver:
 
     async def _update_pending(self, config: ServerConfig, status: Status) -> None:
         """Forget archived files, and queue skipped ones again once another file has succeeded."""
-        names, again = list(self._pending), list[str]()
+        names = list(self._pending)
+        again = list[str]()
         done = (name for name in names if archive_status.is_done(config, name))
         for name in await asyncio.to_thread(list, done):
             del self._pending[name]
@@ -246,7 +251,7 @@ class OldTimelineArchiver:
             )
             if not (lookup.derive_restore_command(status.command) or config.restore_command):
                 text += ", or check that file; if restore_command is set, the agent checks it"
-            await self._files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
+            await self._files(incidents.add, config.state_dir, Problem(kind=ARCHIVE_GAP, text=text))
         else:
             log.warning(
                 "archive_command fails for %s but works for other files: assuming that an earlier "

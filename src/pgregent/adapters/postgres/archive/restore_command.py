@@ -41,7 +41,7 @@ class NotArchived(Refused):
     """restore_command reported that the file is not in the archive."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Lineage:
     """A timeline of the cluster `system_id`, and its history file."""
 
@@ -55,7 +55,7 @@ class Lineage:
         return timelines.segment_in_history(self.history, self.timeline, number, self.segment_size)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Primary(Lineage):
     """A session on the primary, and the primary's lineage."""
 
@@ -72,7 +72,14 @@ async def primary_session(config: ServerConfig, source: Upstream) -> AsyncGenera
             raise Unavailable("postgres", f"{source.name} is not the primary yet")
         history = await wal_queries.history(conn, status.timeline)
         size = status.wal_segment_size
-        yield Primary(status.system_identifier, status.timeline, history, size, source.name, conn)
+        yield Primary(
+            system_id=status.system_identifier,
+            timeline=status.timeline,
+            history=history,
+            segment_size=size,
+            name=source.name,
+            conn=conn,
+        )
 
 
 async def complete_backup(config: ServerConfig, data_dir: Path, source: Upstream) -> None:
@@ -102,7 +109,8 @@ async def download(
 ) -> bool:
     """Install the first `length` bytes of the primary's segment as `path`, which has the same name.
     Return False if the primary has removed the segment. Raises Refused, Unavailable."""
-    name, size = path.name, primary.segment_size
+    name = path.name
+    size = primary.segment_size
     with await asyncio.to_thread(NewSegment, path, config.owner) as segment:
         for start in range(0, length, MAX_PART):
             count = min(MAX_PART, length - start)

@@ -9,7 +9,7 @@ FILE = "archiving.json"
 """In the state directory."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ArchiveState:
     """What is known about the archive of the cluster `system_id`. 0 means unknown."""
 

@@ -20,7 +20,7 @@ STREAMED_TIMEOUT = 60.0
 RESTORED_TIMEOUT = 3.0
 """Seconds without an answer from the upstream after which WAL that still arrives, by streaming or
 from the archive, advances the watermark."""
-PAUSES = Backoff(1.0, 10.0, steady=5)
+PAUSES = Backoff(first=1.0, limit=10.0, steady=5)
 """After a query that the upstream did not answer."""
 
 
@@ -41,7 +41,8 @@ class Watermark:
         self, config: ServerConfig, status: Status, upstream: Upstream | None, notes: ArchiveState
     ) -> ArchiveState:
         """Return the state with the current watermark."""
-        before, self._end = self._end, max(status.lsn, status.receive_lsn) // status.segment_size
+        before = self._end
+        self._end = max(status.lsn, status.receive_lsn) // status.segment_size
         if upstream is not None and not upstream.host:
             return replace(notes, watermark=self._end, guessed=False)  # It reads the archive.
         self.query_failed = True
@@ -71,7 +72,8 @@ class Watermark:
             self._server = server
             self._attempts.reset()
         if self._conn is None:
-            role, superuser = config.remote_role, config.remote_role is config.superuser
+            role = config.remote_role
+            superuser = config.remote_role is config.superuser
             self._conn = await sql.connect(server, role, timeout=3.0, superuser=superuser)
         found = await archive_queries.oldest_unarchived_segment(self._conn)
         if self._conn.info.dbname == sql.FALLBACK_DATABASE:
@@ -80,7 +82,8 @@ class Watermark:
 
     async def close(self) -> None:
         """Close the session on the upstream."""
-        conn, self._conn = self._conn, None
+        conn = self._conn
+        self._conn = None
         await sql.close(conn)
 
 

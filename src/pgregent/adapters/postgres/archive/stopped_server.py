@@ -97,7 +97,9 @@ class _Archiver:
         inherited: OldTimelineArchiver | None,
         wait: ExitWait,
     ) -> None:
-        self._config, self._control, self._wait = config, control, wait
+        self._config = config
+        self._control = control
+        self._wait = wait
         self._inherited = inherited
         self._failures = Counter[str]()
         self._lacks_history = False
@@ -139,7 +141,8 @@ class _Archiver:
 
     async def _read_status(self, command: str) -> tuple[Status, ArchiveState]:
         """Return what the running server would have reported, and the saved state."""
-        config, control = self._config, self._control
+        config = self._config
+        control = self._control
         status = Status(
             system_id=control.system_identifier,
             mode="on",
@@ -157,11 +160,11 @@ class _Archiver:
         )
         notes = await asyncio.to_thread(saved_state.read, config.state_dir)
         is_ours = notes.system_id == status.system_id
-        return status, notes if is_ours else ArchiveState(status.system_id)
+        return status, notes if is_ours else ArchiveState(system_id=status.system_id)
 
     async def _archive_all(self, status: Status, notes: ArchiveState) -> None:
         """Go on until all is archived, the command keeps failing, or the time is over."""
-        async for poll in Poll(FAILING_S, RETRY_S):
+        async for poll in Poll(timeout=FAILING_S, interval=RETRY_S):
             while not self._wait.is_overdue and await self._run_round(status, notes):
                 poll.extend()
             left = await asyncio.to_thread(archive_status.ready_files, self._config)
@@ -185,7 +188,9 @@ class _Archiver:
 
     async def _push(self, command: str, names: list[str]) -> bool:
         """Return True if one of these files is now archived."""
-        config, archived, failures = self._config, False, 0
+        config = self._config
+        archived = False
+        failures = 0
         # A file that is rejected because the archive has it must not block the others.
         for name in sorted(names, key=self._failures.__getitem__):
             if self._wait.is_overdue or failures == backlog.MAX_FAILURES:
@@ -195,7 +200,8 @@ class _Archiver:
             except (Refused, Unavailable) as error:
                 if not await lookup.has_identical_file(config, command, name):
                     self._failures[name] += 1
-                    self._error, failures = str(error), failures + 1
+                    self._error = str(error)
+                    failures = failures + 1
                     continue
             await asyncio.to_thread(archive_status.mark_done, config, name)
             archived = True

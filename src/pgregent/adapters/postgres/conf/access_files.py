@@ -154,7 +154,8 @@ def write_ident(config: ServerConfig) -> None:
 def write_first_hba(config: ServerConfig, fresh: Path, *, restored: bool = False) -> None:
     """Write the first pg_hba.conf of a new cluster, whose data directory is still at `fresh`. As in
     Patroni, a backup's file is kept, with bootstrap.pg_hba appended. Raises Refused."""
-    file, restored = fresh / HBA_CONF, restored or config.restoration is not None
+    file = fresh / HBA_CONF
+    restored = restored or config.restoration is not None
     if config.pg_hba:
         if not restored:
             _write(config, file, conf_format.records_conf(config.pg_hba), fresh)
@@ -187,7 +188,9 @@ def _accepts_agent(config: ServerConfig, text: str) -> bool:
     host = "127.0.0.1" if config.tcp_host == "localhost" else config.tcp_host
     address = "" if config.use_unix_socket else host if is_address(host) else None
     superuser = config.superuser
-    login = hba.Login(superuser.user, "postgres", address, superuser.has_secret)
+    login = hba.Login(
+        user=superuser.user, database="postgres", address=address, has_password=superuser.has_secret
+    )
     return hba.may_log_in(text.splitlines(), login)
 
 
@@ -234,5 +237,5 @@ def _write(config: ServerConfig, file: Path, text: str, data_dir: Path | None = 
 def _replace(file: Path, text: str) -> None:
     """Replace the operator's file atomically and durably, keeping its mode and owner."""
     status = file.stat()
-    owner = Owner(status.st_uid, status.st_gid) if os.geteuid() == 0 else None
+    owner = Owner(uid=status.st_uid, gid=status.st_gid) if os.geteuid() == 0 else None
     write_file(file, text, owner, mode=stat.S_IMODE(status.st_mode))

@@ -62,7 +62,7 @@ _ENVIRONMENT_OVERRIDES = {
 because the walreceiver must not be able to log in without its password file."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RoleSettings:
     """What a server's role consists of. A primary or a sealed standby has no `upstream`."""
 
@@ -81,7 +81,8 @@ class RoleSettings:
 def prepare_start(config: ServerConfig, role: RoleSettings, standby: bool) -> bool:
     """Prepare the data directory for a start, as a standby or as a primary that is closed to
     clients. Return True if a standby's parameters were raised to its primary's values."""
-    owner, data = config.owner, config.data_dir
+    owner = config.owner
+    data = config.data_dir
     post_bootstrap.check_not_failed(data)
     remove_stale_pid_file(data, config.state_dir)
     tls_files.restore(config)
@@ -179,7 +180,9 @@ def strip_auto_conf(config: ServerConfig, *also: str, state_dir: Path | None = N
         log.warning(
             "ALTER SYSTEM cannot set %s under pgregent: moved the lines from %s to %s; set "
             "cluster-wide parameters with `pgregent edit-config --pg`",
-            *(names, conf_format.AUTO_CONF, backup),
+            names,
+            conf_format.AUTO_CONF,
+            backup,
         )
 
 
@@ -222,10 +225,16 @@ def write_role(
         entries = conf_format.pass_file(pass_entries(upstream, config.replication))
         write_file(config.passfile, entries, config.owner, durably=False)
         operator_pgpass.update(config, entries)
-        user, selection = config.replication.user, _host_selection_options(upstream)
+        user = config.replication.user
+        selection = _host_selection_options(upstream)
         options = {**_ENVIRONMENT_OVERRIDES, **config.replication.options, **selection}
         source = conf_format.Upstream(
-            upstream.host, upstream.port, user, config.passfile, given.label, options
+            host=upstream.host,
+            port=upstream.port,
+            user=user,
+            passfile=config.passfile,
+            application_name=given.label,
+            options=options,
         )
         own_slot = config.slot_of(config.name) if config.use_slots else ""
         role = conf_format.Role(

@@ -34,10 +34,28 @@ MEMORY_SIZE_SINCE = 15
 """The first major version that reports shared_memory_size."""
 
 _DIRECTORIES = (
-    *("base", "base/1", "global", "pg_commit_ts", "pg_dynshmem", "pg_logical"),
-    *("pg_logical/mappings", "pg_logical/snapshots", "pg_multixact", "pg_multixact/members"),
-    *("pg_multixact/offsets", "pg_notify", "pg_replslot", "pg_serial", "pg_snapshots", "pg_stat"),
-    *("pg_stat_tmp", "pg_subtrans", "pg_tblspc", "pg_twophase", "pg_wal", "pg_wal/archive_status"),
+    "base",
+    "base/1",
+    "global",
+    "pg_commit_ts",
+    "pg_dynshmem",
+    "pg_logical",
+    "pg_logical/mappings",
+    "pg_logical/snapshots",
+    "pg_multixact",
+    "pg_multixact/members",
+    "pg_multixact/offsets",
+    "pg_notify",
+    "pg_replslot",
+    "pg_serial",
+    "pg_snapshots",
+    "pg_stat",
+    "pg_stat_tmp",
+    "pg_subtrans",
+    "pg_tblspc",
+    "pg_twophase",
+    "pg_wal",
+    "pg_wal/archive_status",
     "pg_xact",
 )
 _NOT_LINKED = re.compile(
@@ -46,10 +64,16 @@ _NOT_LINKED = re.compile(
 )
 """The files that are not linked from the member's directory, because the trial needs its own."""
 _OPTIONS = (
-    *("--listen_addresses=", "--unix_socket_directories=.", "--restore_command="),
+    "--listen_addresses=",
+    "--unix_socket_directories=.",
+    "--restore_command=",
     # The trial must not touch what the member's own server uses.
-    *("--external_pid_file=", "--dynamic_shared_memory_type=mmap", "--logging_collector=off"),
-    *("--lc_messages=C", "--log_destination=stderr", "--log_min_messages=warning"),
+    "--external_pid_file=",
+    "--dynamic_shared_memory_type=mmap",
+    "--logging_collector=off",
+    "--lc_messages=C",
+    "--log_destination=stderr",
+    "--log_min_messages=warning",
     "--log_line_prefix=",
 )
 _SMALL_MEMORY = ("--shared_buffers=1MB", "--huge_pages=off", "--min_dynamic_shared_memory=0")
@@ -247,11 +271,14 @@ def _memory_problem(needed_mb: int, parameters: Mapping[str, str]) -> str:
     have = {line[0].rstrip(":"): int(line[1]) for line in lines}
     mode = Path("/proc/sys/vm/overcommit_memory").read_text().strip()
     if parameters.get("huge_pages", "").lower() in ("on", "true", "yes", "1"):
-        limit, what = have["HugePages_Total"] * have["Hugepagesize"], "in huge pages"
+        limit = have["HugePages_Total"] * have["Hugepagesize"]
+        what = "in huge pages"
     elif mode == "0":
-        limit, what = have["MemTotal"] + have["SwapTotal"], "including swap"
+        limit = have["MemTotal"] + have["SwapTotal"]
+        what = "including swap"
     elif mode == "2":
-        limit, what = have["CommitLimit"], "for all programs (CommitLimit)"
+        limit = have["CommitLimit"]
+        what = "for all programs (CommitLimit)"
     else:
         return ""
     if needed_mb <= limit >> 10:

@@ -106,7 +106,7 @@ class Match(Enum):
     YES = 2
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Login:
     """A connection attempt. `database` is "replication" for standbys and pg_basebackup. `address`
     is the client's; "" means a Unix socket, None another host whose address is not known."""

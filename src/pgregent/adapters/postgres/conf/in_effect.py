@@ -51,43 +51,57 @@ async def compare(config: ServerConfig) -> list[Unapplied]:
     found += await asyncio.to_thread(lambda: list(_compare_files(config)))
     for name in sorted(config.parameters.keys() & {row["name"] for row in of_roles}):
         text = f"ALTER ROLE or ALTER DATABASE overrides {name} for some sessions"
-        found.append(Unapplied(LOCAL, name, text, "psql's \\drds shows where to RESET it"))
+        found.append(
+            Unapplied(
+                kind=LOCAL, setting=name, text=text, remedy="psql's \\drds shows where to RESET it"
+            )
+        )
     for row in hba_errors:
         invalid = "hba_invalid", "it is invalid, so PostgreSQL keeps all its previous rules"
         kind, why = (LOCAL, row["error"]) if row["type"] else invalid
         text = f"line {row['line_number']} of pg_hba.conf has no effect: {why}"
-        found.append(Unapplied(kind, "pg_hba", text, "correct or remove the line"))
+        found.append(
+            Unapplied(kind=kind, setting="pg_hba", text=text, remedy="correct or remove the line")
+        )
     if unloaded:
         text = "PostgreSQL has not read its changed postgresql.conf"
-        found.append(Unapplied(NOT_APPLIED, "", text, _RELOAD))
+        found.append(Unapplied(kind=NOT_APPLIED, setting="", text=text, remedy=_RELOAD))
     return found
 
 
 def _compare_parameters(config: ServerConfig, rows: Mapping[str, Any]) -> Iterator[Unapplied]:
     for name in sorted(config.unknown_parameters):
         text = f"this version of PostgreSQL does not know {name}, or rejects its value"
-        yield Unapplied(LOCAL, name, text, "correct or remove the parameter")
+        yield Unapplied(
+            kind=LOCAL, setting=name, text=text, remedy="correct or remove the parameter"
+        )
     if rejected := [n for n in config.parameters if n not in rows or rows[n]["rejected"]]:
         text = f"PostgreSQL has not applied {', '.join(rejected)}"
         remedy = f"correct any errors that pg_file_settings shows, then {_RELOAD}"
-        yield Unapplied(NOT_APPLIED, "", text, remedy)
+        yield Unapplied(kind=NOT_APPLIED, setting="", text=text, remedy=remedy)
     # The agent adds its own directory to unix_socket_directories.
     for name in sorted(config.parameters.keys() & rows.keys() - {"unix_socket_directories"}):
-        row, kind = rows[name], OVERRIDDEN
+        row = rows[name]
+        kind = OVERRIDDEN
         file = Path(row["sourcefile"])
         if row["from_command_line"]:
-            source, remedy = "PostgreSQL's command line", "run `pgregent restart`"
+            source = "PostgreSQL's command line"
+            remedy = "run `pgregent restart`"
         elif is_same(row["setting"], config.parameters[name]) or file.name == ROLE_CONF:
             continue
         elif file.name == AUTO_CONF:
             source = "ALTER SYSTEM"
             remedy = f"run `ALTER SYSTEM RESET {name}` on this member, then {_RELOAD}"
         elif row["setting"] == LOGICAL_PARAMETERS.get(name):
-            kind, source = LOCAL, "the agent"
+            kind = LOCAL
+            source = "the agent"
             remedy = f"set it to {row['setting']}, which logical slots need"
         else:
-            source, remedy = str(file), f"{_RELOAD}; if that does not help, see the agent's log"
-        yield Unapplied(kind, name, f"{source} overrides the configured {name}", remedy)
+            source = str(file)
+            remedy = f"{_RELOAD}; if that does not help, see the agent's log"
+        yield Unapplied(
+            kind=kind, setting=name, text=f"{source} overrides the configured {name}", remedy=remedy
+        )
 
 
 def is_same(one: str, other: str) -> bool:
@@ -101,9 +115,13 @@ def _compare_files(config: ServerConfig) -> Iterator[Unapplied]:
         lines = "".join(f"\n{line}" for line in written.get(file.name, ()))
         if manual_edits.is_edited(file):
             text = f"{file} has manual changes, which the agent will overwrite"
-            yield Unapplied(NOT_APPLIED, "", text, manual_edits.how_to_keep(file))
+            yield Unapplied(
+                kind=NOT_APPLIED, setting="", text=text, remedy=manual_edits.how_to_keep(file)
+            )
         elif lines not in file.read_text("utf-8", "surrogateescape"):
-            yield Unapplied(NOT_APPLIED, "", f"{file} lacks configured lines", _RELOAD)
+            yield Unapplied(
+                kind=NOT_APPLIED, setting="", text=f"{file} lacks configured lines", remedy=_RELOAD
+            )
 
 
 async def _compare_passwords(conn: sql.Connection, config: ServerConfig) -> list[Unapplied]:
@@ -116,5 +134,7 @@ async def _compare_passwords(conn: sql.Connection, config: ServerConfig) -> list
             if role.new_password:
                 remedy = "reload all members with it; the primary's agent logs whom it waits for"
             text = f"role {user} does not have the configured password yet"
-            found.append(Unapplied("password_pending", "password", text, remedy))
+            found.append(
+                Unapplied(kind="password_pending", setting="password", text=text, remedy=remedy)
+            )
     return found

@@ -20,7 +20,12 @@ async def prepare_tools_login(
     write_file(passfile, conf_format.pass_file(pass_entries(upstream, role)), config.owner)
     options = {**role.options, **sql.Server(upstream.host, upstream.port).options}
     return conf_format.Upstream(
-        upstream.host, upstream.port, role.user, passfile, "pgregent_tools", options
+        host=upstream.host,
+        port=upstream.port,
+        user=role.user,
+        passfile=passfile,
+        application_name="pgregent_tools",
+        options=options,
     )
 
 
@@ -28,9 +33,11 @@ async def _accepted_password(
     config: ServerConfig, upstream: Upstream, role: sql.Credentials
 ) -> str:
     """Find out which of the role's two passwords is valid: a program can try only one."""
-    server, database = sql.Server(upstream.host, upstream.port), ""
+    server = sql.Server(upstream.host, upstream.port)
+    database = ""
     if role is config.replication:
-        role, database = role.for_replication(), "replication"
+        role = role.for_replication()
+        database = "replication"
     with contextlib.suppress(Unavailable):
         async with sql.session(server, role, timeout=5.0, dbname=database) as conn:
             return conn.info.password
@@ -41,4 +48,7 @@ def pass_entries(upstream: Upstream, role: sql.Credentials) -> list[conf_format.
     """Return the password file entries for `role`: one per host, as libpq requires."""
     ports = "*" if isinstance(upstream.port, str) else str(upstream.port)
     hosts = upstream.host.split(",")
-    return [conf_format.PassEntry(host, ports, role.user, role.password) for host in hosts]
+    return [
+        conf_format.PassEntry(host=host, port=ports, user=role.user, password=role.password)
+        for host in hosts
+    ]

@@ -12,7 +12,8 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import remove_file, write_file
 
-_DUE, _STARTED = "post_bootstrap.due", "post_bootstrap.begun"
+_DUE = "post_bootstrap.due"
+_STARTED = "post_bootstrap.begun"
 _OPTIONS = "-c synchronous_commit=local -c statement_timeout=0"
 """The settings of the command's sessions, as in Patroni."""
 
@@ -32,7 +33,8 @@ async def run_if_due(config: ServerConfig) -> None:
     """Run post_bootstrap against the running server, unless it has already succeeded. The command
     gets a connection string as its last argument and the password through PGPASSFILE, and may take
     up to an hour. Raises Refused, Unavailable."""
-    due, started = config.data_dir / _DUE, config.data_dir / _STARTED
+    due = config.data_dir / _DUE
+    started = config.data_dir / _STARTED
     if not due.exists():
         return
     if config.post_bootstrap:
@@ -43,8 +45,12 @@ async def run_if_due(config: ServerConfig) -> None:
 
 
 async def _run(config: ServerConfig) -> None:
-    host, port, superuser = config.local.host, str(config.local.port), config.superuser
-    entry = conf_format.PassEntry(host, port, superuser.user, superuser.password)
+    host = config.local.host
+    port = str(config.local.port)
+    superuser = config.superuser
+    entry = conf_format.PassEntry(
+        host=host, port=port, user=superuser.user, password=superuser.password
+    )
     passfile = config.state_dir / "post_bootstrap.pgpass"
     login = {"host": host, "port": port, "user": superuser.user, "dbname": "postgres"}
     target = conf_format.script_conninfo({**login, **superuser.options})

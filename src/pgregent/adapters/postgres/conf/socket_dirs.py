@@ -33,7 +33,8 @@ def _read_setting(
 ) -> str:
     """Ask PostgreSQL's parser for the parameter; empty if it rejects the file."""
     paths = ("-D", str(data_dir.absolute()), f"--config-file={base.absolute()}")
-    program, name = bin_dir / "postgres", "unix_socket_directories"
+    program = bin_dir / "postgres"
+    name = "unix_socket_directories"
     try:
         done = capture(program, "-C", name, *paths, timeout=_PARSER_TIMEOUT_S, owner=owner)
     except (Refused, Unavailable):

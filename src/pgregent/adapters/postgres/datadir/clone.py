@@ -41,7 +41,7 @@ RESTORED_CLONE_TTL = 3600.0
 log = logging.getLogger("pgregent")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class CloneInfo:
     """A complete clone. `label` is its backup_label, which is unique; its WAL is on `timeline` and
     ends before `end_lsn`."""
@@ -61,7 +61,8 @@ def new_data_dir(config: ServerConfig) -> Path:
 
 def make_new_data_dir(config: ServerConfig) -> None:
     """Create `new_data_dir`, empty and owned by PostgreSQL's user, who need not own its parent."""
-    begun, fresh = config.state_dir / STARTED_FILE, new_data_dir(config)
+    begun = config.state_dir / STARTED_FILE
+    fresh = new_data_dir(config)
     ours = begun.exists() or (config.state_dir / INFO_FILE).exists()
     remove_info(config)
     tablespaces.remove_abandoned(config)
@@ -147,7 +148,7 @@ async def ensure(
 
 async def _create(config: ServerConfig, source: Upstream, wal_is_complete: asyncio.Event) -> None:
     """Fill a fresh `new_data_dir` using the first of create_replica_methods that works."""
-    *others, last = config.replica_methods or (ReplicaMethod("basebackup"),)
+    *others, last = config.replica_methods or (ReplicaMethod(name="basebackup"),)
     for method in others:
         try:
             return await _create_with(method, config, source, wal_is_complete)
@@ -160,7 +161,8 @@ async def _create(config: ServerConfig, source: Upstream, wal_is_complete: async
 async def _create_with(
     method: ReplicaMethod, config: ServerConfig, source: Upstream, wal_is_complete: asyncio.Event
 ) -> None:
-    fresh, passfile = new_data_dir(config), config.state_dir / "copy.pgpass"
+    fresh = new_data_dir(config)
+    passfile = config.state_dir / "copy.pgpass"
     # Not in the server's single file thread: the server may be running and need it.
     await asyncio.to_thread(make_new_data_dir, config)
     login = await prepare_tools_login(config, source, config.replication, passfile)
@@ -201,7 +203,13 @@ def _write_info(config: ServerConfig, source: Upstream) -> CloneInfo:
     control = config.control_data(fresh)
     timeline, end_lsn = _end_of_wal(fresh, control.wal_segment_size)
     label = (fresh / BACKUP_LABEL).read_text()
-    info = CloneInfo(source.name, str(control.system_identifier), timeline, end_lsn, label)
+    info = CloneInfo(
+        source=source.name,
+        system_id=str(control.system_identifier),
+        timeline=timeline,
+        end_lsn=end_lsn,
+        label=label,
+    )
     fsync_dir(fresh.parent)
     state_files.save(config.state_dir / INFO_FILE, info)
     return info

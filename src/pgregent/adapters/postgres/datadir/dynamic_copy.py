@@ -39,4 +39,4 @@ def report_ended_archiving(config: ServerConfig, restored: Path) -> None:
             "archive_mode and archive_command, or, if that source is lost, use `pgregent restore "
             "--original-is-gone`, which brings the dynamic configuration back"
         )
-        incidents.add(config.state_dir, Problem(ARCHIVE_GAP, text))
+        incidents.add(config.state_dir, Problem(kind=ARCHIVE_GAP, text=text))

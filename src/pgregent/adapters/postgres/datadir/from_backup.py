@@ -41,7 +41,8 @@ log = logging.getLogger("pgregent")
 
 async def restore(config: ServerConfig, restoration: BackupBootstrap) -> None:
     """Restore the backup into the existing, empty `new_data_dir`. Raises Refused, Unavailable."""
-    fresh, name = clone.new_data_dir(config), f"bootstrap.{restoration.method.name}"
+    fresh = clone.new_data_dir(config)
+    name = f"bootstrap.{restoration.method.name}"
     work_dir = clone.rename_to_unique(fresh)
     reported_at = time.monotonic()
 
@@ -109,7 +110,14 @@ async def plan_recovery(
     above = await newest_written(config, work_dir, max((first, *histories)))
     # An empty target after the real one would be taken for a second target.
     given = {name: value for name, value in settings.items() if value}
-    return Recovery(timeline, histories, above, given, command, archive.missing)
+    return Recovery(
+        timeline=timeline,
+        histories=histories,
+        above=above,
+        settings=given,
+        fetch=command,
+        missing=archive.missing,
+    )
 
 
 async def recover(
@@ -121,7 +129,8 @@ async def recover(
     if done.stop:
         return done
     archive = _Archive(config, work_dir, wanted.fetch, wanted.missing)
-    size, history = segments.segment_size(work_dir), wanted.histories.get(wanted.timeline, b"")
+    size = segments.segment_size(work_dir)
+    history = wanted.histories.get(wanted.timeline, b"")
     last = done.end_lsn // size if done.missed is None else done.missed
     forks = (entry.switch_lsn // size for entry in timelines.parse_history(history))
 

@@ -74,7 +74,7 @@ Progress = Callable[[str], None]
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Recovery:
     """How to recover: along `timeline`, to the target in `settings`, onto a timeline above `above`.
 
@@ -91,7 +91,7 @@ class Recovery:
     disable_subscriptions: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Recovered:
     """`timeline` begins at `end_lsn`. `stop` is PostgreSQL's message if it reached a target."""
 
@@ -129,14 +129,14 @@ async def recover(
     control = await asyncio.to_thread(config.control_data, place)
     times = [datetime.fromisoformat(time).astimezone(UTC) for time in _found(_LAST_COMMIT, output)]
     return Recovered(
-        control.system_identifier,
-        timeline,
-        end_lsn,
-        "".join(_found(_STOP, output)),
-        missed,
-        max(times, default=None),
-        _found(_SUBSCRIPTION, answers),
-        tuple(os.fsdecode(bytes.fromhex(name)) for name in _found(_DATABASE, answers)),
+        system_id=control.system_identifier,
+        timeline=timeline,
+        end_lsn=end_lsn,
+        stop="".join(_found(_STOP, output)),
+        missed=missed,
+        last_commit=max(times, default=None),
+        subscriptions=_found(_SUBSCRIPTION, answers),
+        databases=tuple(os.fsdecode(bytes.fromhex(name)) for name in _found(_DATABASE, answers)),
     )
 
 
@@ -144,7 +144,8 @@ async def unusable_databases(
     config: ServerConfig, place: Path, done: Recovered, progress: Progress, output_file: Path
 ) -> dict[str, str]:
     """Connect to each database of the recovered `place`, and return the errors by name."""
-    restored, errors = replace(config, data_dir=place, config_dir=None), dict[str, str]()
+    restored = replace(config, data_dir=place, config_dir=None)
+    errors = dict[str, str]()
     # With archiving, every shutdown would begin another segment.
     settings = {"archive_mode": "off", "wal_keep_size": "1TB", "shared_preload_libraries": ""}
     for count, name in enumerate(done.databases):
@@ -154,7 +155,8 @@ async def unusable_databases(
             await _run_single_user(restored, output_file, settings, database=name)
         except Refused as error:
             errors[name] = str(error).removeprefix("recovery failed: ")
-    size, control = segments.segment_size(place), await asyncio.to_thread(restored.control_data)
+    size = segments.segment_size(place)
+    control = await asyncio.to_thread(restored.control_data)
     for number in range(done.end_lsn // size, control.redo_lsn // size):
         name = segments.segment_name(done.timeline, number, size)
         write_file(place / "pg_wal" / "archive_status" / f"{name}.ready", "", config.owner)
@@ -176,14 +178,18 @@ async def set_passwords(
 
 async def reporting(work: Awaitable[T], measure: Callable[[], str], progress: Progress) -> T:
     """Return the result of `work`. Meanwhile call `measure` in a thread, and report its text."""
-    task, loop = asyncio.ensure_future(work), asyncio.get_running_loop()
-    pause, last, changed_at = REPORT_EVERY, "", loop.time()
+    task = asyncio.ensure_future(work)
+    loop = asyncio.get_running_loop()
+    pause = REPORT_EVERY
+    last = ""
+    changed_at = loop.time()
     try:
         while not (await asyncio.wait({task}, timeout=pause))[0]:
             began = loop.time()
             with contextlib.suppress(OSError, Refused):
                 if (text := await asyncio.to_thread(measure)) != last:
-                    last, changed_at = text, began
+                    last = text
+                    changed_at = began
                     progress(text)
                 elif text and (minutes := int(began - changed_at) // 60):
                     progress(f"{text}; unchanged for {minutes} min")
@@ -199,7 +205,8 @@ class _Replay:
     are no restartpoints, so pg_wal would grow by all WAL since the backup."""
 
     def __init__(self, restored: ServerConfig) -> None:
-        self._restored, self._read = restored, 0
+        self._restored = restored
+        self._read = 0
         self._present: list[str] = []
 
     def advance(self) -> str:
@@ -211,7 +218,8 @@ class _Replay:
         self._present += lines
         if not self._present:
             return ""
-        size, newest = segments.segment_size(place), self._present[-1]
+        size = segments.segment_size(place)
+        newest = self._present[-1]
         number = segments.segment_number(newest, size)
         # The end of recovery reads prepared transactions from pg_wal.
         if not self._restored.control_data().standby_minimums["max_prepared_transactions"]:
@@ -225,7 +233,8 @@ class _Replay:
 
 def _write_histories(restored: ServerConfig, recovery: Recovery) -> int:
     """Put a history file for every used timeline into pg_wal. Return the first unused one."""
-    place, own = restored.data_dir, timelines.history_files(restored.data_dir)
+    place = restored.data_dir
+    own = timelines.history_files(restored.data_dir)
     real = {n: text for n, text in recovery.histories.items() if not timelines.is_stub(text)}
     known = {**own, **real}
     ancestors = timelines.ancestor_histories(known.get(recovery.timeline, b""))
@@ -239,7 +248,8 @@ def _write_histories(restored: ServerConfig, recovery: Recovery) -> int:
 
 
 def _write_config(restored: ServerConfig, recovery: Recovery, state_dir: Path) -> None:
-    place, owner = restored.data_dir, restored.owner
+    place = restored.data_dir
+    owner = restored.owner
     remove_file(place / "postmaster.pid")
     conf_format.ensure_base_conf(place, place, owner)
     # Settings in postgresql.auto.conf would override all others.
@@ -270,7 +280,8 @@ def _restore_command(recovery: Recovery) -> str:
 
 def _clean_up(restored: ServerConfig, timeline: int) -> int:
     """Remove the recovery's settings, and return the LSN at which `timeline` begins."""
-    place, owner = restored.data_dir, restored.owner
+    place = restored.data_dir
+    owner = restored.owner
     write_file(place / conf_format.ROLE_CONF, conf_format.role_conf(conf_format.Role()), owner)
     if (found := restored.control_data().timeline) != timeline:
         raise Refused(f"recovery ended on timeline {found}, expected {timeline}: try again")

@@ -22,7 +22,8 @@ class Replacement:
     """`on_set_aside` receives the new path of an old data directory, and its size in bytes."""
 
     def __init__(self, files: FileRunner, on_set_aside: Callable[[Path, int], None]) -> None:
-        self._files, self._on_set_aside = files, on_set_aside
+        self._files = files
+        self._on_set_aside = on_set_aside
         self._lock = asyncio.Lock()
         self._is_confirmed = False
         self._background: set[asyncio.Task[None]] = set()
@@ -87,7 +88,8 @@ class Replacement:
 
     async def close(self) -> None:
         """Close the connection to the newest clone's source, which releases its WAL."""
-        conn, self._wal_holder = self._wal_holder, None
+        conn = self._wal_holder
+        self._wal_holder = None
         await sql.close(conn)
 
     async def _ensure_clone(

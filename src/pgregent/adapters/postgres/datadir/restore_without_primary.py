@@ -21,7 +21,9 @@ async def restore(config: ServerConfig, system_id: str, max_timeline: int) -> No
     archived WAL of its timeline. Raises Refused, Unavailable."""
     methods = tuple(method for method in config.replica_methods if method.no_leader)
     await asyncio.to_thread(clone.invalidate, config)
-    await clone.ensure(replace(config, replica_methods=methods), Upstream("a backup", "", 0))
+    await clone.ensure(
+        replace(config, replica_methods=methods), Upstream(name="a backup", host="", port=0)
+    )
     # Never reuse this as a clone of a primary: it was not checked against the primary's history.
     await asyncio.to_thread(clone.invalidate, config)
     fresh = clone.new_data_dir(config)
@@ -34,7 +36,9 @@ async def restore(config: ServerConfig, system_id: str, max_timeline: int) -> No
             "backup_too_new",
         )
     size = segment_size(fresh)
-    lineage = restore_command.Lineage(int(system_id), timeline, b"", size)
+    lineage = restore_command.Lineage(
+        system_id=int(system_id), timeline=timeline, history=b"", segment_size=size
+    )
     if config.restore_command:
         if timeline > 1:
             with contextlib.suppress(restore_command.NotArchived):

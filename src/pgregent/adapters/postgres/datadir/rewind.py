@@ -126,7 +126,11 @@ async def _finish_recovery(
     """
     conf_format.set_standby_signal(data_dir, False, owner)
     argv = [
-        *(str(bin_dir / "postgres"), "--single", "-F", "-D", str(data_dir.absolute())),
+        str(bin_dir / "postgres"),
+        "--single",
+        "-F",
+        "-D",
+        str(data_dir.absolute()),
         f"--data_directory={data_dir.absolute()}",
         *([f"--config_file={config_file}"] if config_file else []),
         "template1",

@@ -71,9 +71,11 @@ def put_back(config: ServerConfig, held: Mapping[str, HeldFile], timeline: int, 
     """Restore the files that the rewind removed and this server still needs. `timeline` and `end`
     are the source's end of WAL before the rewind. Raises Refused if recovery needs WAL that neither
     server has. Closes each file as early as possible, because it occupies the disk until then."""
-    data, size = config.data_dir, segment_size(config.data_dir)
+    data = config.data_dir
+    size = segment_size(config.data_dir)
     history = read_history(data, timeline)
-    first, there = backup_start(data)[0] // size, frozenset(list_wal(data).segments)
+    first = backup_start(data)[0] // size
+    there = frozenset(list_wal(data).segments)
     segments = {name: one for name, one in held.items() if "." not in name}
     waiting = {segment_number(name, size) for name, one in segments.items() if one.is_unarchived}
     needed: list[str] = []

@@ -43,7 +43,8 @@ def swap(config: ServerConfig) -> Path | None:
 def prune_and_measure(config: ServerConfig, aside: Path) -> int:
     """Return the size in bytes of `aside`, the newest old data directory. Also remove clones that
     never worked: of those set aside since one last worked, all but the first and the last."""
-    asides, first = _list_asides(tablespaces.real_data_dir(config)), 1
+    asides = _list_asides(tablespaces.real_data_dir(config))
+    first = 1
     try:
         last_kept = (config.state_dir / KEPT).read_text()
         asides = [directory for directory in asides if directory.name > last_kept]

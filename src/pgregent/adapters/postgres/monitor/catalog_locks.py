@@ -48,7 +48,8 @@ class LockWait:
         return f"sessions wait for a lock on a system catalog{holder}" if self.is_recent else ""
 
     def record(self, blocker: int | None = None) -> None:
-        self._seen_at, self._blocker = time.monotonic(), blocker
+        self._seen_at = time.monotonic()
+        self._blocker = blocker
 
     async def check(self, conn: sql.Connection, *, timeout: float) -> None:
         """Record whether a login waits for a lock. Raises Unavailable."""

@@ -20,7 +20,9 @@ _HAS_FAILURES: LiteralString = """
 SELECT coalesce(sum(pg_stat_get_db_checksum_failures(oid)), 0) > 0
 FROM (SELECT oid FROM pg_database UNION ALL SELECT 0) databases
 """
-_PROBLEM = Problem(CHECKSUM_FAILURE, "pages have failed their checksums: see `pgregent doctor`")
+_PROBLEM = Problem(
+    kind=CHECKSUM_FAILURE, text="pages have failed their checksums: see `pgregent doctor`"
+)
 
 
 class ChecksumMonitor:

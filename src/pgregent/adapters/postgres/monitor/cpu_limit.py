@@ -26,8 +26,11 @@ half a core and 80 busy sessions. It also favours other programs under the limit
 class CpuLimit:
     """Watches the control groups, of version 1 or 2, that contain a process."""
 
-    def __init__(self, proc: Path = Path("/proc"), cgroups: Path = Path("/sys/fs/cgroup")) -> None:
-        self._proc, self._cgroups = proc, cgroups
+    def __init__(
+        self, *, proc: Path = Path("/proc"), cgroups: Path = Path("/sys/fs/cgroup")
+    ) -> None:
+        self._proc = proc
+        self._cgroups = cgroups
         self._counters: dict[str, tuple[int, int]] = {}
         self._sampled_at = self._saturated_at = float("-inf")
         self._is_limited: bool = False
@@ -48,7 +51,9 @@ class CpuLimit:
         """Read the counters of the process's groups, if that is due."""
         now = time.monotonic()
         if pid is not None and now - self._sampled_at >= SAMPLE_EVERY:
-            before, self._counters, self._sampled_at = self._counters, self._read(pid), now
+            before = self._counters
+            self._counters = self._read(pid)
+            self._sampled_at = now
             self._is_limited = False
             for group, (periods, throttled) in self._counters.items():
                 periods_before, throttled_before = before.get(group, (periods, throttled))
@@ -89,7 +94,8 @@ def _directories(cgroups: Path, membership: bytes) -> tuple[str, ...]:
     for line in membership.decode(errors="replace").splitlines():
         controllers, _, name = line.partition(":")[2].partition(":")
         if not controllers or "cpu" in controllers.split(","):
-            top, path = cgroups / ("cpu" if controllers else ""), Path(name.lstrip("/"))
+            top = cgroups / ("cpu" if controllers else "")
+            path = Path(name.lstrip("/"))
             groups += [str(top / group) for group in (path, *path.parents)]
     return tuple(groups)
 

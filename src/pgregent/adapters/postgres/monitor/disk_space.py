@@ -16,5 +16,8 @@ def disk_space(data_dir: Path) -> tuple[Disk, ...]:
         space = os.statvfs(directory)
         free = space.f_bavail * space.f_frsize
         size = free + (space.f_blocks - space.f_bfree) * space.f_frsize  # As df: no reserve.
-        found.setdefault(directory.stat().st_dev, Disk(os.path.realpath(directory), size, free))
+        found.setdefault(
+            directory.stat().st_dev,
+            Disk(directory=os.path.realpath(directory), size=size, free=free),
+        )
     return tuple(found.values())

@@ -51,7 +51,9 @@ class DiskMonitor:
     def __init__(self) -> None:
         self._writers: list[_Writer] = []
         self._lock = threading.Lock()
-        self._end, self._moved_at, self._tried_at = 0, 0.0, 0.0
+        self._end = 0
+        self._moved_at = 0.0
+        self._tried_at = 0.0
         self._tablespaces = TablespaceDisks()
 
     @property
@@ -62,12 +64,15 @@ class DiskMonitor:
     def check(self, config: ServerConfig, seen: Postgres) -> Fault | None:
         """Process an observation of the running server, and return any fault of its disks."""
         self._tablespaces.start_due_check(config.data_dir)
-        now, end = time.monotonic(), seen.position.lsn if seen.position else 0
+        now = time.monotonic()
+        end = seen.position.lsn if seen.position else 0
         if end != self._end:
-            self._end, self._moved_at = end, now
+            self._end = end
+            self._moved_at = now
         with self._lock:
             if not self._writers:
-                data, pg_wal = config.data_dir, config.data_dir / "pg_wal"
+                data = config.data_dir
+                pg_wal = config.data_dir / "pg_wal"
                 apart = os.path.islink(pg_wal) or os.path.ismount(pg_wal)
                 self._writers = [_Writer(place) for place in ((pg_wal, data) if apart else (data,))]
         if now - self._moved_at >= WAL_IDLE_AFTER and now - self._tried_at >= WRITE_EVERY:
@@ -77,12 +82,13 @@ class DiskMonitor:
         for writer in self._writers:
             if (seconds := now - max(writer.waits_since, self._moved_at)) > 0:
                 text = f"the disk of {writer.directory} does not complete writes ({writer.error})"
-                return Fault(text, seconds, of_disk=True)
+                return Fault(text=text, seconds=seconds, of_disk=True)
         return None
 
     def close(self) -> None:
         """Stop the test writes, because the server has exited."""
-        writers, self._writers = self._writers, []
+        writers = self._writers
+        self._writers = []
         for writer in writers:
             writer.stop()
 
@@ -95,7 +101,8 @@ class _Writer:
         self.waits_since = float("inf")
         """When the oldest unfinished write was requested."""
         self.error = _NO_ANSWER
-        self._requested, self._ended = threading.Event(), False
+        self._requested = threading.Event()
+        self._ended = False
         threading.Thread(target=self._run, name="disk", daemon=True).start()
 
     def request_write(self, now: float) -> None:
@@ -124,4 +131,5 @@ class _Writer:
                     if error.errno in (errno.EIO, errno.EROFS):
                         self.error = str(error.strerror)
                         continue
-                self.waits_since, self.error = float("inf"), _NO_ANSWER
+                self.waits_since = float("inf")
+                self.error = _NO_ANSWER

@@ -32,7 +32,7 @@ log = logging.getLogger("pgregent")
 
 CHECK_INTERVAL = 1.0
 """Seconds between checks whether a standby has replayed all WAL but still rejects connections."""
-PAUSES = Backoff(5.0, 60.0)
+PAUSES = Backoff(first=5.0, limit=60.0)
 """Before the WAL is read again after a failure."""
 SHORT_TAIL = 128 << 10
 LONG_TAIL = 16 << 20
@@ -47,7 +47,8 @@ _STARTUP_TITLE = re.compile(rb"startup (?:recovering|waiting for) ([0-9A-F]{24})
 async def record_end_of_wal(config: ServerConfig, observer: Observer, attempts: Attempts) -> None:
     """After a short wait, check whether the starting server has replayed all its WAL. If so, record
     the end of WAL in `observer`."""
-    postmaster, restored_at = observer.postmaster, observer.restored_at
+    postmaster = observer.postmaster
+    restored_at = observer.restored_at
     await asyncio.sleep(max(CHECK_INTERVAL, attempts.pause_left))
     if postmaster is None or postmaster != observer.postmaster:
         return
@@ -102,7 +103,8 @@ async def read_end_of_wal(config: ServerConfig, flushed: int = 0) -> Position:
 
 
 async def _read_from(config: ServerConfig, control: ControlData, start: int) -> Position:
-    folder, size = config.state_dir / "log", control.wal_segment_size
+    folder = config.state_dir / "log"
+    size = control.wal_segment_size
     try:
         last = await asyncio.to_thread(_link_segments, config.data_dir, folder, start, size)
         begin = await tools.last_record(config.bin_dir, folder, start, last, size)

@@ -37,11 +37,16 @@ class HealthChecks:
 
     def with_findings(self, seen: Postgres, watchdog_error: str, *, closing: bool) -> Postgres:
         """Return `seen` with its fault, and with further problems. Blocks."""
-        observer, config, fault = self._observer, self._observer.config, None
+        observer = self._observer
+        config = self._observer.config
+        fault = None
         unfit = watchdog_error or disks.full_disk_message(
             config.data_dir, config.data_dir / "pg_wal"
         )
-        found = (*self._settings.problems, *([Problem(MEMBER_UNFIT, unfit)] if unfit else []))
+        found = (
+            *self._settings.problems,
+            *([Problem(kind=MEMBER_UNFIT, text=unfit)] if unfit else []),
+        )
         if seen.state in (PgState.PRIMARY, PgState.STANDBY) and not closing:
             fault = observer.session_fault or self._disks.check(config, seen) or observer.login_hang
         else:

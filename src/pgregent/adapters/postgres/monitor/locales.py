@@ -66,13 +66,14 @@ class LocaleMonitor:
             locales = {row["locale"] for row in rows}
             is_due = now() - self._tested_at >= TEST_EVERY
             if locales and (is_due or not locales <= self._is_missing.keys()):
-                self._is_missing, self._tested_at = await self._test(locales), now()
+                self._is_missing = await self._test(locales)
+                self._tested_at = now()
             missing = [_describe(**row) for row in rows if self._is_missing[row["locale"]]]
             text = (
                 f"this host lacks the locale {', '.join(missing[:MAX_LISTED])}, so logins there "
                 "fail; install it, and restart PostgreSQL if this warning stays"
             )
-            self.problems = (Problem(LOCALE_MISSING, text),) if missing else ()
+            self.problems = (Problem(kind=LOCALE_MISSING, text=text),) if missing else ()
 
     async def _test(self, locales: Collection[str]) -> dict[str, bool]:
         """Return whether each is missing. A new session is needed: a process remembers locales."""

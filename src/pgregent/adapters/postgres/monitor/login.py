@@ -23,7 +23,9 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor.probe import OF_DATABASE, is_fault
 from pgregent.adapters.postgres.monitor.scram_keys import ScramKeys
 
-_DEFAULT, _VERBOSE = 1, 2  # libpq's PGVerbosity
+# libpq's PGVerbosity
+_DEFAULT = 1
+_VERBOSE = 2
 _SERVER_ERROR = re.compile(r":  ([0-9A-Z]{5}): (.*)")
 """Follows the severity. An error of libpq itself, such as a bad certificate, has no code."""
 _OF_AUTHENTICATION = re.compile(r".*\n.*, auth\.c:\d+")
@@ -91,9 +93,11 @@ class Login:
 
 async def _complete(pgconn: PGconn) -> bool:
     """Poll a new connection until it has succeeded or failed. Each poll may replace its socket."""
-    loop, status = asyncio.get_running_loop(), pq.PollingStatus.WRITING
+    loop = asyncio.get_running_loop()
+    status = pq.PollingStatus.WRITING
     while pgconn.status not in (pq.ConnStatus.OK, pq.ConnStatus.BAD):
-        ready, descriptor = asyncio.Event(), pgconn.socket
+        ready = asyncio.Event()
+        descriptor = pgconn.socket
         reads = status == pq.PollingStatus.READING
         (loop.add_reader if reads else loop.add_writer)(descriptor, ready.set)
         try:

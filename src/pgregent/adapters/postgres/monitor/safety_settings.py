@@ -23,7 +23,7 @@ from pgregent.utilities.repeated_work import Attempts
 CHECK_EVERY = 5.0
 CHECK_AFTER = 1.0
 """Seconds between a reload and the check, so that the queries do not delay an election."""
-REVERT_PAUSES = Backoff(1.0, 8.0, steady=5)
+REVERT_PAUSES = Backoff(first=1.0, limit=8.0, steady=5)
 MAX_LISTED = 5
 
 _ASYNC_COMMITS: LiteralString = """
@@ -52,7 +52,9 @@ class SettingsMonitor:
     def __init__(
         self, observer: Observer, files: FileRunner, reload: Callable[[], Awaitable[None]]
     ) -> None:
-        self._observer, self._files, self._reload = observer, files, reload
+        self._observer = observer
+        self._files = files
+        self._reload = reload
         self._revert_job = Job()
         self._check_job = Job()
         self._loaded_at = 0.0
@@ -72,7 +74,8 @@ class SettingsMonitor:
         # The core handles changed synchronous_standby_names: it reapplies them, undoing the change.
         names_differ = seen.state is PgState.PRIMARY and seen.standby_names != names
         if reloaded and not self._revert_job.is_running:
-            self._loaded_at, self._check_job.started_at = self._observer.loaded_at, float("-inf")
+            self._loaded_at = self._observer.loaded_at
+            self._check_job.started_at = float("-inf")
             self._revert_job.start(self._revert, leave_names=names_differ)
         if self._check_job.is_due(CHECK_EVERY):
             self._check_job.start(self._check, synchronous=bool(seen.standby_names))
@@ -81,7 +84,8 @@ class SettingsMonitor:
         """Cancel all tasks, because the server or the agent stops."""
         self._revert_job.cancel()
         self._check_job.cancel()
-        self._loaded_at, self._found = 0.0, ()
+        self._loaded_at = 0.0
+        self._found = ()
         self._reverts.reset()
 
     async def _revert(self, *, leave_names: bool) -> None:
@@ -108,7 +112,7 @@ class SettingsMonitor:
                 rejected = await sql.fetch(conn, _REJECTED, timeout=2.0)
                 weak = await sql.fetch(conn, _ASYNC_COMMITS, timeout=2.0) if synchronous else []
             self._found = (
-                *(Problem(MEMBER_UNFIT, _reload_error(row["error"])) for row in rejected),
+                *(Problem(kind=MEMBER_UNFIT, text=_reload_error(row["error"])) for row in rejected),
                 *_async_commit_problems([row["whose"] or "all roles" for row in weak]),
             )
 
@@ -132,4 +136,4 @@ def _async_commit_problems(scopes: list[str]) -> list[Problem]:
     more = f" and {len(scopes) - MAX_LISTED} more" if len(scopes) > MAX_LISTED else ""
     named = ", ".join(scopes[:MAX_LISTED]) + more
     text = f"commits of {named} do not wait for a standby; RESET their synchronous_commit"
-    return [Problem(DURABILITY_REDUCED, text)] if scopes else []
+    return [Problem(kind=DURABILITY_REDUCED, text=text)] if scopes else []

@@ -32,7 +32,8 @@ class ServerCertificates:
     """Compares the files once a second."""
 
     def __init__(self, observer: Observer, reload: Callable[[], Awaitable[None]]) -> None:
-        self._observer, self._reload = observer, reload
+        self._observer = observer
+        self._reload = reload
         self._job = Job()
         self._settings_of = 0.0
         """The time of the reload after which `_settings` were read."""

@@ -17,7 +17,8 @@ _SESSION_MESSAGES = re.compile(
     r"the database system is|terminating |could not (connect|receive|start)"
 )
 """FATAL messages of sessions and of the walreceiver, which do not stop the server."""
-_CSV_SEVERITY, _CSV_MESSAGE = 11, 13
+_CSV_SEVERITY = 11
+_CSV_MESSAGE = 13
 
 
 @dataclass(frozen=True, slots=True)

@@ -63,7 +63,8 @@ class ReplayMonitor:
         due."""
         if seen.state is not PgState.STANDBY:
             return seen
-        lsn, before = seen.replay_lsn, self._observed_lsn
+        lsn = seen.replay_lsn
+        before = self._observed_lsn
         self._observed_lsn = lsn
         behind = seen.position is None or seen.position.lsn > lsn
         every = DAMAGED_AFTER if seen.streaming else CHECK_EVERY
@@ -73,7 +74,9 @@ class ReplayMonitor:
             return replace(seen, damaged_wal=True, problems=(*seen.problems, damage_problem(lsn)))
         if behind and lsn == self._frozen_lsn:
             # While it streams, it still confirms commits.
-            problem = Problem(STANDBY_STUCK if seen.streaming else MEMBER_UNFIT, _frozen_text(lsn))
+            problem = Problem(
+                kind=STANDBY_STUCK if seen.streaming else MEMBER_UNFIT, text=_frozen_text(lsn)
+            )
             return replace(seen, problems=(*seen.problems, problem))
         return updated(seen, replay_delayed=lsn == self._delayed_lsn and not seen.streaming)
 
@@ -89,19 +92,23 @@ class ReplayMonitor:
         """True if recovery waits for WAL, and at most a torn record is left of the WAL that
         `status` shows. Raises Refused if that WAL is damaged or recovery is frozen, Unavailable."""
         rows = await sql.fetch(conn, _STARTUP, timeout=timeout)
-        event, lsn = rows[0]["wait_event"] if rows else None, status.replay_lsn
+        event = rows[0]["wait_event"] if rows else None
+        lsn = status.replay_lsn
         self._delayed_lsn = lsn if event == "RecoveryApplyDelay" else -1
         state, sleeps = liveness.scheduling(rows[0]["pid"]) if rows else ("", 0)
         if event not in _WAITS_FOR_WAL:
             if state not in ("D", "T", "t") or self._blocked != (lsn, sleeps):
-                self._blocked, self._blocked_at = (lsn, sleeps), now()
+                self._blocked = (lsn, sleeps)
+                self._blocked_at = now()
             self._frozen_lsn = lsn if now() - self._blocked_at >= FROZEN_AFTER else -1
             return False
         data_dir = self._observer.config.data_dir
         if not await asyncio.to_thread(_has_unreplayed_record, data_dir, status):
             return True
         if lsn != self._suspected_lsn:
-            self._suspected_lsn, self._suspected_at, self._suspected_sleeps = lsn, now(), sleeps
+            self._suspected_lsn = lsn
+            self._suspected_at = now()
+            self._suspected_sleeps = sleeps
         if now() - self._suspected_at < DAMAGED_AFTER:
             return False
         runs = sleeps - self._suspected_sleeps >= RETRIES
@@ -123,7 +130,7 @@ def _frozen_text(lsn: int) -> str:
 
 def _next_record_is_intact(data_dir: Path, status: status_queries.PgStatus) -> bool:
     timeline = wal_timeline_at(data_dir, status.receive_lsn) or status.timeline
-    with WalFiles(data_dir, timeline, status.wal_segment_size) as wal:
+    with WalFiles(data_dir=data_dir, timeline=timeline, size=status.wal_segment_size) as wal:
         return bool(intact_record(wal.read, status.replay_lsn, status.wal_segment_size))
 
 

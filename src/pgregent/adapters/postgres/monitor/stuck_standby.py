@@ -40,13 +40,16 @@ class StuckStandbyMonitor:
 
     async def with_finding(self, seen: Postgres) -> Postgres:
         """Return the observation with `stuck` set, if that applies."""
-        observer, postmaster = self._observer, self._observer.postmaster
+        observer = self._observer
+        postmaster = self._observer.postmaster
         is_out = observer.is_locked_out and not observer.started_sealed
         works = seen.state is PgState.PRIMARY or (seen.streaming and not is_out)
         if postmaster is None or postmaster != self._postmaster or works:
             # The first sample is late, so that an ordinary failover does not wait for it.
-            self._postmaster, self._sampled_at = postmaster, now()
-            self._idle_samples, self._found = 0, None
+            self._postmaster = postmaster
+            self._sampled_at = now()
+            self._idle_samples = 0
+            self._found = None
             return seen
         if now() - self._sampled_at >= SAMPLE_EVERY:
             self._sampled_at = now()
@@ -69,7 +72,8 @@ class StuckStandbyMonitor:
         # A traced process stops at each system call. Recovery tries each timeline's name in turn.
         progress = sleeps if is_stopped else (title[1] or b"")[8:]
         if progress != self._progress or not (is_stopped or is_out):
-            self._progress, self._idle_samples = progress, 0
+            self._progress = progress
+            self._idle_samples = 0
         elif is_stopped or state == "S":
             self._idle_samples += 1
         else:

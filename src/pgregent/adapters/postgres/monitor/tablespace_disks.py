@@ -51,13 +51,14 @@ class TablespaceDisks:
 
     def problems(self) -> tuple[Problem, ...]:
         """The file systems that fail or hang, each with one tablespace's location on it."""
-        errors, waits_for = dict(self._errors), self._waits_for
+        errors = dict(self._errors)
+        waits_for = self._waits_for
         if waits_for is not None and time.monotonic() - waits_for[1] >= WRITE_TIMEOUT:
             errors[waits_for[0]] = _NO_ANSWER
         return tuple(
             Problem(
-                TABLESPACE_STALLED,
-                f"the disk of the tablespace in {location} does not complete writes ({error})",
+                kind=TABLESPACE_STALLED,
+                text=f"the disk of the tablespace in {location} does not complete writes ({error})",
             )
             for location, error in errors.items()
         )

@@ -15,7 +15,7 @@ from pgregent.ports.postgres import Upstream
 from pgregent.utilities.asyncio_tasks import Job
 
 TIMEOUT = 5.0
-PAUSES = Backoff(2.0, 15.0)
+PAUSES = Backoff(first=2.0, limit=15.0)
 """Before each login. A standby that merely changes its upstream streams again before the first."""
 
 
@@ -45,7 +45,9 @@ class UpstreamLogin:
     def cancel(self) -> None:
         """Cancel the login, and forget the last one."""
         self._job.cancel()
-        self._server, self._logins, self.error = None, 0, ""
+        self._server = None
+        self._logins = 0
+        self.error = ""
 
     async def _try(self, server: sql.Server, role: sql.Credentials) -> None:
         self._logins += 1

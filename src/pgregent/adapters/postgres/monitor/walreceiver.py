@@ -26,14 +26,16 @@ class Walreceiver:
 
     def record_receipt(self, status: PgStatus, asked_at: float) -> None:
         """Record when WAL last arrived. A message alone may be a keepalive."""
-        receiver, before = status.walreceiver, self._last
+        receiver = status.walreceiver
+        before = self._last
         if receiver is not None and before is not None and status.receive_lsn > before[1]:
             self.wal_received_at = asked_at - receiver.silent_for
 
     def is_streaming(self, status: PgStatus) -> bool:
         """A walreceiver that the upstream rejects also shows as streaming for a moment. Several in
         a row must not look like one stream."""
-        receiver, before = status.walreceiver, self._last
+        receiver = status.walreceiver
+        before = self._last
         if receiver is None or receiver.status != "streaming":
             self._last = None
             return False

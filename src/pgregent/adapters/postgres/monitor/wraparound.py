@@ -45,7 +45,7 @@ class WraparoundMonitor:
             async with self._observer.connection() as conn:
                 found = await oldest_ids(conn)
             self.problems = tuple(
-                Problem(WRAPAROUND, describe_age(oldest, AGE_STEP))
+                Problem(kind=WRAPAROUND, text=describe_age(oldest, AGE_STEP))
                 for oldest in found
                 if oldest.age > OLD_ID
             )

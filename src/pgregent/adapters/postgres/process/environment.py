@@ -30,7 +30,8 @@ def callback_environment() -> dict[str, str]:
 
 def script_environment(owner: Owner | None) -> dict[str, str]:
     """Return the agent's environment minus its own variables; backup tools often need the rest."""
-    env, user = callback_environment(), user_environment(owner)
+    env = callback_environment()
+    user = user_environment(owner)
     kept = {name: value for name, value in env.items() if not _NOT_FOR_SCRIPTS.fullmatch(name)}
     return {**user, **kept} if owner is None else {**kept, **user}
 

@@ -40,12 +40,16 @@ LINE_LIMIT_BYTES = 1 << 20  # argv and environment are the largest request
 OUTBOX_LIMIT_BYTES = 1 << 18
 CONNECTION_LIMIT = 32
 WAKE_AT_LEAST_S = 0.25  # select's clock stands still while the machine is suspended
-SWEEP_FIRST_S, SWEEP_MAX_S = 0.002, 0.1
+SWEEP_FIRST_S = 0.002
+SWEEP_MAX_S = 0.1
 LOG_COLLECTOR_GRACE_S = 0.1  # after a clean exit the log collector still writes its last lines
 IDLE_QUIT_S = 60.0
 STOP_TIMEOUT_MAX_S = 86400.0
-PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER = 1, 36
-MCL_CURRENT, MCL_FUTURE, MCL_ONFAULT = 1, 2, 4
+PR_SET_PDEATHSIG = 1
+PR_SET_CHILD_SUBREAPER = 36
+MCL_CURRENT = 1
+MCL_FUTURE = 2
+MCL_ONFAULT = 4
 STOP_SIGNALS = {"smart": signal.SIGTERM, "fast": signal.SIGINT, "immediate": signal.SIGQUIT}
 WDIOC_SETTIMEOUT = 0xC0045706  # linux/watchdog.h
 FORWARDED_SIGNALS = {"HUP": signal.SIGHUP, "USR1": signal.SIGUSR1}
@@ -218,7 +222,8 @@ class Account:
 
     def __init__(self, name: str) -> None:
         entry = pwd.getpwnam(name)
-        self.uid, self.gid = entry.pw_uid, entry.pw_gid
+        self.uid = entry.pw_uid
+        self.gid = entry.pw_gid
         self.groups = os.getgrouplist(name, entry.pw_gid)
 
     def switch_user(self) -> None:
@@ -414,7 +419,9 @@ class Guard:
         finally:
             os.close(writer)
         self.start += 1
-        self.postmaster, self.argv, self.cause = pid, launch.argv, None
+        self.argv = launch.argv
+        self.postmaster = pid
+        self.cause = None
         self.empty = self.killing = False
         self.exec_pipe = reader
         self.selector.register(reader, selectors.EVENT_READ, self.on_exec)
@@ -430,7 +437,8 @@ class Guard:
         os.close(self.exec_pipe)
         self.exec_pipe = None
         if self.starting is not None:
-            (connection, request), self.starting = self.starting, None
+            connection, request = self.starting
+            self.starting = None
             answer: dict[str, Any] = {"ok": True, "start": self.start, "pid": self.postmaster}
             connection.send({"id": request, **({"error": problem} if problem else answer)})
         if problem:
@@ -456,13 +464,15 @@ class Guard:
         self.postmaster = None
         self.last = {"start": self.start, "cause": self.cause, **ended}
         if code == 0 and not self.killing:
-            self.killing, self.sweep_at = True, boottime() + LOG_COLLECTOR_GRACE_S
+            self.sweep_at = boottime() + LOG_COLLECTOR_GRACE_S
+            self.killing = True
         else:
             self.kill_all(self.cause)
         self.broadcast("exited", cause=self.cause, **ended)
 
     def on_empty(self) -> None:
-        self.empty, self.killing = True, False
+        self.empty = True
+        self.killing = False
         self.stop_by = self.suspend_at = self.suspended_since = None
         self.set_deadline(None)
         self.broadcast("empty")
@@ -471,14 +481,16 @@ class Guard:
 
     def answer_stopping(self) -> None:
         if self.empty:
-            stopping, self.stopping = self.stopping, []
+            stopping = self.stopping
+            self.stopping = []
             for connection, request in stopping:
                 connection.send({"id": request, "ok": True, "stopped": True, "last": self.last})
 
     def kill_all(self, cause: str | None) -> None:
         if not self.killing:
             self.cause = cause
-        self.killing, self.sweep_delay_s = True, SWEEP_FIRST_S
+        self.killing = True
+        self.sweep_delay_s = SWEEP_FIRST_S
         self.sweep()
 
     def sweep(self) -> None:
@@ -512,7 +524,8 @@ class Guard:
 
     def resume(self) -> float:
         """Resume a suspended server if it may run, and return the seconds of its suspension."""
-        since, until = self.suspended_since, self.runs_until()
+        since = self.suspended_since
+        until = self.runs_until()
         if since is None or (until is not None and until <= boottime()):
             return 0.0
         self.suspended_since = None
@@ -587,7 +600,8 @@ class Guard:
                 self.selector.modify(connection.sock, mask, connection)
 
     def greet(self, connection: Connection, message: dict[str, Any]) -> None:
-        newest, oldest = message.get("version"), message.get("min_version")
+        newest = message.get("version")
+        oldest = message.get("min_version")
         if type(newest) is not int or type(oldest) is not int:
             raise RequestError("the first line must give version and min_version")
         connection.greeted = oldest <= VERSION and newest >= MIN_VERSION
@@ -711,7 +725,8 @@ class Guard:
         elif deadline is None and self.watchdog is not None:
             self.watchdog.close()
             self.watchdog = None
-        self.deadline, self.grace = deadline, None
+        self.deadline = deadline
+        self.grace = None
 
     def deadline_of(self, message: dict[str, Any]) -> float | None:
         if message.get("deadline") is None:
@@ -730,7 +745,8 @@ class Guard:
         """Write the log if no server runs: a write to a frozen disk does not return."""
         if not self.empty or not self.log_lines:
             return
-        text, self.log_lines = "\n".join(self.log_lines) + "\n", []
+        text = "\n".join(self.log_lines) + "\n"
+        self.log_lines = []
         with contextlib.suppress(OSError):  # a full disk costs the log, nothing else
             os.write(2, text.encode())
 

@@ -37,7 +37,7 @@ QUIT_TIMEOUT_S = 2.0
 StopMode = Literal["smart", "fast", "immediate"]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ExitStatus:
     """A postmaster's exit code or signal. If the guard stopped it, `cause` is "deadline", "kill",
     "stop fast" or "stop timeout"."""
@@ -94,7 +94,7 @@ class GuardLost:
 GuardEvent = Exited | Emptied | DeadlinePassed | Suspended | Resumed | GuardLost
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class GuardStatus:
     """`start` counts the servers this guard started (0: none); `descendants` 0 means stopped."""
 
@@ -110,7 +110,7 @@ class GuardStatus:
     """True from the first SIGKILL, or the postmaster's exit, until no process is left."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Started:
     """A started server. `start` is its start number, which set_deadline() needs."""
 
@@ -119,7 +119,12 @@ class Started:
 
 
 def _ended(fields: Mapping[str, Any]) -> ExitStatus:
-    return ExitStatus(fields["start"], fields["code"], fields["signal"], fields.get("cause"))
+    return ExitStatus(
+        start=fields["start"],
+        code=fields["code"],
+        signal=fields["signal"],
+        cause=fields.get("cause"),
+    )
 
 
 def _event(message: Mapping[str, Any]) -> GuardEvent | None:
@@ -151,7 +156,9 @@ class Guard:
         self.pid = 0
         self.can_suspend = self.reports_suspension = False
         self.closed = asyncio.Event()
-        self._reader, self._writer, self._on_event = reader, writer, on_event
+        self._reader = reader
+        self._writer = writer
+        self._on_event = on_event
         self._numbers = itertools.count(1)
         self._answers: dict[int, asyncio.Future[dict[str, Any]]] = {}
         self._task: asyncio.Task[None] | None = None
@@ -262,7 +269,7 @@ class Guard:
         """
         fields = {"argv": list(argv), "env": dict(env), "cwd": str(cwd), "log_file": str(log_file)}
         answer = await self._request("start", {**fields, "deadline": deadline})
-        return Started(answer["start"], answer["pid"])
+        return Started(start=answer["start"], pid=answer["pid"])
 
     async def stop(self, mode: StopMode, timeout_s: float) -> ExitStatus | None:
         """Shut down in `mode`, and kill after `timeout_s` (0 to 86400). Once no process is left,
@@ -314,7 +321,8 @@ class Guard:
         theirs = json.loads(await self._reader.readline() or b"null")
         if theirs is None:
             raise ValueError("the guard closed the connection")
-        newest, oldest = theirs["version"], theirs["min_version"]
+        newest = theirs["version"]
+        oldest = theirs["min_version"]
         if oldest > VERSION or newest < MIN_VERSION:
             raise Refused(
                 f"the guard (pid {theirs['pid']}) supports protocol versions {oldest} to {newest}, "
@@ -322,7 +330,8 @@ class Guard:
                 "started it",
                 "guard_version",
             )
-        self.pid, self.can_suspend = theirs["pid"], theirs.get("can_suspend") is True
+        self.pid = theirs["pid"]
+        self.can_suspend = theirs.get("can_suspend") is True
         self.reports_suspension = theirs.get("reports_suspension") is True
 
     async def _read(self) -> None:

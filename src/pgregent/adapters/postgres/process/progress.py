@@ -35,7 +35,9 @@ class Progress:
         of_start: bool = False,
         titles: re.Pattern[bytes] = _WORKERS,
     ) -> None:
-        self._postmaster, self._of_start, self._titles = postmaster, of_start, titles
+        self._postmaster = postmaster
+        self._of_start = of_start
+        self._titles = titles
         self._last_sample: object = None
         self._sampled_at = self._moved_at = time.monotonic()
 
@@ -45,7 +47,8 @@ class Progress:
             self._sampled_at = time.monotonic()
             mark = await asyncio.to_thread(self._sample, self._postmaster)
             if mark != self._last_sample:
-                self._last_sample, self._moved_at = mark, time.monotonic()
+                self._last_sample = mark
+                self._moved_at = time.monotonic()
         return time.monotonic() - self._moved_at
 
     def _sample(self, postmaster: int) -> object:

@@ -57,7 +57,9 @@ class FastShutdown:
         consumers: frozenset[int],
         exit_wait: ArchiverWait | None,
     ) -> None:
-        self._config, self._postmaster, self._consumers = config, postmaster, consumers
+        self._config = config
+        self._postmaster = postmaster
+        self._consumers = consumers
         self._exit_wait = exit_wait
         self._began = time.monotonic()
         self._archiver_alone_since = math.inf
@@ -69,7 +71,8 @@ class FastShutdown:
 
     async def run(self, guard: Guard) -> None:
         """Kill the server only if it makes no progress, or at `stop_limit`. Raises Unavailable."""
-        config, postmaster = self._config, self._postmaster
+        config = self._config
+        postmaster = self._postmaster
         stopping = asyncio.ensure_future(guard.stop("fast", config.stop_limit or NO_LIMIT))
         try:
             if self._exit_wait is not None and postmaster is not None:

@@ -140,7 +140,8 @@ async def has_backup_end(
     bin_dir: Path, data_dir: Path, timeline: int, start: int, owner: Owner | None
 ) -> bool:
     """True if WAL is complete from a primary's backup start to its end. Raises Unavailable."""
-    record, found = re.compile(r"desc: BACKUP_END (\w+/\w+)"), set[int]()
+    record = re.compile(r"desc: BACKUP_END (\w+/\w+)")
+    found = set[int]()
 
     def on_line(line: str) -> None:
         found.update(map(parse_lsn, record.findall(line)))
@@ -268,7 +269,8 @@ async def run(
             on_line(line)
 
     process: subprocess.Popen[bytes] | None = None
-    is_abandoned, niceness = False, program_niceness.get()
+    niceness = program_niceness.get()
+    is_abandoned = False
 
     def start_and_follow() -> int:
         nonlocal process
@@ -295,7 +297,8 @@ async def run(
                 with contextlib.suppress(OSError):
                     found = await asyncio.to_thread(activity_counters, process.pid)
                     if found != counters:
-                        counters, heard = found, loop.time()
+                        heard = loop.time()
+                        counters = found
         return Result(ended.result(), tuple(lines))
     finally:
         if not ended.done():
@@ -310,7 +313,8 @@ async def run(
 
 def _forward_output(process: subprocess.Popen[bytes], on_line: OnLine) -> int:
     """Forward the process's output and return its exit code, without waiting for its children."""
-    output, rest = process.stdout, b""
+    output = process.stdout
+    rest = b""
     assert output is not None
     readable = select.poll()
     readable.register(output, select.POLLIN)

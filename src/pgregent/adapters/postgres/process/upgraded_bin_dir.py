@@ -16,7 +16,7 @@ FILE = "bin_dir.json"
 log = logging.getLogger("pgregent")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Saved:
     """`bin_dir` has version `major`, and was chosen while the agent's file had `configured`."""
 
@@ -31,7 +31,11 @@ def _path(data_dir: Path) -> Path:
 
 def save(configured: Path | None, data_dir: Path, bin_dir: Path) -> None:
     """Blocks. Raises Refused."""
-    saved = Saved(str(bin_dir), installation.postgres_version(bin_dir).major, str(configured or ""))
+    saved = Saved(
+        bin_dir=str(bin_dir),
+        major=installation.postgres_version(bin_dir).major,
+        configured=str(configured or ""),
+    )
     write_file(_path(data_dir), json.dumps(asdict(saved)) + "\n")
 
 
@@ -39,7 +43,11 @@ def read(data_dir: Path) -> Saved | None:
     """Raises Refused if the file is damaged."""
     try:
         found = json.loads(_path(data_dir).read_bytes())
-        return Saved(str(found["bin_dir"]), int(found["major"]), str(found["configured"]))
+        return Saved(
+            bin_dir=str(found["bin_dir"]),
+            major=int(found["major"]),
+            configured=str(found["configured"]),
+        )
     except OSError:
         return None  # `config check` may run as another user.
     except (ValueError, KeyError, TypeError) as error:

@@ -11,7 +11,7 @@ MIN_TIMEOUT = 2
 """The preferred watchdog timeout in seconds: a hanging guard's machine is reset after it."""
 LEASE_RESERVE = 2
 """Seconds of the lease that must remain for renewing the guard's deadline."""
-PAUSES = Backoff(2.0, 30.0)
+PAUSES = Backoff(first=2.0, limit=30.0)
 
 
 class Watchdog:
@@ -32,7 +32,9 @@ class Watchdog:
     async def set_up(self, guard: Guard, device: Path | None, *, at_once: bool = False) -> None:
         """Set up the device for this guard, if needed. Retry after a pause, or `at_once`."""
         if guard is not self._guard:
-            self._guard, self._timeout, at_once = guard, 0, True
+            self._guard = guard
+            self._timeout = 0
+            at_once = True
         if device is None or self._timeout or (self.attempts.pause_left and not at_once):
             return
         reason = ""

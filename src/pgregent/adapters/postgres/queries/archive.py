@@ -12,7 +12,7 @@ from pgregent.adapters.postgres.wal.segments import segment_number
 TIMEOUT = 5.0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Status:
     """The state of a server and its archiver. LSNs are in bytes, or 0 if not applicable."""
 

@@ -54,7 +54,8 @@ async def wait_for_walsender_reload(
     if one remains after `timeout` seconds.
     """
     loop = asyncio.get_running_loop()
-    deadline, until = loop.time() + timeout, loop.time() + terminate_after
+    deadline = loop.time() + timeout
+    until = loop.time() + terminate_after
     stale = {r["pid"]: r["sent"] for r in await fetch(conn, _STREAMING)}
     await fetch(conn, "SET synchronous_commit = local")
     await fetch(conn, _EMIT, (PREFIX,), timeout=timeout)

@@ -52,7 +52,8 @@ def is_stored_as(stored: str, user: str, password: str) -> bool:
     if not (scram := re.fullmatch(r"SCRAM-SHA-256\$(\d+):(.+)\$.+:(.+)", stored)):
         hashed = hashlib.md5((password + user).encode(), usedforsecurity=False)
         return stored == f"md5{hashed.hexdigest()}"
-    salt, server_key = base64.b64decode(scram[2]), base64.b64decode(scram[3])
+    salt = base64.b64decode(scram[2])
+    server_key = base64.b64decode(scram[3])
     # PostgreSQL normalizes a password, unless SASLprep prohibits one of its characters.
     for text in {password, unicodedata.normalize("NFKC", password)}:
         salted = hashlib.pbkdf2_hmac("sha256", text.encode(), salt, int(scram[1]))
@@ -89,7 +90,8 @@ async def grant_rewind(conn: Connection, user: str) -> None:
     """Allow the role to run pg_rewind through this database. If the superuser has no password,
     other agents connect as this role, so also allow checkpoints and WAL monitoring. Waits for
     synchronous standbys like any commit. Raises Refused, Unavailable."""
-    grantee, grant = sql.Identifier(user), sql.SQL("GRANT EXECUTE ON FUNCTION pg_catalog.{} TO {}")
+    grantee = sql.Identifier(user)
+    grant = sql.SQL("GRANT EXECUTE ON FUNCTION pg_catalog.{} TO {}")
     for function in REWIND_FUNCTIONS:
         await fetch(conn, grant.format(sql.SQL(function), grantee), timeout=_TIMEOUT)
     for row in await fetch(conn, _REMOTE_ROLE_GROUPS, timeout=_TIMEOUT):

@@ -16,7 +16,8 @@ log = logging.getLogger("pgregent")
 
 HOW_TO_KEEP = "to keep a slot, list it under `slots` or `ignore_slots` with `pgregent edit-config`"
 LOST_WAL = "it has lost WAL, and is created again; to prevent that, raise max_slot_wal_keep_size"
-MIN_SKIPPED, MAX_SKIPPED = 32 << 20, 1 << 30
+MIN_SKIPPED = 32 << 20
+MAX_SKIPPED = 1 << 30
 """Bounds, in bytes, on the WAL that a new primary skips. Two segments are always allowed."""
 _FINISH_IF_ABANDONED = "SET client_connection_check_interval = 0"
 """For work that may always take longer than the agent waits."""
@@ -39,7 +40,7 @@ FROM pg_replication_slots s WHERE slot_type = 'logical' AND NOT temporary
 """
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Slot:
     """A physical slot. `restart_lsn` is 0 if no WAL is reserved or the slot is lost."""
 
@@ -51,7 +52,7 @@ class Slot:
     """True if feedback from its last standby holds back VACUUM."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LogicalSlot:
     """A logical replication slot. Its consumer has confirmed all changes before `confirmed_lsn`."""
 
@@ -264,7 +265,8 @@ async def try_restart_lock(conn: sql.Connection) -> bool:
 
 async def skip_wal(conn: sql.Connection, beyond: int) -> int:
     """Switch segments until WAL is past `beyond`, within the bounds above. Return the new LSN."""
-    reached, size = 0, (await observe(conn, timeout=5.0)).wal_segment_size
+    reached = 0
+    size = (await observe(conn, timeout=5.0)).wal_segment_size
     for ended in range(size, max(MAX_SKIPPED, 2 * size) + 1, size):
         # PostgreSQL switches only if something was written since the last switch.
         query = "SELECT pg_logical_emit_message(false, 'pgregent', 'skip'), pg_switch_wal()"

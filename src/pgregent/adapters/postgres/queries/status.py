@@ -14,7 +14,7 @@ from pgregent.core.errors import Refused
 from pgregent.core.types.observation import Walsender
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Walreceiver:
     """A row of pg_stat_wal_receiver. LSNs in bytes; 0 where PostgreSQL shows none."""
 
@@ -29,7 +29,7 @@ class Walreceiver:
     """Seconds since the sender's last message."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PgStatus:
     """One observation of a server. LSNs are in bytes, or 0 if they do not apply to its role.
 
@@ -187,7 +187,7 @@ async def is_waiting_for_wal(conn: Connection) -> bool:
     return bool(await fetch(conn, query))
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Tablespace:
     """A tablespace that a user has created."""
 

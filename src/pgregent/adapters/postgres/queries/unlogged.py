@@ -11,7 +11,8 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import UnloggedTables
 from pgregent.ports.time_limits import time_limit
 
-TIMEOUT_S, LIMIT_S = 2.0, 10.0
+TIMEOUT_S = 2.0
+LIMIT_S = 10.0
 """Seconds for the next database's result, and for all: a switchover must not wait for long."""
 NAMES_MAX = 10
 _SESSIONS = 4
@@ -39,10 +40,12 @@ async def find_unlogged_tables(config: ServerConfig) -> UnloggedTables:
     """Return what is found in time. The search ends when it has more names than it would return."""
     names: list[str] = []
     unchecked: dict[str, str] = {}
-    late, sessions = "no result in time", asyncio.Semaphore(_SESSIONS)
+    late = "no result in time"
+    sessions = asyncio.Semaphore(_SESSIONS)
     loop = asyncio.get_running_loop()
     next_result_s = time_limit(TIMEOUT_S)
-    timeout, until = asyncio.timeout(next_result_s), loop.time() + time_limit(LIMIT_S)
+    timeout = asyncio.timeout(next_result_s)
+    until = loop.time() + time_limit(LIMIT_S)
 
     async def search(database: str) -> None:
         try:

@@ -81,7 +81,8 @@ class LogicalSlots:
             before = await self._files(slot_files.read_tracked, config)
             there = await self._files(slot_files.logical_slot_names, config.data_dir)
             if not (there or before.names or config.logical_slots):
-                self.problems, self._not_preserved = (), frozenset[str]()
+                self._not_preserved = frozenset[str]()
+                self.problems = ()
                 return
             async with config.local_session() as conn:
                 await self._maintain(conn, config, before, timeout)
@@ -102,7 +103,7 @@ class LogicalSlots:
                 f"{status.timeline}: their consumers have lost unread changes, even if a slot of "
                 "that name exists again; resynchronize the consumers"
             )
-            await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
+            await self._files(incidents.add, config.state_dir, Problem(kind=SLOT_LOST, text=text))
         missing = config.logical_slots.keys() - existing.keys()
         # wal_level may wait for a restart.
         if missing and await slot_queries.is_logical_primary(conn):
@@ -164,7 +165,7 @@ class LogicalSlots:
             await self.maintain(config, timeout=1.0 / timeout_factor())
         except (Refused, Unavailable) as error:
             text = f"consumers of logical slots may miss commits after a promotion: {error}"
-            await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
+            await self._files(incidents.add, config.state_dir, Problem(kind=SLOT_LOST, text=text))
         await self._files(remove_file, config.state_dir / slot_files.PROMOTION_FILE)
 
     async def _skip_discarded_lsns(
@@ -173,7 +174,8 @@ class LogicalSlots:
         """Skip the LSNs that the old primary may have sent to consumers. A consumer that received a
         discarded commit resumes after its LSN, and would miss all new commits with a lower one."""
         forks = await self._files(timelines.forks, config.data_dir)
-        fork, sent = forks[noted.timeline].switch_lsn, noted.sent
+        fork = forks[noted.timeline].switch_lsn
+        sent = noted.sent
         slots = slots_to_preserve(config, await slot_queries.logical_slots(conn))
         # The old primary may have written as much again since its last report.
         ahead = max(0, sent - fork)
@@ -186,7 +188,7 @@ class LogicalSlots:
                 f"logical slots {format_names(slots)} may have received lost commits, and may "
                 "miss later ones; compare their data with the primary's"
             )
-            await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
+            await self._files(incidents.add, config.state_dir, Problem(kind=SLOT_LOST, text=text))
         elif ahead and exposed:
             also = "" if skipped > sent else ", and may miss later ones"
             text = (
@@ -194,7 +196,7 @@ class LogicalSlots:
                 f"consumers of logical slots {format_names(exposed)} may have received discarded "
                 f"commits{also}; compare their data with the primary's"
             )
-            await self._files(incidents.add, config.state_dir, Problem(SLOT_LOST, text))
+            await self._files(incidents.add, config.state_dir, Problem(kind=SLOT_LOST, text=text))
 
 
 async def drop_copies_beyond_wal(conn: sql.Connection, config: ServerConfig) -> None:
@@ -230,7 +232,7 @@ def _unprotected_problems(config: ServerConfig, names: list[str]) -> tuple[Probl
         f"consumers of logical slots {format_names(names)} receive commits before the standbys "
         f"do, so a failover can discard commits that they have received; {remedy}"
     )
-    return (Problem(SLOT_UNPROTECTED, text),) if names else ()
+    return (Problem(kind=SLOT_UNPROTECTED, text=text),) if names else ()
 
 
 def _invalidated_problems(names: list[str]) -> tuple[Problem, ...]:
@@ -238,7 +240,7 @@ def _invalidated_problems(names: list[str]) -> tuple[Problem, ...]:
         f"PostgreSQL has invalidated logical slots {format_names(names)} (see "
         "max_slot_wal_keep_size): drop them, and resynchronize their consumers"
     )
-    return (Problem(SLOT_LOST, text),) if names else ()
+    return (Problem(kind=SLOT_LOST, text=text),) if names else ()
 
 
 async def _create(config: ServerConfig, name: str, timeout: float) -> None:

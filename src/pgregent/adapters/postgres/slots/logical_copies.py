@@ -35,7 +35,7 @@ from pgregent.utilities.repeated_work import Attempts
 
 MAX_FETCHED_BYTES = 1 << 30
 """The most WAL that is fetched for one slot."""
-RESTART_PAUSES = Backoff(20.0, 600.0)
+RESTART_PAUSES = Backoff(first=20.0, limit=600.0)
 """Between two restarts for the same slot."""
 ADVANCE_STEP = 256 << 20
 """Bytes of WAL that one query reads to advance a copy."""
@@ -52,7 +52,7 @@ FEEDBACK_POLL = 0.2
 log = logging.getLogger("pgregent")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class _PrimarySlot:
     """A logical slot on the primary: its state file, and the first WAL segment that it needs. While
     the session `holder` is open, the primary keeps what this state of the slot needs."""
@@ -87,7 +87,8 @@ class LogicalCopies:
     ) -> tuple[tuple[str, ...], bool, tuple[Problem, ...]]:
         """Return the usable copies of a standby whose WAL ends at `end`, whether any are missing,
         and the problems. Missing copies are not reported for a nostream standby. Blocks."""
-        tracked, unlisted = slot_files.read_tracked(config), self._unlisted
+        tracked = slot_files.read_tracked(config)
+        unlisted = self._unlisted
         there = slot_files.usable_logical_slots(config.data_dir) if tracked.names else {}
         copies = (tracked.names & there.keys()) - tracked.foreign
         have = tuple(sorted(name for name in copies if there[name] <= end or not end))
@@ -104,14 +105,14 @@ class LogicalCopies:
                 f"this standby has no copy of logical slots {format_names(missing)}: their "
                 f"consumers would miss changes if it became the primary{reasons}"
             )
-            problems.append(Problem(SLOT_MISSING, text))
+            problems.append(Problem(kind=SLOT_MISSING, text=text))
         if have and config.upstream_cluster is not None:
             text = (
                 f"consumers of logical slots {format_names(have)} can be ahead of this standby "
                 "cluster: if it is promoted before the upstream cluster is demoted, compare "
                 "their data with the primary's"
             )
-            problems.append(Problem(SLOT_UNPROTECTED, text))
+            problems.append(Problem(kind=SLOT_UNPROTECTED, text=text))
         return have, bool(missing - unlisted), tuple(problems)
 
     def report_unlisted(self, config: ServerConfig) -> None:
@@ -122,7 +123,7 @@ class LogicalCopies:
                 f"{format_names(self._unlisted)}: their consumers have lost unread changes; "
                 "resynchronize the consumers"
             )
-            incidents.add(config.state_dir, Problem(SLOT_LOST, text))
+            incidents.add(config.state_dir, Problem(kind=SLOT_LOST, text=text))
             self._unlisted = frozenset[str]()
 
     async def sync(self, config: ServerConfig, source: Upstream) -> str:
@@ -175,7 +176,8 @@ class LogicalCopies:
             return {}
         async with restore_command.primary_session(config, source) as primary:
             found = await slot_queries.logical_slots(primary.conn)
-        there, listed_here = slots_to_preserve(config, found), config.logical_slots.keys()
+        there = slots_to_preserve(config, found)
+        listed_here = config.logical_slots.keys()
         self._invalidated = frozenset(n for n in found.keys() & listed_here if found[n].lost)
         others = there.keys() - listed_here - before
         self._unlisted = frozenset[str](others if config.upstream_cluster is not None else ())
@@ -235,7 +237,8 @@ class LogicalCopies:
             return False
 
     async def _release_restart_lock(self) -> None:
-        conn, self._restart_lock = self._restart_lock, None
+        conn = self._restart_lock
+        self._restart_lock = None
         await sql.close(conn)
 
     async def install(self, config: ServerConfig, source: Upstream) -> None:
@@ -287,7 +290,8 @@ class LogicalCopies:
     ) -> AsyncGenerator[_PrimarySlot | None]:
         """Hold and yield the slot on `source`; None if it does not exist. Raises Refused if it
         cannot be copied, Unavailable."""
-        server, name = sql.Server(source.host, source.port), slot.name
+        server = sql.Server(source.host, source.port)
+        name = slot.name
         session = sql.session(server, config.remote_role, timeout=5.0, dbname=slot.database)
         async with session as holder:
             since = await slot_queries.pin_logical_slot(holder, name)
@@ -299,7 +303,13 @@ class LogicalCopies:
                 state = await slot_queries.read_state(primary.conn, name)
                 start = slot_files.restart_lsn(state)
                 snapshot = await slot_queries.read_snapshot(primary.conn, start)
-            original = _PrimarySlot(name, state, snapshot, since // primary.segment_size, holder)
+            original = _PrimarySlot(
+                name=name,
+                state=state,
+                snapshot=snapshot,
+                first_segment=since // primary.segment_size,
+                holder=holder,
+            )
             most = MAX_FETCHED_BYTES // primary.segment_size
             if len(await self._missing_segments(config, original)) > most:
                 raise Refused(

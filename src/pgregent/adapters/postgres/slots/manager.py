@@ -41,7 +41,8 @@ class _IdleSlots:
     ) -> None:
         """Drop the slots that have been inactive for too long, except `kept`, the slots of members
         that stream from here. Raises Refused, Unavailable."""
-        now, kept = time.monotonic(), kept | config.permanent_slots | config.ignored_slots
+        now = time.monotonic()
+        kept = kept | config.permanent_slots | config.ignored_slots
         slots = await slot_queries.physical_slots(conn)
         idle = {slot.name for slot in slots if not slot.active} - kept - {ARCHIVE_SLOT}
         if "*" in config.ignored_slots:
@@ -57,7 +58,8 @@ class MemberSlots:
     """The other members' slots, the logical slots of a primary, and a standby's copies."""
 
     def __init__(self, observer: Observer, files: FileRunner) -> None:
-        self._observer, self._files = observer, files
+        self._observer = observer
+        self._files = files
         self._idle = _IdleSlots()
         self._physical_copies = physical_copies.PhysicalCopies(files)
         self.logical = LogicalSlots(files)
@@ -117,5 +119,5 @@ class MemberSlots:
                 "could not create or advance the copies of the primary's slots, so they retain "
                 f"WAL on this standby: {self._error}"
             )
-            found += (Problem(SLOT_MISSING, text),)
+            found += (Problem(kind=SLOT_MISSING, text=text),)
         return replace(seen, logical_slots=names, lacks_slots=lacks, problems=found)

@@ -33,7 +33,7 @@ async def create_after_promotion(
         log.warning("could not create the replication slots for %s: %s", ", ".join(standbys), error)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SlotMembers:
     """The members that need slots; see ports.postgres.PostgresServer.keep_slots."""
 

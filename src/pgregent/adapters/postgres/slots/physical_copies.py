@@ -31,7 +31,8 @@ class PhysicalCopies:
     async def sync(self, config: ServerConfig, source: Upstream) -> None:
         """Update the copies of the slots on `source`: the primary, a standby leader, or that
         leader's upstream cluster. Raises Refused, Unavailable."""
-        idle_since, self._idle_since = self._idle_since, {}
+        idle_since = self._idle_since
+        self._idle_since = {}
         if not config.permanent_slots:
             return
         await self._files(slot_files.add_created, config, config.permanent_slots)
@@ -54,7 +55,8 @@ class PhysicalCopies:
         """Both clusters may list a slot whose consumer connects to whichever has the primary."""
         for name in sorted(config.permanent_slots):
             await slot_queries.create_slot(own, name)
-        here, now = await slot_queries.physical_slots(own), time.monotonic()
+        here = await slot_queries.physical_slots(own)
+        now = time.monotonic()
         unread = config.permanent_slots - await self._files(_record_consumers, config, here)
         self._idle_since = {name: since.get(name, now) for name in unread}
         due = [s for s in here if now - self._idle_since.get(s.name, now) > CONSUMER_TIMEOUT]
@@ -73,7 +75,8 @@ class PhysicalCopies:
 
 def _record_consumers(config: ServerConfig, slots: tuple[slot_queries.Slot, ...]) -> frozenset[str]:
     """Add the active ones of `slots` to CONSUMERS, and return all names in that file."""
-    file, before = config.state_dir / CONSUMERS, frozenset[str]()
+    file = config.state_dir / CONSUMERS
+    before = frozenset[str]()
     with suppress(FileNotFoundError):
         before = frozenset(file.read_text().split())
     active = config.permanent_slots & {slot.name for slot in slots if slot.active}
@@ -100,7 +103,8 @@ async def _sync_slots(
     if (left := config.slot_of(source)) in config.permanent_slots & here.keys() - there.keys():
         await slot_queries.drop_idle(own, left, f"this member now follows {source}")
     for name in sorted(config.permanent_slots & there.keys()):
-        copy, original = here.get(name), there[name]
+        copy = here.get(name)
+        original = there[name]
         if copy is None:
             await slot_queries.create_slot(own, name)
         elif not copy.active:

@@ -60,7 +60,9 @@ class ArchiveRestorer:
         *,
         promoting: bool = False,
     ) -> None:
-        self._config, self._files, self._observer = config, files, observer
+        self._config = config
+        self._files = files
+        self._observer = observer
         self._promoting = promoting
         self._timeout = LAST_COMMAND_S if promoting else restore_command.COMMAND_S
         self.timelines = upstream_archive.ArchivedTimelines(config, self._timeout)
@@ -77,7 +79,8 @@ class ArchiveRestorer:
         Do not cancel this because the standby is streaming: a walreceiver also reports that state
         briefly before it learns that the segment is gone.
         """
-        last_error, needed = "", True
+        last_error = ""
+        needed = True
         while needed:
             # The operator may have corrected restore_command meanwhile.
             config = self._config = self.timelines.config = self._observer.config
@@ -85,7 +88,8 @@ class ArchiveRestorer:
                 await self._restore_removed(source)
                 needed = config.nostream
             except Unavailable:  # The upstream or this standby did not answer.
-                self._failing_since, self.failed_for = None, 0.0
+                self._failing_since = None
+                self.failed_for = 0.0
                 needed = config.upstream_cluster is None or await self._restore_without_upstream()
             except Refused as error:
                 if not config.nostream:  # With nostream, it may just not be archived yet.
@@ -104,15 +108,22 @@ class ArchiveRestorer:
             status = await status_queries.observe(conn)
             if status.in_recovery and config.upstream_cluster is None:
                 raise Unavailable("postgres", f"{source.name} is not the primary yet")
-            timeline, size = status.timeline, status.wal_segment_size
+            timeline = status.timeline
+            size = status.wal_segment_size
             history = await wal_queries.history(conn, timeline)
-            lineage = restore_command.Lineage(status.system_identifier, timeline, history, size)
+            lineage = restore_command.Lineage(
+                system_id=status.system_identifier,
+                timeline=timeline,
+                history=history,
+                segment_size=size,
+            )
             if config.upstream_cluster is not None and await self._has_diverged(lineage):
                 return  # The upstream's segments would hide that this standby needs a rewind.
             if config.nostream:
                 await self._files(restore_command.write_history, config, config.data_dir, lineage)
             await self._restore_segments(lineage, None if config.nostream else conn)
-        self._failing_since, self.failed_for = None, 0.0
+        self._failing_since = None
+        self.failed_for = 0.0
 
     async def _has_diverged(self, lineage: restore_command.Lineage) -> bool:
         """True if this standby's WAL has diverged from `lineage`."""
@@ -121,7 +132,8 @@ class ArchiveRestorer:
         return divergence.divergence_point(end, ours, lineage.timeline, lineage.history) != 0
 
     async def _replay_position(self, status: status_queries.PgStatus) -> Position:
-        lsn, data_dir = status.replay_lsn, self._config.data_dir
+        lsn = status.replay_lsn
+        data_dir = self._config.data_dir
         return Position(await self._files(wal_timeline_at, data_dir, lsn) or status.timeline, lsn)
 
     async def _restore_without_upstream(self) -> bool:
@@ -147,7 +159,9 @@ class ArchiveRestorer:
         self, lineage: restore_command.Lineage, upstream: sql.Connection | None
     ) -> None:
         """Restore segments in order, until `upstream` can send the next one."""
-        config, number, size = self._config, -1, lineage.segment_size
+        config = self._config
+        number = -1
+        size = lineage.segment_size
         while True:
             wanted = (await self.wait_for_replay()).replay_lsn // size
             number = max(number + 1, wanted)
@@ -160,18 +174,20 @@ class ArchiveRestorer:
             self._observer.restored_lsn = (number + 1) * size
             await self._files(self._install, path, name, lineage)
             self.restored = {n for n in self.restored if segment_number(n, size) >= wanted} | {name}
-            self._failing_since, self.failed_for = None, 0.0
+            self._failing_since = None
+            self.failed_for = 0.0
 
     def _install(self, path: Path, name: str, lineage: restore_command.Lineage) -> None:
         restore_command.write_history(self._config, self._config.data_dir, lineage)
         restore_command.install(self._config, path, name, lineage)
-        self._observer.restored_at, self._observer.restored_segment = now(), name
+        self._observer.restored_at = now()
+        self._observer.restored_segment = name
 
     async def wait_for_replay(self) -> status_queries.PgStatus:
         """Wait until recovery needs more WAL, and return the standby's status. Raises Unavailable,
         also if replay is stuck."""
         replayed = 0
-        async for poll in Poll(REPLAY_TIMEOUT, interval=0.02):
+        async for poll in Poll(timeout=REPLAY_TIMEOUT, interval=0.02):
             async with self._observer.connection() as conn:
                 waits = await status_queries.is_waiting_for_wal(conn)
                 status = await status_queries.observe(conn)
@@ -205,7 +221,9 @@ async def restore_during_startup(
     timeline = control.newest_timeline
     history = await files(read_history, config.data_dir, timeline)
     size = control.wal_segment_size
-    lineage = restore_command.Lineage(control.system_identifier, timeline, history, size)
+    lineage = restore_command.Lineage(
+        system_id=control.system_identifier, timeline=timeline, history=history, segment_size=size
+    )
     async with upstream_host.session(config, source) as upstream:
         status = await status_queries.observe(upstream)
         newer = status.timeline
@@ -214,7 +232,12 @@ async def restore_during_startup(
         fork = fork_point(theirs, timeline) or 0
         is_before_fork = first < fork // size and control.min_recovery_end_lsn <= fork
         if is_before_fork or config.upstream_cluster is None:
-            lineage = restore_command.Lineage(control.system_identifier, newer, theirs, size)
+            lineage = restore_command.Lineage(
+                system_id=control.system_identifier,
+                timeline=newer,
+                history=theirs,
+                segment_size=size,
+            )
             await files(restore_command.write_history, config, config.data_dir, lineage)
             end += end == fork // size  # A batch that began at the fork could not decide this.
         # Until its promotion, the archive may have WAL of the old primary that `source` lacks.
@@ -229,7 +252,8 @@ async def restore_during_startup(
             path = await restore_command.fetch(config, config.data_dir, name)
             observer.restored_lsn = (number + 1) * size
             await files(restore_command.install, config, path, name, lineage)
-            observer.restored_at, observer.starting_wal_end = now(), None
+            observer.restored_at = now()
+            observer.starting_wal_end = None
 
 
 async def replay_whole_archive(config: ServerConfig, files: FileRunner, observer: Observer) -> int:
@@ -245,7 +269,7 @@ async def replay_whole_archive(config: ServerConfig, files: FileRunner, observer
     await asyncio.sleep(RECOVERY_POLLS_WITHIN)
     if why := await _restore_with_retries(restorer):
         text = f"promoted before all WAL in the upstream cluster's archive was replayed: {why}"
-        await files(incidents.add, config.state_dir, Problem(ARCHIVE_GAP, text))
+        await files(incidents.add, config.state_dir, Problem(kind=ARCHIVE_GAP, text=text))
     with contextlib.suppress(Refused, Unavailable):
         replayed = 0
         while restorer.restored and replayed < (

@@ -37,7 +37,8 @@ async def fetch_missing_wal(
     config: ServerConfig, files: FileRunner, fetch: Fetch, end: int, until: int
 ) -> None:
     """Add the WAL from this standby's `end` of WAL to `until`. Raises Refused, Unavailable."""
-    at, size = end, await files(segment_size, config.data_dir)
+    at = end
+    size = await files(segment_size, config.data_dir)
     while at < until:
         number, start = divmod(at, size)
         at = min(until, (number + 1) * size)

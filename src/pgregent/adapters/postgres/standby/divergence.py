@@ -32,7 +32,7 @@ END_OF_TIME = 1 << 64
 COMPARED_BYTES = 65536
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Comparison:
     """The result of one comparison."""
 
@@ -67,7 +67,13 @@ async def compare(
                 "correct host and port"
             )
         no_primary = status.in_recovery and "," in cluster.host
-        found = Comparison(0, False, no_primary, end or previous.end, own.replay_lsn)
+        found = Comparison(
+            diverged_at=0,
+            wal_removed=False,
+            no_primary=no_primary,
+            end=end or previous.end,
+            replay_lsn=own.replay_lsn,
+        )
         is_replaying = own.replay_lsn != previous.replay_lsn
         if end is None:
             return found if is_replaying else replace(found, diverged_at=None)
@@ -88,7 +94,8 @@ async def _diverged_at(
 ) -> int:
     """Return where the WAL that ends at `end` diverges from the server at `conn`; 0 if it does not.
     Return NEEDS_CLONE if both wrote the same timeline: pg_rewind would miss that fork."""
-    timeline, reached = status.timeline, status.end_lsn
+    timeline = status.timeline
+    reached = status.end_lsn
     theirs = await wal_queries.history(conn, timeline)
     ours = await asyncio.to_thread(read_history, config.data_dir, end.timeline)
     left = divergence_point(end, ours, timeline, theirs)
@@ -110,7 +117,8 @@ async def _diverged_at(
         return NEEDS_CLONE
     # The walreceiver may have overwritten that segment with the upstream's, but not pg_control.
     control = await asyncio.to_thread(config.control_data)
-    at, redo = control.checkpoint_lsn, control.redo_lsn
+    at = control.checkpoint_lsn
+    redo = control.redo_lsn
     if at + CHECKPOINT_REDO.size <= min(common, (at // PAGE + 1) * PAGE):
         record = await read(at, CHECKPOINT_REDO.size)
         if len(record) == CHECKPOINT_REDO.size and CHECKPOINT_REDO.unpack(record)[0] != redo:
@@ -133,7 +141,8 @@ def _last_bytes(segment: Path, end: int, size: int) -> tuple[int, bytes]:
 
 async def awaited_segment(config: ServerConfig, observer: Observer) -> int | None:
     """Return the number of the segment that a starting server waits for. Raises Refused."""
-    postmaster, awaited = observer.postmaster, set[int | None]()
+    postmaster = observer.postmaster
+    awaited = set[int | None]()
     for _ in range(CHECKS):
         if postmaster is None:
             return None

@@ -57,14 +57,15 @@ def divergence_problems(config: ServerConfig, end: Position) -> tuple[Problem, .
         "in the archive forks, and cannot follow that timeline: set standby_cluster.host so that "
         "its members can be rewound"
     )
-    return (Problem(STANDBY_STUCK, text),)
+    return (Problem(kind=STANDBY_STUCK, text=text),)
 
 
 class ArchivedTimelines:
     """The history files found in the archive so far."""
 
     def __init__(self, config: ServerConfig, timeout: float) -> None:
-        self.config, self._timeout = config, timeout
+        self.config = config
+        self._timeout = timeout
         self._found: dict[int, bytes] = {}
 
     @property
@@ -87,20 +88,27 @@ class ArchivedTimelines:
         }
         for number in sorted(real, reverse=True):
             if not divergence_point(end, ours, number, real[number]):
-                return restore_command.Lineage(system_id, number, real[number], size)
-        return restore_command.Lineage(system_id, end.timeline, ours, size)
+                return restore_command.Lineage(
+                    system_id=system_id, timeline=number, history=real[number], segment_size=size
+                )
+        return restore_command.Lineage(
+            system_id=system_id, timeline=end.timeline, history=ours, segment_size=size
+        )
 
     async def _search(self, above: int, known: int, gap: int) -> None:
         """Fetch history files in order. Timelines up to `known` exist, even if not archived."""
-        number, found_at = max(above, self.newest), time.monotonic()
+        number = max(above, self.newest)
+        found_at = time.monotonic()
         while number <= max(known, above, self.newest) + gap:
             number += 1
             try:
-                name, config = timelines.history_name(number), self.config
+                name = timelines.history_name(number)
+                config = self.config
                 path = await restore_command.fetch(
                     config, config.data_dir, name, timeout=self._timeout
                 )
-                self._found[number], found_at = path.read_bytes(), time.monotonic()
+                self._found[number] = path.read_bytes()
+                found_at = time.monotonic()
                 path.unlink()
             except (Refused, OSError):
                 if time.monotonic() - found_at > GAP_SEARCH_S:

@@ -22,7 +22,8 @@ async def session(config: ServerConfig, source: Upstream) -> AsyncGenerator[sql.
 async def choose(config: ServerConfig, source: Upstream) -> Upstream:
     """Return `source` with a single host: the primary, or else the standby with the most WAL.
     Raises Unavailable if there are several hosts and none answers."""
-    names, ports = source.host.split(","), str(source.port).split(",")
+    names = source.host.split(",")
+    ports = str(source.port).split(",")
     if len(names) == 1:
         return source
     ports = ports * len(names) if len(ports) == 1 else ports

@@ -39,11 +39,9 @@ async def repair(
     `until.timeline` and has replayed the same WAL up to `until.lsn`. Raises Refused,
     Unavailable."""
     size = await files(segment_size, config.data_dir)
-    first, end, fetched = (
-        start // PAGE * PAGE,
-        min(until.lsn, start + MAX_REPAIR_BYTES),
-        bytearray(),
-    )
+    first = start // PAGE * PAGE
+    end = min(until.lsn, start + MAX_REPAIR_BYTES)
+    fetched = bytearray()
 
     def theirs(lsn: int, length: int) -> bytes:
         return bytes(fetched[lsn - first : lsn - first + length]) if lsn >= first else b""
@@ -70,7 +68,7 @@ def _repair_records(config: ServerConfig, theirs: Read, start: int, end: int, si
         raise Refused(f"the WAL segment at {format_lsn(missing[0] * size)} is missing")
     timeline = local[(end - 1) // size][0]
     with file_errors(f"could not repair the WAL in {config.data_dir / 'pg_wal'}"):
-        with WalFiles(config.data_dir, timeline, size) as ours:
+        with WalFiles(data_dir=config.data_dir, timeline=timeline, size=size) as ours:
             found = list(repairs(ours.read, theirs, start, end, size, rejected=True))
         with ExitStack() as cleanup:
             opened: dict[int, BinaryIO] = {}

@@ -15,8 +15,10 @@ from pgregent.utilities.failure_log import warn_once
 
 MAX_LOG_BYTES = 2 << 30
 """How much of the server's logs is searched, beginning with the newest file."""
-_CHUNK, _OVERLAP = 1 << 20, 64
-_TABLESPACE_CATALOG, _SETTINGS_CATALOG = "global/1213", "global/2964"
+_CHUNK = 1 << 20
+_OVERLAP = 64
+_TABLESPACE_CATALOG = "global/1213"
+_SETTINGS_CATALOG = "global/2964"
 """The files of pg_tablespace and pg_db_role_setting, unless VACUUM FULL has rewritten them."""
 
 

@@ -74,7 +74,9 @@ class Inspection:
         if running:
             self._start_at = -math.inf
         elif time.monotonic() - self._start_at > START_WITHIN:
-            self._open, self._start_at = {}, -math.inf  # The disks can then be unmounted.
+            # The disks can then be unmounted.
+            self._open = {}
+            self._start_at = -math.inf
         if not exists(config.data_dir / "PG_VERSION"):
             return self._check_data_disk(config)
         known = markers.read_list(config)
@@ -104,7 +106,8 @@ class Inspection:
                     create_directory(config, part)
             except (Refused, Unavailable) as error:
                 warn_once(f"starting without {part.name}, which had only temporary files: {error}")
-        self._upkeep, self._data_disk = Upkeep(), None
+        self._upkeep = Upkeep()
+        self._data_disk = None
         self._start_at = time.monotonic()
         return self.run(config, running=False, marks=True)
 
@@ -189,7 +192,8 @@ class Inspection:
         *,
         running: bool,
     ) -> Part | None:
-        opened, error = self._open.get(key) if running else None, ""
+        opened = self._open.get(key) if running else None
+        error = ""
         had_data = known is not None and known.has_data
         try:
             # In this order, an unmount in between cannot make the right disk look empty.
@@ -207,7 +211,8 @@ class Inspection:
             if running:
                 self.read_error = f"could not read {location}: {failure.strerror}"
                 return None  # An error does not prove that the disk is missing.
-            content, marker = Content.NO_LOCATION, Marker.NOT_EXPECTED
+            content = Content.NO_LOCATION
+            marker = Marker.NOT_EXPECTED
             error = f"it cannot be read ({failure.strerror})"
         if known is None:
             had_data = had_data or self._may_have_data(config, key, location, content)
@@ -219,7 +224,8 @@ class Inspection:
             and (had_data or not self._is_for_temporary_files(config, key))
         )
         if needs_mount and (place := mounts.unmounted_above(Path(location))):
-            had_data, error = True, f"no disk is mounted at {place}"
+            had_data = True
+            error = f"no disk is mounted at {place}"
         return Part(
             location=location,
             is_wal=key == WAL,

@@ -64,7 +64,8 @@ def check(known: KnownPart, location: str) -> Marker:
     except (FileNotFoundError, NotADirectoryError):
         return Marker.ABSENT
     text = content.decode(errors="replace")
-    counter, wal_counter = text[:_LINE], text[_LINE:]
+    counter = text[:_LINE]
+    wal_counter = text[_LINE:]
     # Recovery replays WAL that is newer than the data directory, but older WAL lacks commits.
     if known.wal_counter and wal_counter < _text(known.wal_counter):
         return Marker.OUTDATED

@@ -37,7 +37,7 @@ BRIEFLY = 0.1
 """Seconds for which a failover waits for an inspection. A disk that hangs must not block it."""
 HANGS_AFTER = 5.0
 """Seconds after which an inspection that hangs or keeps failing is reported."""
-_NO_PAUSES = Backoff(0.0, 0.0)
+_NO_PAUSES = Backoff(first=0.0, limit=0.0)
 """A failed inspection does not delay the next, because a disk could vanish unnoticed meanwhile."""
 _WORK = "checking the disks"
 _END = 1 << 32
@@ -90,7 +90,9 @@ class StorageMonitor:
         if not any(problem.kind == TABLESPACE_STALLED for problem in seen.problems):
             for location in self._inspection.read_only[:1]:
                 text = f"the disk of the tablespace in {location} is read-only"
-                seen = replace(seen, problems=(*seen.problems, Problem(TABLESPACE_STALLED, text)))
+                seen = replace(
+                    seen, problems=(*seen.problems, Problem(kind=TABLESPACE_STALLED, text=text))
+                )
         if failing := self._failing_work(is_stopped=is_stopped):
             seen = replace(seen, problems=(*seen.problems, *failing))
         hangs = is_stopped and self._hangs()
@@ -99,7 +101,7 @@ class StorageMonitor:
         seen = replace(seen, storage=storage, problems=(*seen.problems, storage_problem(storage)))
         if seen.state is PgState.PRIMARY and not storage.allows_start and seen.fault is None:
             seconds = max(0.0, now() - self._fault_since)
-            return replace(seen, fault=Fault(storage.text, seconds, of_disk=True))
+            return replace(seen, fault=Fault(text=storage.text, seconds=seconds, of_disk=True))
         return seen
 
     async def require_for_start(self) -> None:
@@ -131,11 +133,14 @@ class StorageMonitor:
 
     def forget(self) -> None:
         """Forget all findings, because another data directory has taken the old one's place."""
-        self._inspection, self._fault, self._is_inspected = Inspection(), None, False
+        self._inspection = Inspection()
+        self._fault = None
+        self._is_inspected = False
 
     def close(self) -> None:
         """End the thread once the disks have answered."""
-        wake_up, self._wake_up = self._wake_up, None
+        wake_up = self._wake_up
+        self._wake_up = None
         if wake_up is not None:
             os.eventfd_write(wake_up, _END)
 
@@ -147,7 +152,7 @@ class StorageMonitor:
         reported as missing instead."""
         if self._hangs() and not is_stopped:
             text = f"{_WORK} keeps failing: a disk does not respond; check the mounts and `dmesg`"
-            return (Problem(WORK_FAILING, text),)
+            return (Problem(kind=WORK_FAILING, text=text),)
         return self._attempts.problems(_WORK, after=time_limit(HANGS_AFTER))
 
     def _refuse_fault(self) -> None:
@@ -233,7 +238,8 @@ class StorageMonitor:
                 done.set_result(None)
 
     def _do(self, work: Work) -> None:
-        inspection, self._busy_since = self._inspection, now()
+        inspection = self._inspection
+        self._busy_since = now()
         try:
             fault = _COVERED if self._is_state_dir_covered() else work()
         finally:

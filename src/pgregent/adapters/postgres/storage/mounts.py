@@ -16,14 +16,16 @@ def mount_points() -> set[Path]:
 
 def mount_point_of(path: Path) -> Path:
     """Return the mount point of the file system that has `path`. Raises OSError."""
-    real, mounted = Path(os.path.realpath(path)), mount_points()
+    real = Path(os.path.realpath(path))
+    mounted = mount_points()
     return next((place for place in (real, *real.parents) if place in mounted), Path("/"))
 
 
 def unmounted_above(path: Path, *also_expected: Path) -> Path | None:
     """Return a directory on the way to `path` where no disk is mounted, although fstab or
     `also_expected` names it. Raises OSError."""
-    real, unmounted = Path(os.path.realpath(path)), {*_listed(), *also_expected} - mount_points()
+    real = Path(os.path.realpath(path))
+    unmounted = {*_listed(), *also_expected} - mount_points()
     # In a chroot, the root is no mount point.
     return next((place for place in (real, *real.parents)[:-1] if place in unmounted), None)
 

@@ -13,12 +13,13 @@ from pgregent.utilities.atomic_files import file_errors
 from pgregent.utilities.capture import capture
 from pgregent.utilities.repeated_work import Attempts
 
-PAUSES = Backoff(0.2, 8.0)
+PAUSES = Backoff(first=0.2, limit=8.0)
 """After pg_controldata has failed, while neither the program's path nor the file changes."""
-_DB_SHUTDOWNED, _DB_SHUTDOWNED_IN_RECOVERY = 1, 2
+_DB_SHUTDOWNED = 1
+_DB_SHUTDOWNED_IN_RECOVERY = 2
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ControlData:
     """The output of pg_controldata. LSNs and sizes are in bytes; 0 if not set."""
 
@@ -74,11 +75,13 @@ class ControlFile:
 
     def __init__(self) -> None:
         self._last: tuple[bytes, ControlData] | None = None
-        self._attempts, self._attempted = Attempts(PAUSES), (Path(), b"")
+        self._attempts = Attempts(PAUSES)
+        self._attempted = (Path(), b"")
 
     def read(self, bin_dir: Path, data_dir: Path) -> ControlData:
         """Like `controldata`, but raises only Refused."""
-        content, last = _content(data_dir), self._last
+        content = _content(data_dir)
+        last = self._last
         if content and last is not None and last[0] == content:
             return last[1]
         if (bin_dir, content) != self._attempted:

@@ -38,7 +38,8 @@ def complete_first_segments(data_dir: Path, end: int = 0) -> None:
 
 def _fill(new: Path, old: Path, fork: int, size: int) -> None:
     """Copy what `new` lacks before the fork from `old`."""
-    changed, before = False, fork % size
+    changed = False
+    before = fork % size
     with open(new, "r+b") as target, open(old, "rb") as parent:
         page = (fork - 1) // PAGE * PAGE
         if page_header(parent, page % size).address != page:
@@ -46,7 +47,8 @@ def _fill(new: Path, old: Path, fork: int, size: int) -> None:
         parent.seek(0)
         for start in range(0, before, CHUNK):
             length = min(CHUNK, before - start)
-            ours, theirs = target.read(length), parent.read(length)
+            ours = target.read(length)
+            theirs = parent.read(length)
             completed = ours if ours == theirs else _merge_sectors(ours, theirs)
             if completed != ours:
                 target.seek(start)
@@ -65,7 +67,8 @@ def _merge_sectors(partial: bytes, complete: bytes) -> bytes:
     """
     sectors: list[bytes] = []
     for at in range(0, len(complete), _SECTOR):
-        ours, theirs = partial[at : at + _SECTOR], complete[at : at + _SECTOR]
+        ours = partial[at : at + _SECTOR]
+        theirs = complete[at : at + _SECTOR]
         written = ours.rstrip(b"\0")
         sectors.append(theirs if theirs.startswith(written) else ours)
     return b"".join(sectors)

@@ -27,7 +27,8 @@ _CRC_TABLE = _crc_table()
 
 
 def crc32c(data: bytes) -> int:
-    crc, table = 0xFFFFFFFF, _CRC_TABLE
+    crc = 0xFFFFFFFF
+    table = _CRC_TABLE
     for byte in data:
         crc = table[(crc ^ byte) & 0xFF] ^ crc >> 8
     return crc ^ 0xFFFFFFFF
@@ -45,16 +46,20 @@ def intact_record(wal: Read, lsn: int, size: int) -> bytes:
     """Return the record that follows the one which ends at `lsn`, without page headers; empty if it
     is damaged or incomplete. Segments have `size` bytes."""
     at = record_start(lsn, size)
-    left, page, parts = _length(wal, at), at // PAGE * PAGE, list[bytes]()
+    left = _length(wal, at)
+    page = at // PAGE * PAGE
+    parts = list[bytes]()
     if left < RECORD_HEADER:
         return b""
     while left:
-        header, count = _header(wal, page), min(left, page + PAGE - at)
+        header = _header(wal, page)
+        count = min(left, page + PAGE - at)
         part = wal(at, count)
         if header.address != page or (parts and header.continued != left) or len(part) < count:
             return b""
         parts.append(part)
-        left, page = left - count, page + PAGE
+        left = left - count
+        page = page + PAGE
         at = record_start(page, size)
     record = b"".join(parts)
     crc = crc32c(record[RECORD_HEADER:] + record[:_CRC_OFFSET])
@@ -67,7 +72,8 @@ def repairs(
     """Yield the LSN and the bytes of `donor` for each record between `start` and `end` that is
     intact there, and damaged in `target`. `rejected`: a record follows `start`, and recovery has
     found it damaged in `target`, whatever its checksum. Ends where the copies have diverged."""
-    at, boundary = start, start if rejected else 0
+    at = start
+    boundary = start if rejected else 0
     while (at := _first_difference(target, donor, at, end)) < end:
         found = _record_with(donor, at, boundary, size)
         record = b"" if found is None else intact_record(donor, found, size)

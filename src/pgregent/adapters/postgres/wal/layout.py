@@ -10,7 +10,10 @@ from typing import BinaryIO, NamedTuple
 
 from pgregent.core.errors import Refused
 
-PAGE, SHORT_HEADER, LONG_HEADER, RECORD_HEADER = 8192, 24, 40, 24
+PAGE = 8192
+SHORT_HEADER = 24
+LONG_HEADER = 40
+RECORD_HEADER = 24
 SEGMENT_SIZES = frozenset(1 << bits for bits in range(20, 31))
 MAX_RECORD = 1 << 30
 CHUNK = 1 << 20
@@ -18,7 +21,8 @@ CHUNK = 1 << 20
 CHECKPOINT_REDO = struct.Struct("=26xQ")
 """The redo location in a checkpoint record, after the record header and the data header."""
 _PAGE_HEADER = struct.Struct("=2xHIQI4xQI4x")  # XLogLongPageHeaderData
-_FIRST_IS_CONTRECORD, _IS_LONG_HEADER = 1, 2
+_FIRST_IS_CONTRECORD = 1
+_IS_LONG_HEADER = 2
 _RECORD = struct.Struct("=I12xBB6x")  # XLogRecord: length, xl_info, resource manager
 _SWITCH = (RECORD_HEADER, 0x40, 0)
 
@@ -37,9 +41,15 @@ class PageHeader(NamedTuple):
 def page_header(file: BinaryIO, offset: int) -> PageHeader:
     """Return the header of the page at `offset`; all zeros past the end of the file."""
     flags, timeline, address, continued, system_id, size = _unpack(_PAGE_HEADER, file, offset)
-    long_fields = (system_id, size) if flags & _IS_LONG_HEADER else (0, 0)
+    is_long = flags & _IS_LONG_HEADER
     continued = continued if flags & _FIRST_IS_CONTRECORD else 0
-    return PageHeader(address, continued, *long_fields, timeline)
+    return PageHeader(
+        address=address,
+        continued=continued,
+        system_id=system_id if is_long else 0,
+        segment_size=size if is_long else 0,
+        timeline=timeline,
+    )
 
 
 def record_length(file: BinaryIO, offset: int) -> int:
@@ -62,7 +72,8 @@ def record_start(lsn: int, size: int) -> int:
 def record_end(begin: int, length: int, size: int) -> int:
     """Return where a record of `length` bytes at `begin` ends, in segments of `size` bytes. Records
     continue after page headers, and are padded to multiples of 8."""
-    at, left = begin, length + -length % 8
+    at = begin
+    left = length + -length % 8
     while left > (room := PAGE - at % PAGE):
         left -= room
         at = record_start(at + room, size)
@@ -99,7 +110,8 @@ def common_length(one: BinaryIO, other: BinaryIO) -> int:
 def check_segment(file: BinaryIO, name: str, system_id: int | None) -> PageHeader:
     """Return the first page header. Raises Refused unless `file` is the complete segment `name` of
     the cluster `system_id` (None: any cluster)."""
-    header, length = page_header(file, 0), os.fstat(file.fileno()).st_size
+    header = page_header(file, 0)
+    length = os.fstat(file.fileno()).st_size
     size = header.segment_size
     if length >= LONG_HEADER and (size not in SEGMENT_SIZES or not header.system_id):
         raise Refused(

@@ -15,7 +15,7 @@ TIMESTAMP_PRECISION = 1.1
 """Seconds within which two changes can give a directory the same timestamps."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Listing:
     segments: tuple[str, ...]
     others: tuple[str, ...]
@@ -29,15 +29,17 @@ later change has to alter them."""
 def list_wal(data_dir: Path) -> Listing:
     """Return the names in pg_wal. Raises Refused."""
     global _last  # noqa: PLW0603 (replaced in one step, so threads need no lock)
-    directory, (last_version, since, kept) = data_dir / "pg_wal", _last
+    directory = data_dir / "pg_wal"
+    last_version, since, kept = _last
     with file_errors(f"could not list {directory}"):
         found = directory.stat()
         version = found.st_dev, found.st_ino, found.st_mtime_ns, found.st_ctime_ns
         if version == last_version and kept is not None:
             return kept
-        now, names = time.monotonic(), os.listdir(directory)
+        now = time.monotonic()
+        names = os.listdir(directory)
     segments = tuple(filter(SEGMENT_NAME.fullmatch, names))
-    listing = Listing(segments, tuple(set(names).difference(segments)))
+    listing = Listing(segments=segments, others=tuple(set(names).difference(segments)))
     if len(names) > MANY_FILES:
         since = since if version == last_version else now
         _last = version, since, listing if now - since > TIMESTAMP_PRECISION else None

@@ -29,7 +29,7 @@ def has_complete_record(data_dir: Path, timeline: int, start: int, end: int) -> 
         return False
     if is_record_end(end) or recent_record_end(data_dir, timeline, end) > start:
         return True
-    with WalFiles(data_dir, timeline, size) as wal:
+    with WalFiles(data_dir=data_dir, timeline=timeline, size=size) as wal:
         if length := wal.length_at(begin):
             return length > layout.MAX_RECORD or record_end(begin, length, size) <= end
         file, offset = wal.locate(begin)
@@ -43,7 +43,7 @@ def last_complete_record_end(
     WAL was received up to `end`, which is inside a record if the primary died while sending it.
     Return `end` if it is more than `max_records` away, or the files are missing. Raises Refused."""
     size = segment_size(data_dir)
-    with WalFiles(data_dir, timeline, size) as wal:
+    with WalFiles(data_dir=data_dir, timeline=timeline, size=size) as wal:
         for _ in range(max_records):
             if start >= end:
                 return end
@@ -64,14 +64,16 @@ def last_complete_record_end(
 def recent_record_end(data_dir: Path, timeline: int, end: int) -> int:
     """Return the end of some complete record shortly before `end`, the end of received WAL; 0 if
     none is found. Reads only the last pages, however far replay lags. Raises Refused."""
-    size, last = segment_size(data_dir), (end - 1) // PAGE * PAGE
-    with WalFiles(data_dir, timeline, size) as wal:
+    size = segment_size(data_dir)
+    last = (end - 1) // PAGE * PAGE
+    with WalFiles(data_dir=data_dir, timeline=timeline, size=size) as wal:
         for page in range(last, max(0, last - _LAST_PAGES * PAGE), -PAGE):
             begin = record_start(page, size)
             header = layout.page_header(*wal.locate(page))
             if begin > end or header.address != page:
                 continue
-            found, after = 0, record_end(begin, header.continued, size)
+            after = record_end(begin, header.continued, size)
+            found = 0
             while after <= end:
                 found = after if after != begin else 0
                 start = record_start(after, size)
@@ -86,7 +88,7 @@ def recent_record_end(data_dir: Path, timeline: int, end: int) -> int:
 def end_for_recovery(data_dir: Path, timeline: int, begin: int, size: int) -> int:
     """Return where recovery continues after the record at `begin`. Only a switch record consists of
     just a header, and it extends to the end of its segment."""
-    with WalFiles(data_dir, timeline, size) as wal:
+    with WalFiles(data_dir=data_dir, timeline=timeline, size=size) as wal:
         length = wal.length_at(begin)
     end = record_end(begin, length, size)
     return end + -end % size if length == RECORD_HEADER else end
@@ -95,8 +97,10 @@ def end_for_recovery(data_dir: Path, timeline: int, begin: int, size: int) -> in
 class WalFiles:
     """The segment files of a timeline, falling back to those of its parents."""
 
-    def __init__(self, data_dir: Path, timeline: int, size: int) -> None:
-        self._directory, self._timeline, self._size = data_dir / "pg_wal", timeline, size
+    def __init__(self, *, data_dir: Path, timeline: int, size: int) -> None:
+        self._directory = data_dir / "pg_wal"
+        self._timeline = timeline
+        self._size = size
         self._number = -1
         self._file: BinaryIO = io.BytesIO()
 
@@ -128,5 +132,6 @@ class WalFiles:
             timelines = range(self._timeline, 0, -1)
             paths = (self._directory / segment_name(t, number, self._size) for t in timelines)
             path = next((path for path in paths if path.exists()), None)
-            self._number, self._file = number, path.open("rb") if path else io.BytesIO()
+            self._file = path.open("rb") if path else io.BytesIO()
+            self._number = number
         return self._file, offset

@@ -68,10 +68,13 @@ def keep_intact_records(
     """Copy the records that are damaged in `new` from `old`, if they are intact there. Both are
     copies of the segment `path`, of `size` bytes, at least up to LSN `fork`. Raises OSError."""
     start = segment_number(path.name, size) * size
-    ours, theirs = page_header(new, 0), page_header(old, 0)
+    ours = page_header(new, 0)
+    theirs = page_header(old, 0)
     if ours.address == theirs.address and ours.timeline != theirs.timeline:
         return  # PostgreSQL recycles the segments behind a fork, also under their own numbers.
-    with WalFiles(path.parent.parent, int(path.name[:8], 16), size) as neighbors:
+    with WalFiles(
+        data_dir=path.parent.parent, timeline=int(path.name[:8], 16), size=size
+    ) as neighbors:
 
         def read(file: BinaryIO, lsn: int, length: int) -> bytes:
             if not start <= lsn < start + size:
@@ -90,16 +93,19 @@ def keep_intact_records(
 def extend_segment(path: Path, offset: int, data: bytes, size: int) -> None:
     """Write `data` durably at `offset` of the segment `path`, where its WAL ends. Intact records
     can follow a damaged one, and are never replaced by damaged ones. Raises Refused."""
-    start, new = segment_number(path.name, size) * size + offset, bytearray(data)
+    start = segment_number(path.name, size) * size + offset
+    new = bytearray(data)
     end = start + len(data)
     with (
         file_errors(f"could not write {path}"),
         path.open("r+b") as segment,
-        WalFiles(path.parent.parent, int(path.name[:8], 16), size) as old,
+        WalFiles(data_dir=path.parent.parent, timeline=int(path.name[:8], 16), size=size) as old,
     ):
 
         def read(lsn: int, length: int) -> bytes:
-            found, first, last = old.read(lsn, length), max(lsn, start), min(lsn + length, end)
+            found = old.read(lsn, length)
+            first = max(lsn, start)
+            last = min(lsn + length, end)
             if first >= last:
                 return found
             return found[: first - lsn] + data[first - start : last - start] + found[last - lsn :]
@@ -117,7 +123,9 @@ class NewSegment:
     changes nothing. All methods block, and raise Refused."""
 
     def __init__(self, path: Path, owner: Owner | None) -> None:
-        self._path, self._owner, self._failure = path, owner, f"could not write {path}"
+        self._path = path
+        self._owner = owner
+        self._failure = f"could not write {path}"
         self._temporary = temporary_path(path)
         with file_errors(self._failure):
             self._temporary.unlink(missing_ok=True)

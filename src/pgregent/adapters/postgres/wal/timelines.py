@@ -58,7 +58,7 @@ def _with_history(timelines: set[int], data_dir: Path) -> set[int]:
     return timelines & known or timelines
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class HistoryEntry:
     """One line of a history file: the next timeline forked from `timeline` at `switch_lsn`."""
 
@@ -78,7 +78,9 @@ def parse_history(content: bytes) -> tuple[HistoryEntry, ...]:
                 f"corrupt timeline history line {line!r}; copy the file from a member",
                 "bad_history",
             )
-        entries.append(HistoryEntry(int(found[1]), segments.parse_lsn(found[2])))
+        entries.append(
+            HistoryEntry(timeline=int(found[1]), switch_lsn=segments.parse_lsn(found[2]))
+        )
     return tuple(entries)
 
 
@@ -178,7 +180,8 @@ def write_history_chain(
     """Write the `history` of `timeline` to pg_wal, and a file for each lower timeline: the real one
     for an ancestor, otherwise a stub. Recovery stops searching for newer timelines at the first
     missing file. Existing real files are kept. Raises Refused."""
-    existing, real = history_files(data_dir), {**ancestor_histories(history), timeline: history}
+    existing = history_files(data_dir)
+    real = {**ancestor_histories(history), timeline: history}
     # Highest first: recovery must not find a stub before the real file above it exists.
     for number in range(timeline, 1, -1):
         local = existing.get(number)
@@ -199,7 +202,7 @@ def correct_fork(data_dir: Path, timeline: int, owner: Owner | None = None) -> H
     real = next(n for n, entry in enumerate(lineage) if entry.switch_lsn >= end)
     if lineage[real].switch_lsn == end:
         return lineage[real]
-    fork = HistoryEntry(lineage[real].timeline, end)
+    fork = HistoryEntry(timeline=lineage[real].timeline, switch_lsn=end)
     entries = (*lineage[:real], fork)
     lines = [f"{e.timeline}\t{segments.format_lsn(e.switch_lsn)}\tpgregent" for e in entries]
     write_file(path, "\n".join(lines) + "\n", owner)
@@ -234,7 +237,8 @@ def newest_segments(data_dir: Path) -> dict[int, tuple[int, Path]]:
     """Map each segment number to the highest timeline that has the segment, and its file. Abandoned
     timelines are ignored. Raises Refused."""
     timelines = {name: int(name[:8], 16) for name in sorted(list_wal(data_dir).segments)}
-    known, size = _with_history(set(timelines.values()), data_dir), segments.segment_size(data_dir)
+    known = _with_history(set(timelines.values()), data_dir)
+    size = segments.segment_size(data_dir)
     return {
         segments.segment_number(name, size): (timeline, data_dir / "pg_wal" / name)
         for name, timeline in timelines.items()

@@ -57,10 +57,12 @@ def _find(data_dir: Path, known_lsn: int, size: int) -> tuple[Path, int] | None:
 
 def readable_segments(data_dir: Path, lsn: int) -> dict[int, Path]:
     """Return the segments that recovery can read without a gap, starting at the one with `lsn`."""
-    files, fork_of = newest_segments(data_dir), forks(data_dir)
+    files = newest_segments(data_dir)
+    fork_of = forks(data_dir)
     found: dict[int, Path] = {}
     size = segment_size(data_dir)
-    last, number = 0, lsn // size
+    last = 0
+    number = lsn // size
     while number in files:
         timeline, path = files[number]
         # A later timeline must have its own file for the segment that contains its fork.
@@ -68,7 +70,8 @@ def readable_segments(data_dir: Path, lsn: int) -> dict[int, Path]:
         gap = fork is not None and fork.switch_lsn // size < number
         if timeline < last or gap or _header(path, 0).address != number * size:
             break
-        found[number], last = path, timeline
+        found[number] = path
+        last = timeline
         number += 1
     return found
 
@@ -76,7 +79,9 @@ def readable_segments(data_dir: Path, lsn: int) -> dict[int, Path]:
 def _segment_with_record_start(segments: Mapping[int, Path], size: int) -> int | None:
     """Return the segment with the start of a record that may continue in an incomplete segment."""
     last = max(segments)
-    path, start, pages = segments[last], last * size, size // PAGE
+    path = segments[last]
+    start = last * size
+    pages = size // PAGE
     # The last page usually decides, which spares a vote from reading up to 1 GB.
     has_last_page = _header(path, size - PAGE).address == start + size - PAGE
     if not has_last_page or _count_written_pages(path, start, pages) < pages:

@@ -23,7 +23,7 @@ def written_end(data_dir: Path) -> Position:
     segments = [(timeline, number) for number, (timeline, _) in newest_segments(data_dir).items()]
     for timeline, number in sorted(segments, reverse=True):
         pages = range(number * size, (number + 1) * size, PAGE)
-        with WalFiles(data_dir, timeline, size) as wal:
+        with WalFiles(data_dir=data_dir, timeline=timeline, size=size) as wal:
             if not any(_is_written(wal, page) for page in pages[:2]):
                 continue  # It is recycled, and not in use yet.
             for page in reversed(pages):
@@ -38,7 +38,8 @@ def _is_written(wal: WalFiles, page: int) -> bool:
 
 def _last_end(wal: WalFiles, page: int, size: int) -> int:
     """Return the end of the last complete record that begins on this page; 0 if there is none."""
-    header, first = layout.page_header(*wal.locate(page)), record_start(page, size)
+    header = layout.page_header(*wal.locate(page))
+    first = record_start(page, size)
     if header.address != page:
         return 0
     for begin in reversed(range(first, page + PAGE, _ALIGNMENT)[header.continued // _ALIGNMENT :]):
