@@ -324,7 +324,7 @@ async def test_interrupted_before_the_register_was_written(host: Host) -> None:
     for slot in host.state_dir.glob("state.*.json"):
         slot.unlink()
     store = StateFile(host.state_dir)
-    store.save(type(first)(first.incarnation, promoted=1))
+    store.save(type(first)(incarnation=first.incarnation, promoted=1))
     agent = await host.run("agent")
     assert agent.code == 1 and "PostgreSQL is running in" in agent.message, agent.message
     assert host.server.process and host.server.process.poll() is None

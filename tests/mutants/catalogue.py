@@ -148,7 +148,7 @@ MUTANTS: tuple[Mutant, ...] = (
         write_register(state, with_set_appended(""",
         new="""\
     if state.dcs.cas is None:
-        request(state, ApplySyncSet(wanted, checkpoint=False))
+        request(state, ApplySyncSet(sync_set=wanted, checkpoint=False))
         write_register(state, with_set_appended(""",
         why="A cut-off primary shrinks its sync set by itself while another primary is elected.",
         caught_by=SYNC_SETS + "test_a_cut_off_primary_does_not_shrink_its_sync_set_by_itself",
@@ -246,10 +246,10 @@ MUTANTS: tuple[Mutant, ...] = (
         file="core/synchronous/sync_sets.py",
         old="""\
 < state.settings.minimum_k:
-        return SyncSet(primary, 0, (), strict=True)""",
+        return SyncSet(primary=primary, k=0, members=(), strict=True)""",
         new="""\
 < 0:
-        return SyncSet(primary, 0, (), strict=True)""",
+        return SyncSet(primary=primary, k=0, members=(), strict=True)""",
         why="The primary acknowledges alone, although the operator requires a standby.",
         caught_by=SYNC_SETS + "test_a_new_primary_keeps_the_minimum_of_synchronous_standbys",
         says="n2 acknowledged a write",
@@ -412,7 +412,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="recreated node keeps its incarnation",
         file="core/requests.py",
-        old='incarnation=Incarnation(durable.incarnation.name, f"{base}.{count}"),',
+        old='incarnation=Incarnation(name=durable.incarnation.name, id=f"{base}.{count}"),',
         new="incarnation=durable.incarnation,",
         why="The node counts as having the commits of its old data directory.",
         caught_by=FAILOVER + "test_primary_loses_its_data_directory",
@@ -740,8 +740,8 @@ names = {h.name for h in holders}
     Mutant(
         name="grant counted from the reply",
         file="core/cluster/view.py",
-        old="max(peer.granted_at, sent), record.grant",
-        new="state.now, record.grant",
+        old="max(peer.granted_at, sent)",
+        new="state.now",
         why="The reply may be old when it arrives.",
         caught_by=LEASE + "test_a_grant_counts_from_the_time_of_the_request",
         says="assert 18.0 == (10.0 + 5.0)",
@@ -1113,8 +1113,8 @@ state.dcs.read_at = state.now
     Mutant(
         name="guard ignores its deadline",
         file="adapters/postgres/process/guard.py",
-        old="        self.deadline, self.grace = deadline, None\n",
-        new="        self.deadline, self.grace = None, None\n",
+        old="        self.deadline = deadline\n        self.grace = None\n",
+        new="        self.deadline = None\n        self.grace = None\n",
         why="A primary whose agent has died goes on beside its successor.",
         caught_by=GUARD + "test_extension_that_comes_late_does_not_rescue",
         says="DID NOT RAISE",
@@ -1157,8 +1157,8 @@ state.dcs.read_at = state.now
     Mutant(
         name="mix of sync sets with the new k",
         file="core/synchronous/sync_sets.py",
-        old="min(r.k for r in real), tuple(sorted(members))",
-        new="sync_set.k, tuple(sorted(members))",
+        old="k=min(r.k for r in real),",
+        new="k=sync_set.k,",
         why="While k rises, walsenders that still wait for fewer standbys release commits.",
         caught_by=SYNC_SETS + "test_one_standby_may_release_a_commit_while_k_rises_to_two",
         says="serves('n2')",
@@ -1292,8 +1292,8 @@ state.dcs.read_at = state.now
     Mutant(
         name="restored register marks no loss",
         file="core/cluster/lost_register.py",
-        old="NOBODY, 0, lost_from, why",
-        new="NOBODY, 0, 0, why",
+        old="start=lost_from,",
+        new="start=0,",
         why="The old primary is rewound, and with it the only copy of its last commits.",
         caught_by=LOSSES + "test_commits_lost_in_a_dcs_restore_are_not_rewound_away",
         says="S8: ",
@@ -1403,8 +1403,8 @@ state.dcs.read_at = state.now
     Mutant(
         name="promises forgotten by the next agent",
         file="core/state/server.py",
-        old="register.seq, dict.fromkeys(members, now)",
-        new="register.seq, {}",
+        old="lease.promised_at = dict.fromkeys(members, now)",
+        new="lease.promised_at = {}",
         why="Two nodes acknowledge commits.",
         caught_by=SHORT_LEASE + "test_a_new_agent_keeps_the_promises_of_its_predecessor",
         says="S1: ",

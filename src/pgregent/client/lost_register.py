@@ -130,7 +130,8 @@ class PrimarySearch:
         name = cluster.register.primary.name
         if cluster.is_served:
             return _Wait(
-                cause=f"{name} is the primary, but its commits are blocked: {best['verdict']['reason']}",
+                cause=f"{name} is the primary, but its commits are blocked: "
+                f"{best['verdict']['reason']}",
                 remedy=best["verdict"]["remedy"]
                 or "start a standby, or turn off synchronous_mode_strict",
                 is_stuck=len(cluster.members) == 1,
@@ -187,7 +188,8 @@ class PrimarySearch:
         # One that answers by now is not stopped, as the operator was asked to ensure.
         if others := sorted(set(missing) - self._given_up.difference(cluster.answers)):
             return _Wait(
-                cause=f"{name} does not hear from {' and '.join(others)}, which may have more commits",
+                cause=f"{name} does not hear from {' and '.join(others)}, which may have more "
+                "commits",
                 remedy=f"bring that back, or give up its commits too, with {command}",
             )
         if cluster.refusals[name]:

@@ -139,14 +139,15 @@ def estimate_downtime(own: Pgregent, dcs: Dcs) -> tuple[Downtime, ...]:
         ),
         Downtime(
             fault="primary's PostgreSQL hangs, in a cluster of two members",
-            formula=f"{STEP_TIMEOUT:g} × max(suspect_after, 1 s) until its agent stops it + takeover",
+            formula=f"{STEP_TIMEOUT:g} × max(suspect_after, 1 s) until its agent stops it + "
+            "takeover",
             seconds=stop_server_after(own.suspect_after) + TAKEOVER_S,
         ),
         _disk_hang(own),
         Downtime(
             fault="primary crashes, and no standby can be promoted",
-            formula=f"{FAILOVER_TIME:g} s + crash recovery; a start that exceeds primary_start_timeout "
-            f"({dcs.primary_start_timeout:g} s) is retried",
+            formula=f"{FAILOVER_TIME:g} s + crash recovery; a start that exceeds "
+            f"primary_start_timeout ({dcs.primary_start_timeout:g} s) is retried",
             seconds=None,
         ),
         *_standby_lost(own, dcs),

@@ -179,7 +179,7 @@ async def serve(
     )
     runner = await _listen(rest.application([*channel.routes(), *routes], access), config, port_tls)
     await channel.start()
-    _set_server_callbacks(server, agent)
+    _set_server_callbacks(server, agent, forward)
     agent.on_heartbeat = gates.on_heartbeat
     agent.peers = channel
     _handle_signals(agent, reload)
@@ -302,7 +302,9 @@ async def _listen(
     return runner
 
 
-def _set_server_callbacks(server: LocalServer, agent: Agent) -> None:
+def _set_server_callbacks(server: LocalServer, agent: Agent, forward: SignedClient) -> None:
+    server.fetch_wal = partial(fetch_wal, forward)
+    server.upgrade.fetch = partial(fetch_bundle, forward)
     server.request_restart = partial(_restart_standby, agent)
     server.storage.restart_agent = lambda: agent.post(RestartAgent())
     server.tuning.awaits_promotion = partial(_awaits_promotion, agent.state)

@@ -46,8 +46,8 @@ KINDS = {
     "paused": Kind(severity=WARNING, remedy="run `pgregent resume`"),
     "agent_unreachable": Kind(
         severity=WARNING,
-        remedy="start the agent and check its REST port; `pgregent remove` only a member that will never "
-        "return",
+        remedy="start the agent and check its REST port; `pgregent remove` only a member that "
+        "will never return",
     ),
     "postgres_down": Kind(severity=WARNING, remedy=_see("a-standby-does-not-come-back")),
     "not_streaming": Kind(severity=WARNING, remedy=_see("a-standby-does-not-come-back")),
@@ -82,7 +82,8 @@ KINDS = {
     kinds.FAILOVER_LAG: Kind(severity=WARNING, remedy=_see("lag-prevents-a-failover")),
     "replay_lag": Kind(
         severity=WARNING,
-        remedy=f"end long queries on it, and check its disk and network; {_see('replication-lags')}",
+        remedy="end long queries on it, and check its disk and network; "
+        f"{_see('replication-lags')}",
     ),
     "replay_paused": Kind(
         severity=WARNING, remedy="run `SELECT pg_wal_replay_resume()` on this standby"
@@ -116,11 +117,13 @@ KINDS = {
     ),
     "slot_retains_wal": Kind(
         severity=WARNING,
-        remedy=f"start its consumer; drop the slot only if nobody needs it; {_see('wal-fills-the-disk')}",
+        remedy="start its consumer; drop the slot only if nobody needs it; "
+        f"{_see('wal-fills-the-disk')}",
     ),
     "slot_invalidated": Kind(
         severity=WARNING,
-        remedy="a member recovers by itself; otherwise drop the slot, and set its consumer up again",
+        remedy="a member recovers by itself; otherwise drop the slot, and set its consumer up "
+        "again",
     ),
     kinds.SLOT_MISSING: Kind(severity=WARNING, remedy=_see("a-standby-lacks-a-logical-slot")),
     kinds.SLOT_LOST: Kind(severity=CRITICAL, remedy=_see("a-logical-slot-was-lost")),
@@ -130,8 +133,8 @@ KINDS = {
     ),
     kinds.WRAPAROUND: Kind(
         severity=WARNING,
-        remedy="end old transactions, also prepared ones, let slots catch up or drop those that nobody "
-        "needs, then VACUUM that database",
+        remedy="end old transactions, also prepared ones, let slots catch up or drop those that "
+        "nobody needs, then VACUUM that database",
     ),
     "certificate_expiry": Kind(
         severity=WARNING, remedy="renew it; see docs/security.md#renew-certificates"
@@ -146,7 +149,8 @@ KINDS = {
     "dcs_not_redundant": Kind(severity=WARNING, remedy="run three servers on three hosts"),
     "dcs_alarm": Kind(
         severity=CRITICAL,
-        remedy=f"remove the cause, then run `etcdctl alarm disarm`; {_see('the-dcs-refuses-writes')}",
+        remedy="remove the cause, then run `etcdctl alarm disarm`; "
+        f"{_see('the-dcs-refuses-writes')}",
     ),
     "dcs_quota": Kind(
         severity=WARNING,
@@ -203,7 +207,8 @@ KINDS = {
     kinds.LOCALE_MISSING: Kind(severity=WARNING, remedy="install the same locales on all members"),
     "tablespace_missing": Kind(
         severity=CRITICAL,
-        remedy="check that its disk is mounted; only if its data is lost, `pgregent reinit` the member",
+        remedy="check that its disk is mounted; only if its data is lost, `pgregent reinit` the "
+        "member",
     ),
     "login_failed": Kind(
         severity=CRITICAL,
@@ -215,14 +220,14 @@ KINDS = {
     ),
     "checksum_failure": Kind(
         severity=CRITICAL,
-        remedy="check the disk, and that another member can read the table; only then `pgregent reinit` "
-        "the member, after a switchover if it is the primary; pg_stat_reset() in the database "
-        "clears the count",
+        remedy="check the disk, and that another member can read the table; only then `pgregent "
+        "reinit` the member, after a switchover if it is the primary; pg_stat_reset() in the "
+        "database clears the count",
     ),
     "collation_mismatch": Kind(
         severity=WARNING,
-        remedy="use the same C and ICU libraries on all members; REINDEX, then run `ALTER DATABASE … "
-        "REFRESH COLLATION VERSION` or `ALTER COLLATION … REFRESH VERSION`",
+        remedy="use the same C and ICU libraries on all members; REINDEX, then run `ALTER "
+        "DATABASE … REFRESH COLLATION VERSION` or `ALTER COLLATION … REFRESH VERSION`",
     ),
     "read_only": Kind(
         severity=CRITICAL, remedy="unless that is intended, reset the parameter where it is set"

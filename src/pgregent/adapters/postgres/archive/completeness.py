@@ -62,9 +62,9 @@ STALLED = Problem(
 )
 UNKNOWN = Problem(
     kind=ARCHIVE_FAILING,
-    text="could not query the upstream's archive status, so a failover to this member could leave a "
-    "gap in the archive: allow this member's agent to connect to the upstream (pg_hba.conf, "
-    "password)",
+    text="could not query the upstream's archive status, so a failover to this member could "
+    "leave a gap in the archive: allow this member's agent to connect to the upstream "
+    "(pg_hba.conf, password)",
 )
 
 log = logging.getLogger("pgregent")
