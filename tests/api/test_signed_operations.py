@@ -25,10 +25,10 @@ from pgregent.core.state.dcs import RegisterLoss
 from pgregent.messages.signing import (
     ACCEPT_LOSS,
     HEADER,
+    RECREATE_REGISTER,
     REINITIALIZE,
     REMOVE,
     RESTART,
-    RESTORE_DCS,
     SWITCHOVER,
     sign,
 )
@@ -88,7 +88,7 @@ async def test_accepted_requests_are_posted_to_the_core() -> None:
         assert await asked.ask(SWITCHOVER, {"term": 3, "candidate": ""}) == (202, "")
         begun = asked.events
     async with agent(with_lost_register(primary())) as asked:
-        assert await asked.ask(RESTORE_DCS, {"seq": 7}) == (202, "")
+        assert await asked.ask(RECREATE_REGISTER, {"seq": 7}) == (202, "")
         begun += asked.events
         assert begun == [
             Switchover(term=3, candidate="n2"),
@@ -157,7 +157,7 @@ OTHER_BODY = json.dumps({"term": 3, "candidate": "n3"}).encode()
         pytest.param(None, id="unsigned"),
         pytest.param("", id="empty"),
         pytest.param(sign(ANOTHER, SWITCHOVER, GOOD), id="another key"),
-        pytest.param(sign(KEY, RESTORE_DCS, GOOD), id="another path"),
+        pytest.param(sign(KEY, RECREATE_REGISTER, GOOD), id="another path"),
         pytest.param(sign(KEY, SWITCHOVER, OTHER_BODY), id="another body"),
         pytest.param(sign(KEY, SWITCHOVER, GOOD)[:-1], id="cut"),
         pytest.param("é" * 64, id="not ASCII"),
@@ -203,9 +203,9 @@ async def raw(port: int, headers: bytes, body: bytes) -> bytes:
         (SWITCHOVER, {"term": 3, "candidate": None}),
         (ACCEPT_LOSS, {"seq": 7, "missing": "n1"}),
         (REMOVE, {"name": "n3", "beat": "5"}),
-        (RESTORE_DCS, {}),
-        (RESTORE_DCS, b'{"seq": Infinity}'),
-        (RESTORE_DCS, {"seq": 7.5}),
+        (RECREATE_REGISTER, {}),
+        (RECREATE_REGISTER, b'{"seq": Infinity}'),
+        (RECREATE_REGISTER, {"seq": 7.5}),
     ],
 )
 async def test_a_body_that_is_not_understood(path: str, asked: object) -> None:
@@ -227,10 +227,10 @@ async def test_a_body_that_is_not_understood(path: str, asked: object) -> None:
         (primary(), REMOVE, {"name": "n1", "beat": 5}, "n1 is the primary"),
         (primary(), REMOVE, {"name": "n3", "beat": 5}, "stop its agent"),
         (standby(), REMOVE, {"name": "n3", "beat": 5}, "needs a primary that accepts writes"),
-        (primary(), RESTORE_DCS, {"seq": 7}, "nothing to restore"),
+        (primary(), RECREATE_REGISTER, {"seq": 7}, "nothing to restore"),
         (
             with_lost_register(primary()),
-            RESTORE_DCS,
+            RECREATE_REGISTER,
             {"seq": 6},
             "copy of the register has changed",
         ),
@@ -260,7 +260,7 @@ async def test_a_body_that_is_too_long() -> None:
         assert (code, asked.events) == (413, [])
 
 
-@pytest.mark.parametrize("path", [SWITCHOVER, RESTORE_DCS])
+@pytest.mark.parametrize("path", [SWITCHOVER, RECREATE_REGISTER])
 async def test_get_starts_no_operation(path: str) -> None:
     async with agent(with_lost_register(primary())) as asked, aiohttp.ClientSession() as session:
         async with session.get(f"http://{LOOPBACK}:{asked.port}{path}") as answer:

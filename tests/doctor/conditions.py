@@ -9,10 +9,13 @@ import psycopg
 import yaml
 from psycopg import sql as compose
 
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.target import Target, find_target
 from pgregent.doctor.examine import examine
 from pgregent.doctor.findings import Finding
+from pgregent.messages.configuration import (
+    ReloadFile,
+)
 from tests.cluster.cluster import Cluster
 from tests.waiting import LIMIT_S, until
 
@@ -64,10 +67,10 @@ def edited(cluster: Cluster, name: str, change: Callable[[Any], object]) -> Iter
     before = file.read_text()
     change(document := yaml.safe_load(before))
     file.write_text(yaml.safe_dump(document))
-    call_agent(target, name, "/pgregent/reload", {}, LIMIT_S)
+    ask_agent(target, name, ReloadFile(), LIMIT_S)
     yield
     file.write_text(before)
-    call_agent(target, name, "/pgregent/reload", {}, LIMIT_S)
+    ask_agent(target, name, ReloadFile(), LIMIT_S)
 
 
 def configure(cluster: Cluster, *changes: str) -> None:

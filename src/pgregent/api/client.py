@@ -23,6 +23,7 @@ FORECAST_S = 6.0
 """More seconds than an agent waits for the DCS's servers."""
 _BYTES_MAX = 4 << 20
 _CODE_HEADER = re.compile(rb"\r\nPgregent-Code: *(\w+)", re.IGNORECASE)
+_LENGTH_HEADER = re.compile(rb"\r\nContent-Length: *(\d+)", re.IGNORECASE)
 Event = Mapping[str, Any]
 
 
@@ -237,6 +238,8 @@ async def request(
             content += chunk
             if len(content) > _BYTES_MAX:
                 raise ValueError("the response is too long")
+        if (length := _LENGTH_HEADER.search(answer)) and len(content) < int(length[1]):
+            raise ValueError("the response was cut short")
         refusal = _CODE_HEADER.search(answer)
         return code, content, refusal[1].decode() if refusal else ""
     finally:

@@ -13,7 +13,14 @@ from yarl import URL
 from pgregent.adapters import dns, http
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Switchover
-from pgregent.messages.signing import HEADER, SWITCHOVER, is_signed, sign
+from pgregent.messages.json_format import (
+    write_request,
+)
+from pgregent.messages.operations import (
+    StartSwitchover,
+)
+from pgregent.messages.request import Request, Started
+from pgregent.messages.signing import HEADER, is_signed, sign
 from pgregent.ports.keyring import Key, accepted
 
 TIMEOUT_S = 5.0
@@ -45,19 +52,23 @@ class SignedClient:
 
     async def switchover(self, api_url: str, event: Switchover) -> None:
         """Start a switchover on the agent at `api_url`. Raises the errors of `start`."""
-        fields = {"term": event.term, "candidate": event.candidate, "site": event.site}
-        await self.start(api_url, SWITCHOVER, fields)
+        request = StartSwitchover(term=event.term, candidate=event.candidate, site=event.site)
+        await self.start(api_url, request)
 
-    async def start(self, api_url: str, path: str, fields: Mapping[str, object]) -> None:
-        """Start an operation on the agent at `api_url`, by a signed request to `path`. Raises
-        Refused with that agent's reason, and Unavailable."""
-        reply = await self.post(api_url, path, fields)
+    async def start(self, api_url: str, request: Request[Started]) -> None:
+        """Start an operation on the agent at `api_url`. Raises Refused with that agent's reason,
+        and Unavailable."""
+        reply = await self.send(api_url, request)
         if reply.status == 409:
             with suppress(ValueError):
                 error = json.loads(reply.body)
                 raise Refused(str(error.get("error")), str(error.get("code", "")))
         if reply.status != 202:
-            raise Unavailable("peer", f"{URL(api_url).with_path(path)} returned {reply}")
+            raise Unavailable("peer", f"{URL(api_url).with_path(request.path)} returned {reply}")
+
+    async def send(self, api_url: str, request: Request[object]) -> Reply:
+        """Sign and send a request, and return the response. Raises Unavailable."""
+        return await self.post(api_url, request.path, write_request(request))
 
     async def post(self, api_url: str, path: str, fields: Mapping[str, object]) -> Reply:
         """Send a signed request and return the response. Raises Unavailable."""

@@ -5,6 +5,10 @@ from collections.abc import Awaitable, Callable
 from aiohttp import web
 
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.messages.json_format import (
+    write_answer,
+)
+from pgregent.messages.request import Accepted
 
 CODE_HEADER = "Pgregent-Code"
 
@@ -59,6 +63,7 @@ def text_response(status: int, text: str, code: str = "") -> web.Response:
     return web.Response(status=status, text=text, headers={CODE_HEADER: code} if code else None)
 
 
-def started_response(**more: int) -> web.Response:
-    """Return the response for an operation that has started."""
-    return web.json_response({"begun": True, **more}, status=202)
+def answer_response(answer: object) -> web.Response:
+    """Return the response that carries a request's answer, which is a dataclass."""
+    status = 202 if isinstance(answer, Accepted) else 200
+    return web.json_response(write_answer(answer), status=status)

@@ -116,6 +116,7 @@ def status(node: Node, processes: Processes) -> Status:
         "switchover_failure": state.operations.last.switchover_failure,
         "switchover_failure_code": code_of(state.operations.last.switchover_failure),
         "finds_unlogged_tables": True,
+        "refuses_unknown_fields": True,
         "loss": estimate_loss(state),
         "removing": sorted(state.operations.removals),
         "paused": state.settings.paused,

@@ -26,7 +26,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.api.body import Body, invalid_value
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node, is_silent, primary_record
-from pgregent.api.signed.route import signed_route
+from pgregent.api.signed.route import untyped_route
 from pgregent.backups.repositories.mounts import add_directories, seen_directories
 from pgregent.backups.repositories.stanza import TYPES, read_stanza, require_call
 from pgregent.backups.results import BackupTest, BackupTests, add_tests, load_tests
@@ -73,7 +73,7 @@ class SignedBackup:
         }
 
     def routes(self) -> list[web.RouteDef]:
-        return [signed_route(self._client.key, BACKUP, self._handle, action=str)]
+        return [untyped_route(self._client.key, BACKUP, self._handle, action=str)]
 
     @property
     def system_id(self) -> str:

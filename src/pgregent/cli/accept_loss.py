@@ -5,13 +5,15 @@ from datetime import UTC, datetime
 import click
 
 from pgregent.cli.options import confirm
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import Operation, require_commits
 from pgregent.client.members import require_member, state_message
 from pgregent.client.succession import longest_lease
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.messages.signing import ACCEPT_LOSS
+from pgregent.messages.operations import (
+    PromoteWithLoss,
+)
 from pgregent.messages.status import LossStatus, MissingMember, WalEnd
 
 _TIMEOUT_S = 60.0
@@ -41,8 +43,8 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
         f"Will {names} stay stopped or isolated until {candidate} is primary? Accept the loss?"
     )
     confirm(question, force)
-    payload = {"seq": status["register"]["seq"], "missing": missing}
-    call_agent(target, candidate, ACCEPT_LOSS, payload)
+    request = PromoteWithLoss(seq=status["register"]["seq"], missing=tuple(missing))
+    ask_agent(target, candidate, request)
     click.echo(f"{candidate}: promotion requested")
     promotion = Operation(target, candidate, _TIMEOUT_S + longest_lease(status))
     for status in promotion:

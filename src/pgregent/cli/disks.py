@@ -5,7 +5,7 @@ import click
 from pgregent.api.client import Statuses
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import remaining_problem
 from pgregent.client.members import find_member, require_status, verdict_lines
 from pgregent.client.target import Target, poll_agents_or_fail
@@ -15,7 +15,10 @@ from pgregent.core.types.problem_kinds import (
     STORAGE_MISSING,
     TABLESPACE_STALLED,
 )
-from pgregent.messages.signing import ACCEPT_STORAGE, REINITIALIZE
+from pgregent.messages.operations import (
+    AcceptStorage,
+    ReinitializeMember,
+)
 
 _ACCEPT_S = 60.0
 _PRIMARY_S = 90.0
@@ -116,10 +119,10 @@ def _adopt_data_of(target: Target, leader: str) -> None:
         kinds = {problem["kind"] for problem in statuses.problems[name]}
         if STORAGE_MISSING in kinds and not status["reinitializing"]:
             incarnation = find_member(status, name)["incarnation"]
-            call_agent(target, name, REINITIALIZE, {"incarnation": incarnation})
+            ask_agent(target, name, ReinitializeMember(incarnation=incarnation))
         click.echo(f"{name}: is recloned from {leader}; `pgregent list` shows when it streams")
 
 
 def _accept(target: Target, statuses: Statuses, name: str) -> None:
     status = require_status(name, statuses.by_node.get(name))
-    call_agent(target, name, ACCEPT_STORAGE, {"started_at": status["started_at"]}, _ACCEPT_S)
+    ask_agent(target, name, AcceptStorage(started_at=status["started_at"]), _ACCEPT_S)

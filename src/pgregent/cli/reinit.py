@@ -5,12 +5,14 @@ import click
 from pgregent.api.client import Status
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import Operation
 from pgregent.client.members import find_member, require_status, select_members, state_message
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.messages.signing import REINITIALIZE
+from pgregent.messages.operations import (
+    ReinitializeMember,
+)
 
 _TIMEOUT_S = 7 * 86400.0
 """Seconds to wait for a clone: a large database on a slow disk takes days."""
@@ -41,7 +43,7 @@ def command(
     confirm(f"{target.scope}: rebuild {', '.join(members)}?", force)
     for name in members:
         old = _incarnation(require_status(name, statuses.by_node.get(name)))
-        call_agent(target, name, REINITIALIZE, {"incarnation": old, "from_leader": from_leader})
+        ask_agent(target, name, ReinitializeMember(incarnation=old, from_leader=from_leader))
         click.echo(f"{name}: rebuild requested")
         rebuild = Operation(target, name, _TIMEOUT_S)
         outcome = next(filter(None, (_outcome(status, old, wait) for status in rebuild)))

@@ -4,12 +4,14 @@ import click
 
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import role_option, target_options
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.dynamic_config import find_unapplied, format_unapplied
 from pgregent.client.members import select_members
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.messages.signing import RELOAD
+from pgregent.messages.configuration import (
+    ReloadFile,
+)
 
 _TIMEOUT_S = 30.0
 """Seconds to wait for the agent, which validates the parameters with PostgreSQL."""
@@ -42,7 +44,7 @@ def command(target: Target, names: tuple[str, ...], role: str, force: bool) -> N
 
 def _reload(target: Target, name: str) -> bool:
     try:
-        warnings = call_agent(target, name, RELOAD, {}, _TIMEOUT_S)["remarks"]
+        warnings = ask_agent(target, name, ReloadFile(), _TIMEOUT_S).remarks
     except Unavailable as unavailable:
         click.echo(f"{name}: failed: {unavailable}", err=True)
         return False

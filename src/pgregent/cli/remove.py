@@ -6,14 +6,16 @@ import click
 
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.dynamic_config import read_stored
 from pgregent.client.follow import Operation
 from pgregent.client.members import find_member, state_message
 from pgregent.client.output import warn
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.messages.signing import REMOVE
+from pgregent.messages.operations import (
+    RemoveMember,
+)
 
 _TIMEOUT_S = 30.0
 
@@ -49,7 +51,7 @@ def command(target: Target, name: str, *, force: bool) -> None:
             "old_release",
         )
     confirm(f"{target.scope}: remove {name} permanently?", force)
-    call_agent(target, primary, REMOVE, {"name": name, "beat": member["beat"]})
+    ask_agent(target, primary, RemoveMember(name=name, beat=member["beat"]))
     click.echo(f"{name}: removal requested from the primary, {primary}")
     removal = Operation(target, primary, limit=_TIMEOUT_S)
     for status in removal:

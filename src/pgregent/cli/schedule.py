@@ -8,11 +8,15 @@ import click
 
 from pgregent.api.client import Status, Statuses
 from pgregent.cli.options import confirm
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.members import require_status
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused
-from pgregent.messages.signing import SCHEDULE
+from pgregent.messages.operations import (
+    PlannedSwitchover,
+    ScheduleRestart,
+    ScheduleSwitchover,
+)
 
 
 def scheduled_option(action: str) -> Any:
@@ -64,7 +68,13 @@ def schedule_restarts(
             raise Refused(f"{name}: {why}", "already_scheduled")
     confirm(f"{target.scope}: restart {', '.join(statuses)} at {when}?", force)
     for name, status in statuses.items():
-        _schedule(target, name, status, "restart", {**conditions, "schedule": when})
+        status = require_status(name, status)
+        request = ScheduleRestart(
+            started_at=status["started_at"],
+            schedules=status["schedules"],
+            asked={**conditions, "schedule": when},
+        )
+        ask_agent(target, name, request)
         click.echo(f"{name}: restart scheduled for {when}")
 
 
@@ -74,15 +84,11 @@ def schedule_switchover(
     """Schedule a switchover on the primary. Raises Refused, Unavailable."""
     when = at.isoformat()
     primary = str(statuses.primary or statuses.standby_leader)
-    payload = {"leader": primary, "candidate": candidate, "site": site, "scheduled_at": when}
-    _schedule(target, primary, statuses.by_node.get(primary), "switchover", payload)
+    status = require_status(primary, statuses.by_node.get(primary))
+    request = ScheduleSwitchover(
+        started_at=status["started_at"],
+        schedules=status["schedules"],
+        asked=PlannedSwitchover(leader=primary, candidate=candidate, site=site, scheduled_at=when),
+    )
+    ask_agent(target, primary, request)
     click.echo(f"{target.scope}: switchover scheduled for {when}")
-
-
-def _schedule(
-    target: Target, name: str, status: Status | None, action: str, payload: Mapping[str, object]
-) -> None:
-
-    status = require_status(name, status)
-    seen = {key: status[key] for key in ("started_at", "schedules")}
-    call_agent(target, name, SCHEDULE, {"action": action, "asked": payload, **seen})

@@ -2,28 +2,51 @@
 
 import json
 from collections.abc import Mapping
-from typing import Any
+from functools import cache
+from typing import Any, TypeVar, cast
 
 from pgregent.client.patroni_routes import call_patroni_route
-from pgregent.client.rest import send
+from pgregent.client.rest import call_rest, send
 from pgregent.client.target import Target
-from pgregent.core.errors import Refused
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.messages.ignored_options import without_ignored_options
+from pgregent.messages.json_format import (
+    Malformed,
+    read_answer,
+    write_request,
+)
+from pgregent.messages.request import Request
 from pgregent.messages.signing import HEADER, sign
+from pgregent.messages.status import Status
+
+A = TypeVar("A")
 
 TIMEOUT_S = 5.0
 """Seconds to wait for an agent to accept a request that only starts an operation."""
 
 
+def ask_agent(target: Target, name: str, request: Request[A], limit: float = TIMEOUT_S) -> A:
+    """Send a request to the agent of member `name`, and return its answer within `limit` seconds.
+    Without the cluster's secret, use Patroni's route if there is one. Raises Refused with the
+    agent's reason, or if the agent would ignore an option, and Unavailable."""
+    request = without_ignored_options(request, cache(lambda: _fetch_status(target, name)))
+    document = None if target.has_secret else call_patroni_route(target, name, request, limit)
+    if document is None:
+        document = call_agent(target, name, request.path, write_request(request), limit)
+    try:
+        return read_answer(request.answer_type(), document)
+    except Malformed as error:
+        raise Unavailable(f"agent {name}", f"invalid answer to {request.path}: {error}") from None
+
+
+def _fetch_status(target: Target, name: str) -> Status:
+    reply = call_rest(target, name, "GET", "/pgregent/status", limit=TIMEOUT_S)
+    return cast(Status, reply.document)
+
+
 def call_agent(
     target: Target, name: str, path: str, payload: Mapping[str, object], limit: float = TIMEOUT_S
 ) -> dict[str, Any]:
-    """POST `payload` to `path` on the agent of member `name`, and return its answer within `limit`
-    seconds. Without the cluster's secret, use Patroni's route if there is one. Raises Refused with
-    the agent's reason, and Unavailable."""
-    if not target.has_secret:
-        answer = call_patroni_route(target, name, path, payload, limit)
-        if answer is not None:
-            return answer
     body = json.dumps(payload).encode()
     header = f"{HEADER}: {sign(target.key(), path, body)}\r\n"
     reply = send(target, name, "POST", path, body=body, headers=header, limit=limit)

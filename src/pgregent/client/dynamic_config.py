@@ -6,13 +6,17 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
-from pgregent.client.agent_requests import TIMEOUT_S, call_agent
+from pgregent.client.agent_requests import TIMEOUT_S, ask_agent
 from pgregent.client.output import as_yaml
 from pgregent.client.rest import call_rest
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.unapplied import Unapplied
-from pgregent.messages.signing import EDIT_CONFIG, SHOW_CONFIG, UNAPPLIED
+from pgregent.messages.configuration import (
+    EditConfig,
+    FindUnapplied,
+    ShowConfig,
+)
 
 _CHECK_S = 40.0
 """Seconds to wait for an agent to apply a change, and to compare the result."""
@@ -34,9 +38,9 @@ def read_stored(target: Target) -> StoredConfig:
     statuses = poll_agents_or_fail(target)
     reaching = (n for n, s in statuses.by_node.items() if s is not None and s["dcs"]["ok"])
     agent = next(reaching, None) or str(statuses.best_name)
-    answer = call_agent(target, agent, SHOW_CONFIG, {})
+    answer = ask_agent(target, agent, ShowConfig())
     answering = {name: status is not None for name, status in statuses.by_node.items()}
-    return StoredConfig(answer["config"], answer["version"], agent, answering)
+    return StoredConfig(answer.config, answer.version, agent, answering)
 
 
 def store_config(
@@ -47,8 +51,8 @@ def store_config(
     if not target.has_secret:
         call_rest(target, stored.agent, "PATCH", "/config", as_patch(stored.config, config))
         return
-    request = {"config": config, "version": stored.version}
-    call_agent(target, stored.agent, EDIT_CONFIG, request, limit)
+    request = EditConfig(config=dict(config), version=stored.version)
+    ask_agent(target, stored.agent, request, limit)
 
 
 def find_unapplied(
@@ -62,16 +66,8 @@ def find_unapplied(
         remedy = "run `pgregent doctor` later"
         try:
             if answering[name]:
-                found = call_agent(target, name, UNAPPLIED, {"dynamic": dynamic}, _CHECK_S)
-                return [
-                    Unapplied(
-                        kind=one["kind"],
-                        setting=one["setting"],
-                        text=one["text"],
-                        remedy=one["remedy"],
-                    )
-                    for one in found["unapplied"]
-                ]
+                found = ask_agent(target, name, FindUnapplied(dynamic=dynamic), _CHECK_S)
+                return list(found.unapplied)
         except Unavailable as error:
             why = error.reason
         except Refused:

@@ -11,7 +11,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 
 from pgregent.api.client import Status, Statuses
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import IdleClock, Operation, leads_or_may_lead
 from pgregent.client.members import state_message
 from pgregent.client.output import Steps
@@ -20,7 +20,10 @@ from pgregent.client.succession import Succession, longest_lease
 from pgregent.client.target import Target, known_agents, poll_agents
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.messages.older_agents import loss_failure_code, loss_refusal_code
-from pgregent.messages.signing import ACCEPT_LOSS, RESTORE_DCS
+from pgregent.messages.operations import (
+    PromoteWithLoss,
+    RecreateLostRegister,
+)
 
 _RESTORE_S = 30.0
 _TIMEOUT_S = 60.0
@@ -34,7 +37,7 @@ _PROMOTE = "`pgregent failover --candidate {} --accept-loss`"
 
 def recreate_register(target: Target, name: str, seq: int, steps: Steps) -> None:
     """Have member `name` write its copy `seq` to the DCS. Raises Refused, Unavailable."""
-    call_agent(target, name, RESTORE_DCS, {"seq": seq})
+    ask_agent(target, name, RecreateLostRegister(seq=seq))
     steps.show(f"{name} is restoring the DCS keys")
     asked_at = steps.seconds
     why = ""
@@ -55,7 +58,7 @@ def recreate_register(target: Target, name: str, seq: int, steps: Steps) -> None
             # An agent drops the request if it has another write under way, or if the write fails.
             asked_at = steps.seconds
             with contextlib.suppress(Refused, Unavailable):
-                call_agent(target, name, RESTORE_DCS, {"seq": seq})
+                ask_agent(target, name, RecreateLostRegister(seq=seq))
     raise Unavailable(
         f"member {name}", f"could not restore the DCS keys: {why}, and run the command again"
     )
@@ -195,9 +198,9 @@ class PrimarySearch:
         if cluster.refusals[name]:
             cause = f"{name} cannot be promoted yet ({describe_refusals(cluster)})"
             return _Wait(cause=cause, remedy=f"correct that, then run {command}")
-        payload = {"seq": status["register"]["seq"], "missing": missing}
+        request = PromoteWithLoss(seq=status["register"]["seq"], missing=tuple(missing))
         try:
-            call_agent(self._target, name, ACCEPT_LOSS, payload)
+            ask_agent(self._target, name, request)
         except NoAnswer:
             pass  # The agent may have begun, so this counts as an attempt.
         except (Refused, Unavailable) as error:

@@ -6,40 +6,58 @@ from typing import Any
 
 from pgregent.client.rest import call_rest, send
 from pgregent.client.target import Target
-from pgregent.messages import signing
+from pgregent.messages.configuration import (
+    FindUnapplied,
+    Reloaded,
+    ReloadFile,
+    ShowConfig,
+    ShownConfig,
+)
+from pgregent.messages.json_format import (
+    write_answer,
+    write_request,
+)
+from pgregent.messages.operations import (
+    FindUnloggedTables,
+    ReinitializeMember,
+    RestartServer,
+    Schedule,
+    StartSwitchover,
+)
+from pgregent.messages.request import Request
 
 _RESTART_S = 86400.0
 """The agent answers when the restart has ended, or after primary_start_timeout."""
 
 
 def call_patroni_route(
-    target: Target, name: str, path: str, payload: Mapping[str, Any], limit: float
+    target: Target, name: str, request: Request[object], limit: float
 ) -> dict[str, Any] | None:
-    """Do what the signed request to `path` would do, and return what it would answer; None if
+    """Do what the signed request would do, and return the JSON that it would answer; None if
     there is no such route. `limit` applies where the route answers as fast as the signed one.
     Raises Refused, Unavailable."""
-    if payload.get("terminate"):
-        return None
-    match path:
-        case signing.SHOW_CONFIG:
-            return {"config": call_rest(target, name, "GET", "/config").document, "version": 0}
-        case signing.RELOAD:
+    payload = write_request(request)
+    match request:
+        case ShowConfig():
+            config = call_rest(target, name, "GET", "/config").document
+            return write_answer(ShownConfig(config=config, version=0))
+        case ReloadFile():
             call_rest(target, name, "POST", "/reload")
-            return {"remarks": []}
-        case signing.UNAPPLIED:
+            return write_answer(Reloaded(remarks=()))
+        case FindUnapplied():
             route = "/unapplied-settings"
             return call_rest(target, name, "POST", route, payload, limit=limit).document
-        case signing.RESTART:
+        case RestartServer(terminate=False):
             call_rest(target, name, "POST", "/restart", limit=_RESTART_S)
-        case signing.REINITIALIZE:
+        case ReinitializeMember():
             call_rest(target, name, "POST", "/reinitialize", payload)
-        case signing.SWITCHOVER:
-            wanted = {"leader": name, "candidate": payload["candidate"]}
-            site = {"site": payload["site"]} if payload.get("site") else {}
+        case StartSwitchover(terminate=False):
+            wanted = {"leader": name, "candidate": request.candidate}
+            site = {"site": request.site} if request.site else {}
             call_rest(target, name, "POST", "/switchover", wanted | site)
-        case signing.SCHEDULE:
-            _schedule(target, name, f"/{payload['action']}", payload["asked"])
-        case signing.UNLOGGED_TABLES:
+        case Schedule():
+            _schedule(target, name, f"/{request.action}", payload["asked"])
+        case FindUnloggedTables():
             return call_rest(target, name, "POST", "/unlogged-tables", limit=limit).document
         case _:
             return None

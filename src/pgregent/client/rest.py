@@ -31,23 +31,29 @@ class Reply:
 
     @property
     def document(self) -> dict[str, Any]:
-        """The body as a JSON object; empty if it is none."""
+        """The body as a JSON object. Raises NoAnswer if it is none."""
         try:
             found: Any = json.loads(self.text)
         except ValueError:
             found = None
-        return cast(dict[str, Any], found) if isinstance(found, dict) else {}
+        if not isinstance(found, dict):
+            raise NoAnswer(f"agent {self.name}", "the response is not a complete JSON object")
+        return cast(dict[str, Any], found)
 
     def expect_success(self, login_hint: str = _LOGIN_HINT) -> Self:
         """Return the reply. Raises Refused with the agent's reason, and Unavailable."""
         if self.code in (200, 202):
             return self
-        reason = self.document.get("error") or f"HTTP status {self.code}: {self.text[:200]}"
+        try:
+            error = self.document
+        except NoAnswer:
+            error = {}  # Patroni's routes refuse in plain text.
+        reason = error.get("error") or f"HTTP status {self.code}: {self.text[:200]}"
         if self.code == 503:
             raise Unavailable(f"agent {self.name}", reason)
         if self.code == 401:
             raise Refused(f"{self.name}: {reason}: {login_hint}", "unauthorized")
-        raise Refused(f"{self.name}: {reason}", self.document.get("code") or self.refusal)
+        raise Refused(f"{self.name}: {reason}", error.get("code") or self.refusal)
 
 
 def send(

@@ -4,13 +4,18 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.api.client import Status, Statuses
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import Operation, leads_or_may_lead, remaining_problem, require_commits
 from pgregent.client.members import find_member, require_status, state_message
 from pgregent.client.output import say, warn
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.messages.signing import RESTART, SHOW_CONFIG
+from pgregent.messages.configuration import (
+    ShowConfig,
+)
+from pgregent.messages.operations import (
+    RestartServer,
+)
 
 _APPLY_TIMEOUT_S = 30.0
 """Seconds to wait for an agent that is still applying a changed configuration."""
@@ -120,12 +125,12 @@ def fetch_pending_restart(
     if status is None or status["state"] != "running" or not status["dcs"]["ok"]:
         return known
     try:
-        answer = call_agent(target, name, SHOW_CONFIG, {"pending_restart": True}, _APPLY_TIMEOUT_S)
+        answer = ask_agent(target, name, ShowConfig(pending_restart=True), _APPLY_TIMEOUT_S)
     except (Refused, Unavailable):
         if needed:
             raise
         return known
-    return answer.get("pending_restart", known)
+    return known if answer.pending_restart is None else answer.pending_restart
 
 
 def _lowered(pending: Pending) -> set[str]:
@@ -171,8 +176,8 @@ def restart_member(
 ) -> None:
     """Restart a member's PostgreSQL, and wait for it. `before` is the member's status."""
     before = require_status(name, before)
-    request = {"started_at": before["started_at"], "terminate": terminate, "trial": trial}
-    call_agent(target, name, RESTART, request, _ACCEPT_TIMEOUT_S)
+    request = RestartServer(started_at=before["started_at"], terminate=terminate, trial=trial)
+    ask_agent(target, name, request, _ACCEPT_TIMEOUT_S)
     old = before["processes"]["postmaster"]
     say(f"{name}: restart requested")
 

@@ -1,7 +1,7 @@
 """Requests a switchover, and follows it or an election until there is a new primary."""
 
 from pgregent.api.client import Statuses
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import IdleClock, leads_or_may_lead, polls, require_commits
 from pgregent.client.members import find_member, state_message
 from pgregent.client.output import Steps, say
@@ -9,7 +9,7 @@ from pgregent.client.succession import Succession, longest_lease
 from pgregent.client.target import Target
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.settings import site_key
-from pgregent.messages.signing import SWITCHOVER
+from pgregent.messages.operations import StartSwitchover
 from pgregent.messages.status import Status
 
 _TIMEOUT_S = 60.0
@@ -58,10 +58,10 @@ def switch_over(
     primary = str(status["primary"] or status["standby_leader"])
     term = int(status["term"])
     steps = Steps()
-    payload = {"term": term, "candidate": candidate, "terminate": terminate, "site": site}
-    answer = call_agent(target, primary, SWITCHOVER, payload)
+    request = StartSwitchover(term=term, candidate=candidate, terminate=terminate, site=site)
+    answer = ask_agent(target, primary, request)
     steps.show(f"switchover requested from {primary}")
-    ended = answer.get("switchovers_ended", 0)
+    ended = answer.switchovers_ended
     timeout = _TIMEOUT_S + longest_lease(status)
     new = _wait_for_new_primary(target, primary, term, ended, steps, timeout=timeout)
     require_commits(target, f"{new} has taken over from {primary}")

@@ -1,11 +1,11 @@
 """Warns before a switchover that it will empty unlogged tables."""
 
 from pgregent.api.client import Statuses
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.output import listed, warn
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.messages.signing import UNLOGGED_TABLES
+from pgregent.messages.operations import FindUnloggedTables
 from pgregent.ports.postgres import UnloggedTables
 
 LOOK_UP_S = 11.0
@@ -39,10 +39,9 @@ def _ask(target: Target, statuses: Statuses, primary: str) -> UnloggedTables:
     if not status.get("finds_unlogged_tables"):
         return UnloggedTables(failure="its agent is of an older release")
     try:
-        answer = call_agent(target, primary, UNLOGGED_TABLES, {}, LOOK_UP_S)
+        return ask_agent(target, primary, FindUnloggedTables(), LOOK_UP_S)
     except (Refused, Unavailable) as error:
         return UnloggedTables(failure=str(error))
-    return UnloggedTables(tuple(answer["names"]), answer["has_more"], answer["failure"])
 
 
 def _printable(text: str) -> str:

@@ -94,9 +94,7 @@ async def serve(
     tls = client_context(config.restapi, config.ctl)
     server = LocalServer(server_config, events.set_aside, config.pgregent.lease)
     forward = SignedClient(key, tls)
-    server.fetch_wal = partial(fetch_wal, forward)
     server.on_address = on_address
-    server.upgrade.fetch = partial(fetch_bundle, forward)
     agent = Agent(
         state,
         store=store,

@@ -5,10 +5,14 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict
 
 from pgregent.adapters.faults import frozen, kill_at_once, locked, victims
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.messages.signing import DRILL, RESET_DAMPING, SWITCHOVER
+from pgregent.messages.operations import (
+    EndDamping,
+    InjectFault,
+    StartSwitchover,
+)
 from pgregent.up import processes
 
 
@@ -40,7 +44,7 @@ def reset_damping(target: Target) -> None:
     for name, status in poll_agents(target).by_node.items():
         # An older release has neither the damping nor this route.
         if status and "tolerance" in status:
-            call_agent(target, name, RESET_DAMPING, {"term": status["term"]})
+            ask_agent(target, name, EndDamping(term=status["term"]))
 
 
 def inject(target: Target, what: str, member: str) -> AbstractContextManager[object]:
@@ -54,11 +58,11 @@ def inject(target: Target, what: str, member: str) -> AbstractContextManager[obj
         hit = next((names for names in sites if member in names), hit)
     if what == "switchover":
         term = (statuses.best or {}).get("term")
-        call_agent(target, member, SWITCHOVER, {"term": term, "candidate": ""})
+        ask_agent(target, member, StartSwitchover(term=term, candidate=""))
     elif target.directory is None:
         for name in sorted(hit, key=lambda name: name == member):
             started_at = (statuses.by_node[name] or {}).get("started_at")
-            call_agent(target, name, DRILL, {"fault": what, "started_at": started_at})
+            ask_agent(target, name, InjectFault(fault=what, started_at=started_at))
     elif what == "dcs":
         return locked(target.directory.dcs_file)
     else:

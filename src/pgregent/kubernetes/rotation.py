@@ -8,14 +8,16 @@ from collections.abc import Mapping
 from functools import partial
 
 from pgregent.adapters.tls_reload import new_context
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.kubernetes import authority
 from pgregent.kubernetes.authority import Files
 from pgregent.kubernetes.credentials import AGENT_PORT
 from pgregent.kubernetes.release import Members, Pod, Release
 from pgregent.kubernetes.secret_store import CA, PASSWORDS, UNFINISHED, SecretStore
-from pgregent.messages.signing import RELOAD
+from pgregent.messages.configuration import (
+    ReloadFile,
+)
 from pgregent.ports.time_limits import time_limit
 
 _MOUNTED = "/run/pgregent/passwords"
@@ -139,7 +141,7 @@ def _reload_agents(release: Release, wanted: Files, members: Members) -> None:
     for name in members.pods:
         _require_files(release, name, wanted)
     for name in members.pods:
-        call_agent(members.target, name, RELOAD, {}, _RELOAD_S)
+        ask_agent(members.target, name, ReloadFile(), _RELOAD_S)
 
 
 def _require_logins(release: Release, members: Members) -> None:

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 
 from pgregent.adapters.postgres.wal.segments import parse_lsn
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.dynamic_config import difference, read_stored, store_config
 from pgregent.client.follow import require_commits
 from pgregent.client.members import find_member, state_message
@@ -28,7 +28,12 @@ from pgregent.kubernetes.release import Members, NoRetry, Pod, Release
 from pgregent.kubernetes.rotation import change_ca, change_passwords
 from pgregent.kubernetes.secret_store import SecretStore
 from pgregent.kubernetes.volumes import parse_size, size_for_new_claims
-from pgregent.messages.signing import REMOVE, SHOW_CONFIG
+from pgregent.messages.configuration import (
+    ShowConfig,
+)
+from pgregent.messages.operations import (
+    RemoveMember,
+)
 
 _SET_BY_COMMANDS = ("pause", "standby_cluster")
 _AGENT_S = 30.0
@@ -208,8 +213,8 @@ def _remove_surplus(goal: Goal, members: Members) -> None:
             continue
         if name not in status["removing"]:
             try:
-                request = {"name": name, "beat": member["beat"]}
-                call_agent(members.target, members.leader, REMOVE, request)
+                request = RemoveMember(name=name, beat=member["beat"])
+                ask_agent(members.target, members.leader, request)
             except Refused as refused:
                 raise Unavailable(f"member {name}", f"cannot be removed yet: {refused}") from None
         raise Unavailable(f"member {name}", "is being removed")
@@ -270,8 +275,8 @@ def _restart_pending(release: Release, goal: Goal) -> None:
 
     def pending(name: str, members: Members) -> tuple[Members, list[str]]:
         _require_healthy(goal.names, members)
-        answer = call_agent(members.target, name, SHOW_CONFIG, {"pending_restart": True}, _AGENT_S)
-        return members, sorted(answer["pending_restart"])
+        answer = ask_agent(members.target, name, ShowConfig(pending_restart=True), _AGENT_S)
+        return members, sorted(answer.pending_restart or ())
 
     leader = release.wait_for(lambda members: members.leader_status()["name"])
     standbys = [name for name in goal.names if name != leader]

@@ -14,7 +14,7 @@ SWITCHOVER = "/pgregent/switchover"
 ACCEPT_LOSS = "/pgregent/accept-loss"
 ACCEPT_STORAGE = "/pgregent/accept-storage"
 REMOVE = "/pgregent/remove"
-RESTORE_DCS = "/pgregent/restore-dcs"
+RECREATE_REGISTER = "/pgregent/restore-dcs"
 RESTORE = "/pgregent/restore"
 BACKUP = "/pgregent/backup"
 SHOW_CONFIG = "/pgregent/show-config"
@@ -36,7 +36,7 @@ UPGRADE_CHECK = "/pgregent/upgrade-check"
 UPGRADE_FILES = "/pgregent/upgrade-files"
 BIN_DIR = "/pgregent/bin-dir"
 SIGNED = frozenset(
-    {SWITCHOVER, ACCEPT_LOSS, REMOVE, RESTORE_DCS, SHOW_CONFIG, EDIT_CONFIG, RELOAD, RESTART}
+    {SWITCHOVER, ACCEPT_LOSS, REMOVE, RECREATE_REGISTER, SHOW_CONFIG, EDIT_CONFIG, RELOAD, RESTART}
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
     | {ACCEPT_STORAGE}

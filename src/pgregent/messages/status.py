@@ -137,6 +137,7 @@ class Status(VerdictFields):
     switchover_failure: str
     switchover_failure_code: str
     finds_unlogged_tables: bool
+    refuses_unknown_fields: bool
     loss: LossStatus | None
     removing: list[str]
     paused: bool

@@ -14,7 +14,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.api.body import Body, invalid_value, is_set
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
-from pgregent.api.signed.route import require_fields, signed_route
+from pgregent.api.signed.route import require_fields, untyped_route
 from pgregent.api.status import require_same_run
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import AbortUpgrade, Event, FinishUpgrade, RollBackUpgrade, StartUpgrade
@@ -53,7 +53,7 @@ class SignedUpgrade:
         self._check_step = ""
 
     def routes(self) -> list[web.RouteDef]:
-        route = partial(signed_route, self._key)
+        route = partial(untyped_route, self._key)
         return [
             route(signing.UPGRADE_CHECK, self._poll_check, run=str, bin_dir=str, started_at=str),
             route(signing.UPGRADE, self._change_phase, action=str, id=int),

@@ -6,10 +6,14 @@ from pgregent.api.body import read_object
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
 from pgregent.api.query_peers import query_peers
-from pgregent.api.responses import json_errors, started_response
+from pgregent.api.responses import answer_response, json_errors
 from pgregent.api.status import run_id
 from pgregent.core.types.record import Record
-from pgregent.messages.signing import REINITIALIZE, RESTART
+from pgregent.messages.operations import (
+    ReinitializeMember,
+    RestartServer,
+)
+from pgregent.messages.request import Started
 
 
 def routes(node: Node, client: SignedClient) -> list[web.RouteDef]:
@@ -19,13 +23,13 @@ def routes(node: Node, client: SignedClient) -> list[web.RouteDef]:
     async def restart(request: web.Request) -> web.Response:
         member = await _member(node, request)
         started_at = await _run_id(node, client, member.incarnation.name)
-        await client.start(member.api_url, RESTART, {"started_at": started_at})
-        return started_response()
+        await client.start(member.api_url, RestartServer(started_at=started_at))
+        return answer_response(Started())
 
     async def reinitialize(request: web.Request) -> web.Response:
         member = await _member(node, request)
-        await client.start(member.api_url, REINITIALIZE, {"incarnation": member.incarnation.id})
-        return started_response()
+        await client.start(member.api_url, ReinitializeMember(incarnation=member.incarnation.id))
+        return answer_response(Started())
 
     return [
         web.post("/ui/restart", json_errors(restart)),

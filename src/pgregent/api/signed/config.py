@@ -1,18 +1,27 @@
 """Signed requests that show, change and reload the configuration."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 from aiohttp import web
 
-from pgregent.api.body import Body, read_object
+from pgregent.api.body import read_object
 from pgregent.api.configuration import ConfigStore, write_error
 from pgregent.api.responses import json_errors
-from pgregent.api.signed.route import signed_route
+from pgregent.api.signed.route import Served, respond, signed_route
 from pgregent.core.types.unapplied import Unapplied
-from pgregent.messages.signing import EDIT_CONFIG, RELOAD, SHOW_CONFIG, UNAPPLIED
+from pgregent.messages.configuration import (
+    ConfigStored,
+    EditConfig,
+    FindUnapplied,
+    Reloaded,
+    ReloadFile,
+    ShowConfig,
+    ShownConfig,
+    UnappliedSettings,
+)
 from pgregent.ports.keyring import Key
 
 PendingRestart = Callable[[Mapping[str, Any]], Awaitable[Mapping[str, tuple[str, str]]]]
@@ -37,31 +46,32 @@ class SignedConfig:
     def routes(self) -> list[web.RouteDef]:
         route = partial(signed_route, self.key)
         return [
-            route(SHOW_CONFIG, self._show, 422),
-            route(EDIT_CONFIG, self._edit, 422, config=dict, version=int),
-            route(RELOAD, self._reload, 422),
-            route(UNAPPLIED, self._unapplied),
+            route(Served(ShowConfig, self._show), refused=422),
+            route(Served(EditConfig, self._edit), refused=422),
+            route(Served(ReloadFile, self._reload), refused=422),
+            route(Served(FindUnapplied, self._unapplied)),
             web.post("/unapplied-settings", json_errors(self._unapplied_unsigned)),
         ]
 
-    async def _show(self, body: Body) -> web.Response:
+    async def _show(self, request: ShowConfig) -> ShownConfig:
         document, version = await self.stored.read()
-        answer: dict[str, Any] = {"config": document, "version": version}
-        if body.get("pending_restart") and self.pending is not None:
-            answer["pending_restart"] = await self.pending(document)
-        return web.json_response(answer)
+        pending = None
+        if request.pending_restart and self.pending is not None:
+            pending = await self.pending(document)
+        return ShownConfig(config=dict(document), version=version, pending_restart=pending)
 
-    async def _edit(self, body: Body) -> web.Response:
-        failed = write_error(await self.stored.exchange(body["version"], body["config"]))
-        return web.json_response({"stored": True}) if failed is None else failed
+    async def _edit(self, request: EditConfig) -> ConfigStored | web.Response:
+        failed = write_error(await self.stored.exchange(request.version, request.config))
+        return ConfigStored() if failed is None else failed
 
-    async def _reload(self, body: Body) -> web.Response:
-        return web.json_response({"remarks": list(await self.reload())})
+    async def _reload(self, _: ReloadFile) -> Reloaded:
+        return Reloaded(remarks=await self.reload())
 
-    async def _unapplied(self, body: Body) -> web.Response:
-        found = await self.check_change(bool(body.get("dynamic"))) if self.check_change else ()
-        return web.json_response({"unapplied": [asdict(one) for one in found]})
+    async def _unapplied(self, request: FindUnapplied) -> UnappliedSettings:
+        found = await self.check_change(request.dynamic) if self.check_change else ()
+        return UnappliedSettings(unapplied=found)
 
     async def _unapplied_unsigned(self, request: web.Request) -> web.Response:
         """For those who may use PATCH /config."""
-        return await self._unapplied(await read_object(request, optional=True))
+        body = await read_object(request, optional=True)
+        return await respond(Served(FindUnapplied, self._unapplied), body)

@@ -8,12 +8,15 @@ from aiohttp import web
 
 from pgregent.adapters.faults import freeze, kill_at_once, victims
 from pgregent.adapters.network_partition import addresses, cut_off
-from pgregent.api.body import Body, invalid_value
+from pgregent.api.body import invalid_value
 from pgregent.api.node import Node
-from pgregent.api.signed.route import signed_route
+from pgregent.api.signed.route import Served, signed_route
 from pgregent.api.status import Processes, require_same_run
 from pgregent.core.errors import Refused
-from pgregent.messages.signing import DRILL
+from pgregent.messages.operations import (
+    InjectFault,
+)
+from pgregent.messages.request import Started
 from pgregent.ports.keyring import Key
 
 FAULTS = ("agent", "postgres", "node", "freeze", "partition")
@@ -24,18 +27,19 @@ _DELAY_S = 0.1
 def routes(node: Node, key: Key, processes: Processes) -> list[web.RouteDef]:
     """The route rejects all requests unless the configuration has `pgregent.drill: true`."""
 
-    async def post(body: Body) -> None:
-        if (fault := body["fault"]) not in FAULTS:
+    async def post(request: InjectFault) -> Started:
+        if (fault := request.fault) not in FAULTS:
             raise invalid_value("fault", fault, f"one of {', '.join(FAULTS)}")
         if not node.drill:
             why = "drills are disabled; set `pgregent.drill: true` to allow killing this member"
             raise Refused(why, "drills_disabled")
-        require_same_run(node.state, body["started_at"])
+        require_same_run(node.state, request.started_at)
         if fault == "partition":
             await asyncio.to_thread(_isolate, node, dry_run=True)
         asyncio.get_running_loop().call_later(_DELAY_S, _inject, fault, node, processes)
+        return Started()
 
-    return [signed_route(key, DRILL, post, fault=str, started_at=str)]
+    return [signed_route(key, Served(InjectFault, post))]
 
 
 def _isolate(node: Node, *, dry_run: bool = False) -> None:

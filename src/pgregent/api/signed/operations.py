@@ -1,16 +1,14 @@
 """Signed requests for operations: switchover, restart, reinitialize, schedule, and recovery."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import partial
 
 from aiohttp import web
 
-from pgregent.api.body import Body, invalid_value, is_set
 from pgregent.api.node import Node
-from pgregent.api.responses import started_response
 from pgregent.api.restart import RestartService
-from pgregent.api.signed.route import signed_route
+from pgregent.api.signed.route import Served, signed_route
 from pgregent.api.status import require_same_run, run_id
 from pgregent.api.switchover import SwitchoverService, parse_request
 from pgregent.core.errors import Refused
@@ -24,7 +22,21 @@ from pgregent.core.events import (
 )
 from pgregent.core.operations.accepted_loss import loss_refusal
 from pgregent.core.operations.removal import removal_refusal
-from pgregent.messages import signing
+from pgregent.messages.operations import (
+    EndDamping,
+    PromoteWithLoss,
+    RecreateLostRegister,
+    ReinitializeMember,
+    RemoveMember,
+    RestartServer,
+    Schedule,
+    Scheduled,
+    ScheduleRestart,
+    ScheduleSwitchover,
+    StartSwitchover,
+    SwitchoverStarted,
+)
+from pgregent.messages.request import Started
 from pgregent.ports.keyring import Key
 
 
@@ -45,95 +57,93 @@ class SignedOperations:
     def routes(self) -> list[web.RouteDef]:
         route = partial(signed_route, self.key)
         return [
-            route(signing.SWITCHOVER, self._switchover, term=int, candidate=str),
-            route(signing.RESTART, self._restart, started_at=str),
-            route(signing.REINITIALIZE, self._reinitialize, incarnation=str),
+            route(Served(StartSwitchover, self._switchover)),
+            route(Served(RestartServer, self._restart)),
+            route(Served(ReinitializeMember, self._reinitialize)),
             route(
-                signing.SCHEDULE,
-                self._schedule,
-                action=str,
-                asked=dict,
-                started_at=str,
-                schedules=int,
+                Served(ScheduleRestart, self._schedule_restart),
+                Served(ScheduleSwitchover, self._schedule_switchover),
             ),
-            route(signing.ACCEPT_LOSS, self._accept_loss, seq=int, missing=list),
-            route(signing.REMOVE, self._remove, name=str, beat=int),
-            route(signing.RESTORE_DCS, self._restore, seq=int),
-            route(signing.RESET_DAMPING, self._reset_damping, term=int),
+            route(Served(PromoteWithLoss, self._accept_loss)),
+            route(Served(RemoveMember, self._remove)),
+            route(Served(RecreateLostRegister, self._recreate_register)),
+            route(Served(EndDamping, self._reset_damping)),
         ]
 
-    async def _switchover(self, body: Body) -> web.Response:
-        terminate = is_set(body, "terminate")
+    async def _switchover(self, request: StartSwitchover) -> SwitchoverStarted:
         ended = self.node.state.operations.last.switchovers
-        site = parse_request(body, "switchover").site
-        self.switchovers.start(
-            Switchover(
-                term=body["term"], candidate=body["candidate"], ends_sessions=terminate, site=site
-            )
+        event = Switchover(
+            term=request.term,
+            candidate=request.candidate,
+            ends_sessions=request.terminate,
+            site="" if request.candidate else request.site,
         )
-        return started_response(switchovers_ended=ended)
+        self.switchovers.start(event)
+        return SwitchoverStarted(switchovers_ended=ended)
 
-    async def _reset_damping(self, body: Body) -> None:
-        term = body["term"]
+    async def _reset_damping(self, request: EndDamping) -> Started:
         register = self.node.state.register
-        if register is None or term != register.term:
+        if register is None or request.term != register.term:
             raise Refused("the primary has changed in the meantime", "state_changed")
-        self.post(ResetDamping(term))
+        return self._start(ResetDamping(request.term))
 
-    async def _restart(self, body: Body) -> None:
-        if is_set(body, "trial"):
+    async def _restart(self, request: RestartServer) -> Started:
+        if request.trial:
             await self.restarts.try_start()
-        require_same_run(self.node.state, body["started_at"])
-        self.restarts.restart(ends_sessions=is_set(body, "terminate"))
+        require_same_run(self.node.state, request.started_at)
+        self.restarts.restart(ends_sessions=request.terminate)
+        return Started()
 
-    async def _reinitialize(self, body: Body) -> None:
-        if body["incarnation"] != self.node.state.me.id:
+    async def _reinitialize(self, request: ReinitializeMember) -> Started:
+        if request.incarnation != self.node.state.me.id:
             raise Refused("the member has been recloned in the meantime", "state_changed")
-        self.restarts.reinitialize(body)
+        self.restarts.reinitialize(from_leader=request.from_leader)
+        return Started()
 
-    async def _schedule(self, body: Body) -> web.Response:
+    async def _schedule_restart(self, request: ScheduleRestart) -> Scheduled:
+        self._require_same_schedule(request)
+        self.restarts.schedule(request.asked, replace=True)
+        self.node.schedules += 1
+        await self.restarts.publish_schedule()
+        return Scheduled()
+
+    async def _schedule_switchover(self, request: ScheduleSwitchover) -> Scheduled:
+        self._require_same_schedule(request)
+        wanted = parse_request(asdict(request.asked), request.action)
+        await self.switchovers.schedule(wanted, request.asked.scheduled_at)
+        self.node.schedules += 1
+        return Scheduled()
+
+    def _require_same_schedule(self, request: Schedule) -> None:
         node = self.node
-        action = body["action"]
-        options = body["asked"]
-        if (body["started_at"], body["schedules"]) != (run_id(node.state), node.schedules):
+        if request.started_at != run_id(node.state) or request.schedules != node.schedules:
             raise Refused(
                 "the member has restarted or its schedule has changed; try again", "state_changed"
             )
-        if action == "restart":
-            self.restarts.schedule(options, replace=True)
-        elif action == "switchover":
-            at = options.get("scheduled_at")
-            await self.switchovers.schedule(parse_request(options, action), at)
-        else:
-            raise invalid_value("action", action, "restart or switchover")
-        node.schedules += 1
-        if action == "restart":
-            await self.restarts.publish_schedule()
-        return web.json_response({"scheduled": True}, status=202)
 
-    async def _accept_loss(self, body: Body) -> None:
-        event = AcceptLoss(body["seq"], tuple(str(name) for name in body["missing"]))
-        self._start(event, loss_refusal(self.node.state, event))
+    async def _accept_loss(self, request: PromoteWithLoss) -> Started:
+        event = AcceptLoss(request.seq, request.missing)
+        return self._start(event, loss_refusal(self.node.state, event))
 
-    async def _remove(self, body: Body) -> None:
-        event = Remove(body["name"], body["beat"])
-        self._start(event, removal_refusal(self.node.state, event))
+    async def _remove(self, request: RemoveMember) -> Started:
+        event = Remove(request.name, request.beat)
+        return self._start(event, removal_refusal(self.node.state, event))
 
-    async def _restore(self, body: Body) -> None:
-        seq = body["seq"]
+    async def _recreate_register(self, request: RecreateLostRegister) -> Started:
         state = self.node.state
         if not state.dcs.lost:
             raise Refused(
                 "nothing to restore: the DCS has not lost any data that this member knows of",
                 "nothing_to_restore",
             )
-        if state.register is None or state.register.seq != seq:
+        if state.register is None or state.register.seq != request.seq:
             raise Refused(
                 "the member's copy of the register has changed; try again", "state_changed"
             )
-        self._start(RecreateRegister(seq))
+        return self._start(RecreateRegister(request.seq))
 
-    def _start(self, event: Event, refusal: str = "") -> None:
+    def _start(self, event: Event, refusal: str = "") -> Started:
         if refusal:
             raise Refused(refusal)
         self.post(event)
+        return Started()

@@ -5,14 +5,15 @@ import hashlib
 import hmac
 import secrets
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 
 from aiohttp import web
 
-from pgregent.api.body import Body
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
-from pgregent.api.signed.route import signed_route
+from pgregent.api.signed.route import Served, signed_route
 from pgregent.core.errors import Unavailable
+from pgregent.messages.request import Request
 from pgregent.messages.signing import HAS_PASSWORD
 from pgregent.ports.keyring import Key
 
@@ -20,16 +21,27 @@ _ITERATIONS = 4096
 """As in SCRAM: the request tells an eavesdropper no more than a login does."""
 
 
+@dataclass(frozen=True, kw_only=True)
+class ComparePassword(Request[None]):
+    """The HTTP status is the whole answer."""
+
+    path = HAS_PASSWORD
+
+    user: str
+    salt: str
+    proof: str
+
+
 def routes(key: Key, configured: Callable[[], Mapping[str, str]]) -> list[web.RouteDef]:
     """`configured` returns each role's password in this member's configuration. The status is 204
     if the request proves the same one, and 409 if not."""
 
-    async def compare(body: Body) -> web.Response:
-        expected = _proof(configured().get(body["user"], ""), body["salt"])
-        is_same = hmac.compare_digest(expected.encode(), body["proof"].encode(errors="replace"))
+    async def compare(request: ComparePassword) -> web.Response:
+        expected = _proof(configured().get(request.user, ""), request.salt)
+        is_same = hmac.compare_digest(expected.encode(), request.proof.encode(errors="replace"))
         return web.Response(status=204 if is_same else 409)
 
-    return [signed_route(key, HAS_PASSWORD, compare, user=str, salt=str, proof=str)]
+    return [signed_route(key, Served(ComparePassword, compare))]
 
 
 async def find_obstacle(node: Node, client: SignedClient, user: str, password: str) -> str:
@@ -38,14 +50,14 @@ async def find_obstacle(node: Node, client: SignedClient, user: str, password: s
     salt = secrets.token_hex(16)
     if not node.serving or state.register is None or state.register.pending_upgrade is not None:
         return "the primary does not accept writes, or is being upgraded"
-    fields = {"user": user, "salt": salt, "proof": _proof(password, salt)}
+    request = ComparePassword(user=user, salt=salt, proof=_proof(password, salt))
 
     async def ask(name: str) -> str:
         peer = state.peers.get(name)
         try:
             if peer is None or peer.record is None:
                 raise Unavailable("peer", "no address")
-            status = (await client.post(peer.record.api_url, HAS_PASSWORD, fields)).status
+            status = (await client.send(peer.record.api_url, request)).status
         except Unavailable:
             return f"{name} does not answer (start it; if it is lost, `pgregent remove` it)"
         if status in (204, 401, 409):

@@ -1,14 +1,15 @@
 """Sends WAL from a member whose PostgreSQL is stopped to a standby that is missing it."""
 
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 
 from aiohttp import web
 from yarl import URL
 
-from pgregent.api.body import Body
 from pgregent.api.forward import SignedClient
-from pgregent.api.signed.route import signed_route
+from pgregent.api.signed.route import Served, signed_route
 from pgregent.core.errors import Unavailable
+from pgregent.messages.request import Request
 from pgregent.messages.signing import HEADER, WAL, sign
 from pgregent.ports.keyring import Key
 
@@ -18,29 +19,40 @@ ReadWal = Callable[[int, int, int], Awaitable[tuple[int, bytes]]]
 """Reads a byte range of a segment, given its number, start and end. Returns timeline and data."""
 
 
+@dataclass(frozen=True, kw_only=True)
+class FetchWal(Request[bytes]):
+    """Ask for the bytes from `start` to `end` of the segment with this `number`."""
+
+    path = WAL
+
+    number: int
+    start: int
+    end: int
+
+
 def routes(key: Key, read: ReadWal) -> list[web.RouteDef]:
     """Return the route. It responds 409 if the WAL is not there, or PostgreSQL is running."""
 
-    async def post(fields: Body) -> web.Response:
-        timeline, data = await read(fields["number"], fields["start"], fields["end"])
-        signature = sign(key, _signed_context(fields, str(timeline)), data)
+    async def post(request: FetchWal) -> web.Response:
+        timeline, data = await read(request.number, request.start, request.end)
+        signature = sign(key, _signed_context(request, str(timeline)), data)
         return web.Response(body=data, headers={TIMELINE: str(timeline), HEADER: signature})
 
-    return [signed_route(key, WAL, post, number=int, start=int, end=int)]
+    return [signed_route(key, Served(FetchWal, post))]
 
 
 async def fetch_wal(
     client: SignedClient, api_url: str, number: int, start: int, end: int
 ) -> tuple[int, bytes]:
     """Return the timeline and a byte range of another member's segment. Raises Unavailable."""
-    fields = {"number": number, "start": start, "end": end}
-    reply = await client.post(api_url, WAL, fields)
+    request = FetchWal(number=number, start=start, end=end)
+    reply = await client.send(api_url, request)
     timeline = reply.headers.get(TIMELINE, "")
-    if reply.has_signed_data(_signed_context(fields, timeline)):
+    if reply.has_signed_data(_signed_context(request, timeline)):
         return int(timeline), reply.body
     raise Unavailable("peer", f"could not fetch WAL from {URL(api_url).with_path(WAL)}: {reply}")
 
 
-def _signed_context(fields: dict[str, int], timeline: str) -> str:
+def _signed_context(request: FetchWal, timeline: str) -> str:
     """Return the text that the response's signature covers besides the data."""
-    return f"{WAL} {fields['number']} {fields['start']} {fields['end']} {timeline}"
+    return f"{WAL} {request.number} {request.start} {request.end} {timeline}"

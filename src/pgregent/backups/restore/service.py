@@ -24,7 +24,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.api.body import Body, invalid_value, is_set
 from pgregent.api.node import Node
-from pgregent.api.signed.route import require_fields, signed_route
+from pgregent.api.signed.route import require_fields, untyped_route
 from pgregent.backups.repositories.stanza_upgrade import upgrade_stanza
 from pgregent.backups.restore import own_files, ownership, placement, workspace
 from pgregent.backups.restore.cut_over import old_data_dir, undo_warnings
@@ -75,7 +75,7 @@ class SignedRestore:
 
     def routes(self) -> list[web.RouteDef]:
         fields = {"action": str, "run": str, "after": int, "stopped": list}
-        return [signed_route(self._key, signing.RESTORE, self._handle, **fields)]
+        return [untyped_route(self._key, signing.RESTORE, self._handle, **fields)]
 
     async def _handle(self, body: Body) -> web.Response | None:
         run = body["run"]

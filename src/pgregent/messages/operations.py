@@ -1,0 +1,158 @@
+"""The requests that start an operation on a member or on the cluster.
+
+Each request names the state that it applies to, such as a term or the status field `started_at`.
+The agent refuses it once that state has changed, so a replayed request has no effect.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from pgregent.messages import signing
+from pgregent.messages.request import Accepted, Request, Started, old_option
+from pgregent.ports.postgres import UnloggedTables
+
+
+@dataclass(frozen=True, kw_only=True)
+class SwitchoverStarted(Started):
+    switchovers_ended: int = 0
+    """How many switchovers had ended on this member before. Older agents do not tell."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class StartSwitchover(Request[SwitchoverStarted]):
+    """Without a `candidate`, the primary chooses the best standby, in `site` if that is given."""
+
+    path = signing.SWITCHOVER
+
+    term: int
+    candidate: str
+    site: str = old_option("", since=(0, 3))
+    terminate: bool = old_option(False, since=(0, 2), is_dispensable=True)
+    """End the sessions that keep a pooler from pausing. Earlier releases always ended them."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class FindUnloggedTables(Request[UnloggedTables]):
+    """Ask the primary for the tables that a switchover would empty."""
+
+    path = signing.UNLOGGED_TABLES
+
+
+@dataclass(frozen=True, kw_only=True)
+class RestartServer(Request[Started]):
+    path = signing.RESTART
+
+    started_at: str
+    terminate: bool = old_option(False, since=(0, 2), is_dispensable=True)
+    trial: bool = old_option(False, since=(0, 3), is_dispensable=True)
+    """First check that PostgreSQL would start again."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ReinitializeMember(Request[Started]):
+    path = signing.REINITIALIZE
+
+    incarnation: str
+    from_leader: bool = old_option(False)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Scheduled(Accepted):
+    scheduled: bool = True
+
+
+@dataclass(frozen=True, kw_only=True)
+class Schedule(Request[Scheduled]):
+    """The base class of the requests that schedule an operation, in place of an earlier one."""
+
+    path = signing.SCHEDULE
+
+    started_at: str
+    schedules: int
+
+
+@dataclass(frozen=True, kw_only=True)
+class ScheduleRestart(Schedule):
+    action = "restart"
+
+    asked: Mapping[str, Any]
+    """The body of Patroni's POST /restart, which the agent validates and shows as Patroni does."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class PlannedSwitchover:
+    """The body of Patroni's POST /switchover, in which `member` is another name for `candidate`."""
+
+    leader: str = old_option("")
+    candidate: str = old_option("")
+    member: str = old_option("")
+    site: str = old_option("", since=(0, 3))
+    scheduled_at: str = old_option("")
+
+
+@dataclass(frozen=True, kw_only=True)
+class ScheduleSwitchover(Schedule):
+    action = "switchover"
+
+    asked: PlannedSwitchover
+
+
+@dataclass(frozen=True, kw_only=True)
+class PromoteWithLoss(Request[Started]):
+    """Promote this member although the `missing` members may have more commits."""
+
+    path = signing.ACCEPT_LOSS
+
+    seq: int
+    missing: tuple[str, ...]
+
+
+@dataclass(frozen=True, kw_only=True)
+class StorageAccepted:
+    accepted: bool = True
+
+
+@dataclass(frozen=True, kw_only=True)
+class AcceptStorage(Request[StorageAccepted]):
+    """Let this member run without its lost disks."""
+
+    path = signing.ACCEPT_STORAGE
+
+    started_at: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class RemoveMember(Request[Started]):
+    """`beat` is the number of the member's last heartbeat."""
+
+    path = signing.REMOVE
+
+    name: str
+    beat: int
+
+
+@dataclass(frozen=True, kw_only=True)
+class RecreateLostRegister(Request[Started]):
+    """Write this member's copy of the register, whose version is `seq`, to the DCS."""
+
+    path = signing.RECREATE_REGISTER
+
+    seq: int
+
+
+@dataclass(frozen=True, kw_only=True)
+class EndDamping(Request[Started]):
+    """Forget the recent failovers, which would delay the next one."""
+
+    path = signing.RESET_DAMPING
+
+    term: int
+
+
+@dataclass(frozen=True, kw_only=True)
+class InjectFault(Request[Started]):
+    path = signing.DRILL
+
+    fault: str
+    started_at: str
