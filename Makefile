@@ -50,7 +50,7 @@ $(VENV)/.installed-dev: pyproject.toml requirements.lock | $(BIN)/pip
 
 # The simulator is of the tests, and no part of the package: its command is made for this checkout.
 $(BIN)/pgregent-sim: $(VENV)/.installed-dev
-	printf '#!/bin/sh\nPYTHONPATH="%s" exec "%s/python" -m tests.sim.cli "$$@"\n' \
+	printf '#!/bin/sh\nPYTHONPATH="%s" exec "%s/python" -m tests.rigs.sim.cli "$$@"\n' \
 		"$(CURDIR)" "$(CURDIR)/$(BIN)" > $@
 	chmod +x $@
 
@@ -96,13 +96,13 @@ race: dev
 
 ROUNDS = 20
 chaos: dev
-	$(BIN)/python -m tests.cluster.chaos --rounds $(ROUNDS) $(CHAOS)
-	$(if $(CHAOS),,$(BIN)/python -m tests.cluster.chaos --rounds $(ROUNDS) --sites aabbc \
+	$(BIN)/python -m tests.rigs.chaos --rounds $(ROUNDS) $(CHAOS)
+	$(if $(CHAOS),,$(BIN)/python -m tests.rigs.chaos --rounds $(ROUNDS) --sites aabbc \
 		--nemesis site-lost,site-isolated,site-link-cut)
 
 MINUTES = 120
 soak: dev
-	$(BIN)/python -m tests.cluster.chaos --soak $(MINUTES) $(CHAOS)
+	$(BIN)/python -m tests.rigs.chaos --soak $(MINUTES) $(CHAOS)
 
 POSTGRESQL = 15,16,17,18
 MODE = sync

@@ -14,8 +14,8 @@ from bench.tables import describe_machine
 from bench.targets import overview, plan, results, table
 from bench.targets.cases import CASES
 from bench.targets.run import Run
-from tests.cluster import servers
-from tests.page import PAGE, fill
+from tests.rigs.cluster import servers
+from tests.rigs.page import PAGE, fill
 
 PARTS = ("targets", "idle")
 _ROUNDS = 10

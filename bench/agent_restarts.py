@@ -13,9 +13,9 @@ from pathlib import Path
 from bench.cpu_load import BusyProcesses, running_processes
 from bench.signals import exit_on_sigterm
 from bench.tables import markdown, print_progress, show_logs_on_failure
-from tests.cluster import servers
-from tests.cluster.cluster import Cluster
-from tests.cluster.faults import HeldSession
+from tests.rigs.cluster import servers
+from tests.rigs.cluster.cluster import Cluster
+from tests.rigs.cluster.faults import HeldSession
 
 TIMEOUT_S = 120.0
 

@@ -1,7 +1,7 @@
 """Benchmarks repeat a failure many times on one cluster. pgregent would take that for a flapping
 link, and delay the failovers."""
 
-from tests.cluster.nodes import Nodes
+from tests.rigs.cluster.nodes import Nodes
 
 NO_DAMPING = {"failover_damping_period": 0}
 """For the dynamic configuration."""

@@ -32,10 +32,10 @@ from bench.wal_position import position_for_fault, position_of_fork
 from bench.workloads import Application, Workload, create_archive, value
 from pgregent.adapters.faults import kill_at_once
 from pgregent.drill.writers import Pace
-from tests.cluster.plain import PlainCluster, PlainServer, names
-from tests.cluster.processes import send
-from tests.cluster.writers import Writers
-from tests.waiting import until
+from tests.rigs.cluster.plain import PlainCluster, PlainServer, names
+from tests.rigs.cluster.processes import send
+from tests.rigs.cluster.writers import Writers
+from tests.rigs.waiting import until
 
 _PARAMETERS = {
     "shared_buffers": "128MB",

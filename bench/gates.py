@@ -28,13 +28,13 @@ from pgregent.adapters.entry.sockets import raise_descriptor_limit
 from pgregent.api.route_stream import MAX_GATES
 from pgregent.core.routing.route_reports import PATH
 from pgregent.drill.verdict import LOST
-from tests.cluster import servers
-from tests.cluster.cluster import Cluster
-from tests.cluster.faults import kill_postgres, some
-from tests.cluster.local_gate import local_gate
-from tests.cluster.processes import read_process
-from tests.cluster.trial import Trials
-from tests.waiting import LIMIT_S
+from tests.rigs.cluster import servers
+from tests.rigs.cluster.cluster import Cluster
+from tests.rigs.cluster.faults import kill_postgres, some
+from tests.rigs.cluster.local_gate import local_gate
+from tests.rigs.cluster.processes import read_process
+from tests.rigs.cluster.trial import Trials
+from tests.rigs.waiting import LIMIT_S
 
 _COMMITS_AFTER_CRASH = 100
 

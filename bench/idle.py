@@ -21,11 +21,11 @@ from pathlib import Path
 import pgregent
 from bench.signals import exit_on_sigterm
 from bench.tables import markdown, print_progress, show_logs_on_failure
-from tests.cluster import servers
-from tests.cluster.cluster import Cluster
-from tests.cluster.configured import ConfiguredCluster
-from tests.cluster.processes import command_line, descendants, pss_bytes
-from tests.waiting import until
+from tests.rigs.cluster import servers
+from tests.rigs.cluster.cluster import Cluster
+from tests.rigs.cluster.configured import ConfiguredCluster
+from tests.rigs.cluster.processes import command_line, descendants, pss_bytes
+from tests.rigs.waiting import until
 
 TARGET_MB = 50.0
 """For one agent with its guard."""

@@ -23,9 +23,9 @@ from pgregent.up.agent_file import REST_USER
 from pgregent.up.plan import UpOptions
 from pgregent.up.prepare import prepare
 from pgregent.up.processes import member_processes
-from tests.cluster.cluster import Cluster
-from tests.cluster.nodes import NodeProcesses
-from tests.waiting import until
+from tests.rigs.cluster.cluster import Cluster
+from tests.rigs.cluster.nodes import NodeProcesses
+from tests.rigs.waiting import until
 
 _SHORT_LEASE = re.compile(r"^pgregent_short_lease_standbys\S* (\d+)$", re.MULTILINE)
 _TIMEOUT_S = 120.0

@@ -19,8 +19,8 @@ from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.history import Attempt, acknowledged
 from pgregent.drill.verdict import LOST, lost_or_repeated
 from pgregent.drill.writers import ENTRY
-from tests.cluster.writers import CREATE, TABLE, Writers
-from tests.waiting import until
+from tests.rigs.cluster.writers import CREATE, TABLE, Writers
+from tests.rigs.waiting import until
 
 TIMEOUT_S = 30.0
 _COMMITS = 100

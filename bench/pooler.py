@@ -24,13 +24,13 @@ from bench.signals import exit_on_sigterm
 from bench.tables import Figures, describe_machine, markdown, print_progress, show_logs_on_failure
 from pgregent.drill.writers import Client, Pace, Writers, create_table
 from pgregent.up.cluster_dir import APP, open_cluster
-from tests.cluster import servers
-from tests.cluster.cluster import Cluster
-from tests.cluster.command import clean_environment
-from tests.cluster.faults import kill_node, some
-from tests.cluster.pooler import Pooler
-from tests.cluster.processes import send
-from tests.waiting import until
+from tests.rigs.cluster import servers
+from tests.rigs.cluster.cluster import Cluster
+from tests.rigs.cluster.command import clean_environment
+from tests.rigs.cluster.faults import kill_node, some
+from tests.rigs.cluster.pooler import Pooler
+from tests.rigs.cluster.processes import send
+from tests.rigs.waiting import until
 
 TIMEOUT_S = 120.0
 SETTLE_S = 1.5

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from pgregent import __version__
 from pgregent.drill.downtime import figures
-from tests.cluster.nodes import Nodes
+from tests.rigs.cluster.nodes import Nodes
 
 
 def print_progress(text: str) -> None:

@@ -18,10 +18,10 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from bench.signals import exit_on_sigterm
 from bench.tables import describe_machine, show_logs_on_failure
-from tests.cluster.cluster import Cluster
-from tests.cluster.command import clean_environment
-from tests.cluster.plain import as_servers_user, own
-from tests.waiting import until
+from tests.rigs.cluster.cluster import Cluster
+from tests.rigs.cluster.command import clean_environment
+from tests.rigs.cluster.plain import as_servers_user, own
+from tests.rigs.waiting import until
 
 _ROW_BYTES = 1170
 """On disk, with its index entry."""

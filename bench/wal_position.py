@@ -4,7 +4,7 @@ segment to the other standby twice, so this position affects the downtime. Needs
 import psycopg
 
 from bench.workloads import BULK_LOAD, Workload, connect, value
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 _SIZE = "pg_size_bytes(current_setting('wal_segment_size'))"
 _TOLERANCE = 1 / 32

@@ -21,9 +21,9 @@ import psycopg
 from psycopg import pq
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from tests.cluster.command import clean_environment
-from tests.cluster.plain import own
-from tests.waiting import until
+from tests.rigs.cluster.command import clean_environment
+from tests.rigs.cluster.plain import own
+from tests.rigs.waiting import until
 
 EMPTY, IN_USE, BULK_LOAD = NAMES = ("empty", "in-use", "bulk-load")
 DELAYS = {f"delay-{ms}": ms for ms in (2, 30, 80)}

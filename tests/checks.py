@@ -8,9 +8,17 @@ from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests import workflows
-from tests.docs import check, command_tables, config_tables, messages, recipes, state_parts, words
 from tests.mutants.catalogue import MUTANTS
+from tests.tools import workflows
+from tests.tools.docs import (
+    check,
+    command_tables,
+    config_tables,
+    messages,
+    recipes,
+    state_parts,
+    words,
+)
 
 ROOT = Path(__file__).resolve().parents[1]
 

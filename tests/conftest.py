@@ -1,4 +1,4 @@
-"""For every test: the plugins of tests/suites."""
+"""For every test: the plugins of tests/rigs/suites."""
 
 import gc
 import sys
@@ -8,11 +8,11 @@ ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
 pytest_plugins = [
-    "tests.suites.selection",  # Before those that import it.
-    "tests.suites.isolation",
-    "tests.suites.postgresql",
-    "tests.suites.programs",
-    "tests.suites.time_limits",
+    "tests.rigs.suites.selection",  # Before those that import it.
+    "tests.rigs.suites.isolation",
+    "tests.rigs.suites.postgresql",
+    "tests.rigs.suites.programs",
+    "tests.rigs.suites.time_limits",
 ]
 
 # With Python's default, a process spends much of its time scanning modules and collected tests.

@@ -23,7 +23,7 @@ jobs:
         with:
           persist-credentials: false
       - id: list
-        run: echo "names=$(python3 -m tests.suites.areas)" >>"$GITHUB_OUTPUT"
+        run: echo "names=$(python3 -m tests.rigs.suites.areas)" >>"$GITHUB_OUTPUT"
 
   # One job runs .ci/run, and each of the others runs one area of `make test-all`.
   test:

@@ -12,10 +12,10 @@ from bench.drivers.run import measure
 from bench.harm.results import COMPETITORS
 from bench.signals import exit_on_sigterm
 from bench.tables import describe_machine, print_progress, version_of
-from tests.applications.drivers import install
-from tests.cluster import servers
-from tests.page import PAGE, fill
-from tests.suites.needs import why_unmet
+from tests.rigs.applications.drivers import install
+from tests.rigs.cluster import servers
+from tests.rigs.page import PAGE, fill
+from tests.rigs.suites.needs import why_unmet
 
 _NEEDS = ("namespaces", "drivers", "etcd", "haproxy", "openssl")
 _WAIT_S = 60

@@ -14,8 +14,8 @@ from bench.drivers.results import GATE, TEST_CLIENT, WORKERS
 from pgregent.config.connection_strings import Destination
 from pgregent.drill.history import acknowledged
 from pgregent.drill.writers import Client, Pace, Writers
-from tests.applications.running import DRIVERS, TABLE, Application, Commit
-from tests.cluster import writers
+from tests.rigs.applications.running import DRIVERS, TABLE, Application, Commit
+from tests.rigs.cluster import writers
 
 CREATE = (
     f"{TABLE}; {writers.CREATE}; CREATE ROLE {USER} LOGIN;"

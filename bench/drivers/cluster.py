@@ -11,12 +11,12 @@ from bench.harm.cluster import DATA, NETWORK, REST, Cluster
 from bench.harm.results import PGREGENT, SYNCHRONOUS, Entrant
 from pgregent.config.connection_strings import Destination
 from pgregent.hosts.services import READ_WRITE_PORT
-from tests.api.certificates import Authority
-from tests.cluster.chaos.net import Host, processes_in, run
-from tests.cluster.command import COMMAND
-from tests.cluster.plain import own
-from tests.cluster.processes import send
-from tests.patience import cluster_timing
+from tests.rigs.certificates import Authority
+from tests.rigs.chaos.net import Host, processes_in, run
+from tests.rigs.cluster.command import COMMAND
+from tests.rigs.cluster.plain import own
+from tests.rigs.cluster.processes import send
+from tests.rigs.patience import cluster_timing
 
 APPLICATIONS = Host("applications", f"{NETWORK}.100", "applications")
 USER = "app"

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from bench import json_file
-from tests.applications.running import Commit
+from tests.rigs.applications.running import Commit
 
 FILE = Path(__file__).resolve().parents[2] / "docs" / "proof" / "drivers.json"
 GATE, HAPROXY = "gate", "HAProxy"

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from bench.drivers.results import FAULTS, GATE, HAPROXY, TEST_CLIENT, Case, Effect, Results
 from bench.harm.results import PATRONI, PGREGENT
 from bench.tables import markdown
-from tests.applications.running import DRIVERS
+from tests.rigs.applications.running import DRIVERS
 
 _EXTRA_S, _LONGEST_S = 1, 15
 _TOOLS = {PGREGENT: "pgregent", PATRONI: "Patroni"}

@@ -22,7 +22,7 @@ from bench.drivers.results import GATE, HAPROXY, Case, Window
 from bench.harm.cluster import query, wait
 from bench.tables import print_progress
 from pgregent.config.connection_strings import Destination
-from tests.cluster.chaos.net import Host, enter
+from tests.rigs.chaos.net import Host, enter
 
 _RECOVERY_S = 120
 _HANG_S = 400

@@ -15,8 +15,8 @@ from bench.harm.results import COMPETITORS, LAYOUTS, MEMBERS, MODES, SITES, Resu
 from bench.harm.run import Run
 from bench.signals import exit_on_sigterm
 from bench.tables import describe_machine, version_of
-from tests.cluster import servers
-from tests.page import PAGE, fill
+from tests.rigs.cluster import servers
+from tests.rigs.page import PAGE, fill
 
 _PROGRAMS = ("etcd", "ip", "mount", "nsenter", "setpriv", "unshare")
 

@@ -11,7 +11,7 @@ import psycopg
 
 from bench.harm.cluster import connect
 from bench.harm.history import Commit, History, Reign
-from tests.cluster.chaos.net import Host
+from tests.rigs.chaos.net import Host
 
 CREATE = "CREATE TABLE harm (key bigint)"
 KEYS = "SELECT key FROM harm"

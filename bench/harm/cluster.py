@@ -20,11 +20,11 @@ from bench.harm.results import ASYNCHRONOUS, PATRONI, PGREGENT, Entrant
 from bench.hosts.etcd import Etcd, host_environment, request
 from bench.hosts.switch import Switch
 from bench.race.competitor import STREAMING, write
-from tests.cluster.chaos.net import Host, on, processes_in, run
-from tests.cluster.command import COMMAND
-from tests.cluster.plain import as_servers_user, own
-from tests.cluster.processes import send
-from tests.waiting import until
+from tests.rigs.chaos.net import Host, on, processes_in, run
+from tests.rigs.cluster.command import COMMAND
+from tests.rigs.cluster.plain import as_servers_user, own
+from tests.rigs.cluster.processes import send
+from tests.rigs.waiting import until
 
 T = TypeVar("T")
 TIMERS = {"ttl": 30, "loop_wait": 10, "retry_timeout": 10}

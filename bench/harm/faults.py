@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from bench.harm.cluster import Cluster
 from bench.harm.history import History
 from bench.harm.results import SITES
-from tests.cluster.chaos.net import Host
-from tests.waiting import until
+from tests.rigs.chaos.net import Host
+from tests.rigs.waiting import until
 
 _LENGTHS_S = (0.5, 2, 5, 9, 15, 60)
 _FLAP_DOWN_S, _FLAP_UP_S = 3, 12

@@ -21,7 +21,7 @@ from bench.harm.clients import CREATE, KEYS, Clients
 from bench.harm.cluster import TIMERS, Cluster, query, wait
 from bench.harm.faults import BY_NAME, FLAPPING, Fault, Scene
 from bench.harm.results import PGREGENT, Cell, Entrant, Harm
-from tests.cluster.chaos.net import Host
+from tests.rigs.chaos.net import Host
 
 WATCH_S = max(TIMERS["loop_wait"], TIMERS["retry_timeout"]) + 2
 """A fault's last effects can come this long after its end, with Patroni's next loop."""

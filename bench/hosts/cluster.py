@@ -15,10 +15,10 @@ from bench.hosts.network import SUBNET
 from bench.managed import ManagedCluster
 from bench.workloads import connect
 from pgregent.up.cluster_dir import APP, HOST
-from tests.cluster.chaos.net import Host
-from tests.cluster.command import COMMAND
-from tests.cluster.nodes import Event, Events, Member
-from tests.waiting import until
+from tests.rigs.chaos.net import Host
+from tests.rigs.cluster.command import COMMAND
+from tests.rigs.cluster.nodes import Event, Events, Member
+from tests.rigs.waiting import until
 
 _ROOT = Path(__file__).resolve().parents[2]
 _START_S = 90.0

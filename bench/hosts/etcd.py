@@ -7,9 +7,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.cluster.chaos.net import Host, on
-from tests.cluster.command import clean_environment
-from tests.waiting import until
+from tests.rigs.chaos.net import Host, on
+from tests.rigs.cluster.command import clean_environment
+from tests.rigs.waiting import until
 
 _NO_PROXY = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 

@@ -7,7 +7,7 @@ from contextlib import ExitStack, closing, contextmanager
 from typing import Self
 
 from bench.hosts.switch import Switch
-from tests.cluster.chaos.net import Host, on, remove_namespaces, run
+from tests.rigs.chaos.net import Host, on, remove_namespaces, run
 
 SUBNET = "192.0.2.0/24"
 _PROGRAMS = ("etcd", "ip", "nsenter")

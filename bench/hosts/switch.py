@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import product
 
-from tests.cluster.chaos.net import Host, on, run
+from tests.rigs.chaos.net import Host, on, run
 
 _TUNSETIFF, _TUN_WITHOUT_HEADER = 0x400454CA, 0x1001
 _DESTINATION = slice(16, 20)

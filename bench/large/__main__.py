@@ -22,7 +22,7 @@ from bench.large.operations import Operations
 from bench.large.results import Column, Results, read
 from bench.managed import ManagedCluster
 from bench.tables import describe_machine, print_progress, show_logs_on_failure
-from tests.cluster.servers import bin_dir_of
+from tests.rigs.cluster.servers import bin_dir_of
 
 _DATABASES = ("size", "tables")
 _STEPS = ("failover", "switchover", "clone", "doctor", "upgrade")

@@ -18,10 +18,10 @@ from pgregent.adapters.postgres.postmaster import postmaster_of, postmaster_stat
 from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.history import acknowledged
 from pgregent.drill.writers import ENTRY, Pace
-from tests.cluster.command import Finished
-from tests.cluster.processes import titled
-from tests.cluster.writers import TABLE, Writers
-from tests.waiting import until
+from tests.rigs.cluster.command import Finished
+from tests.rigs.cluster.processes import titled
+from tests.rigs.cluster.writers import TABLE, Writers
+from tests.rigs.waiting import until
 
 LIMIT_S = 3 * 3600.0
 _SAMPLE_S = 0.05

@@ -18,7 +18,7 @@ from bench.race.run import run
 from bench.race.table import excerpt, headline, mode_name, text
 from bench.signals import exit_on_sigterm
 from bench.workloads import DELAYS, EMPTY, SCALE, Workload
-from tests.page import PAGE, fill
+from tests.rigs.page import PAGE, fill
 
 T = TypeVar("T")
 PICTURE = PAGE.parent / "race.svg"

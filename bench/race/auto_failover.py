@@ -4,9 +4,9 @@ from collections.abc import Mapping, Sequence
 
 from bench.race.competitor import HOST, Competitor, Node
 from bench.race.packages import Packages
-from tests.cluster.chaos.net import Host
-from tests.cluster.plain import own
-from tests.ports import free_port
+from tests.rigs.chaos.net import Host
+from tests.rigs.cluster.plain import own
+from tests.rigs.ports import free_port
 
 _LOGIN = "user=autoctl_node dbname=pg_auto_failover"
 # Agents report every second. The old primary stops before its successor is promoted.

@@ -16,11 +16,11 @@ from bench.hosts.etcd import host_environment
 from bench.hosts.network import SUBNET
 from bench.race.packages import Packages
 from bench.tables import print_progress
-from tests.cluster.chaos.net import Host
-from tests.cluster.plain import SUPERUSER, as_servers_user, make_directory, own
-from tests.cluster.processes import belonging_to, kill_all_of, send, working_in
-from tests.ports import free_port
-from tests.waiting import until
+from tests.rigs.chaos.net import Host
+from tests.rigs.cluster.plain import SUPERUSER, as_servers_user, make_directory, own
+from tests.rigs.cluster.processes import belonging_to, kill_all_of, send, working_in
+from tests.rigs.ports import free_port
+from tests.rigs.waiting import until
 
 T = TypeVar("T")
 HOST = "127.0.0.1"

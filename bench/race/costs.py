@@ -15,7 +15,7 @@ import psycopg
 
 from bench.race.competitor import Competitor, conninfo
 from bench.workloads import value
-from tests.cluster.processes import pss_bytes, send
+from tests.rigs.cluster.processes import pss_bytes, send
 
 _PGBENCH = ("-n", "-N", "-M", "prepared", "-c", "8", "-j", "2", "-T", "3600")
 _CPU_S = 2.0

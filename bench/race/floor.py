@@ -8,7 +8,7 @@ import psycopg
 
 from bench.race.competitor import Competitor, Node, conninfo, postmaster_of, write
 from bench.workloads import value
-from tests.cluster.processes import alive, send
+from tests.rigs.cluster.processes import alive, send
 
 _POLL_S = 0.002
 _POSITIONS = (

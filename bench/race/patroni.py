@@ -13,10 +13,10 @@ import yaml
 from bench.hosts.etcd import Etcd
 from bench.race.competitor import HBA, Competitor, Node, write
 from bench.race.packages import Packages
-from tests.cluster.chaos.net import Host
-from tests.cluster.plain import own
-from tests.conformance.etcd_servers import EtcdServer
-from tests.ports import free_port
+from tests.rigs.chaos.net import Host
+from tests.rigs.cluster.plain import own
+from tests.rigs.dcs.etcd_servers import EtcdServer
+from tests.rigs.ports import free_port
 
 SCOPE = "race"
 _VERSION = f"version {version('patroni')}"

@@ -9,7 +9,7 @@ from bench.damping import NO_DAMPING
 from bench.race.competitor import Node
 from bench.race.patroni import OnEtcd
 from bench.targets.cases import FASTEST_SILENCE_TIMEOUT_S
-from tests.cluster.command import COMMAND
+from tests.rigs.cluster.command import COMMAND
 
 _SHORT_LEASE = re.compile(r"^pgregent_short_lease_standbys\S* (\S+)", re.MULTILINE)
 _NO_PROXY = urllib.request.build_opener(urllib.request.ProxyHandler({}))

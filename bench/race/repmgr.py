@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 
 from bench.race.competitor import Competitor, Node, write
 from bench.race.packages import Packages
-from tests.cluster.chaos.net import Host
-from tests.cluster.processes import alive, belonging_to, send
+from tests.rigs.chaos.net import Host
+from tests.rigs.cluster.processes import alive, belonging_to, send
 
 _LOGIN = "user=repmgr dbname=repmgr"
 _REGISTERED = "SELECT node_id, upstream_node_id FROM repmgr.nodes WHERE active ORDER BY node_id"

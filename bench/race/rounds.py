@@ -15,9 +15,9 @@ from pgregent.drill.downtime import measure_downtime
 from pgregent.drill.history import Attempt, acknowledged
 from pgregent.drill.verdict import LOST, lost_or_repeated
 from pgregent.drill.writers import ENTRY, Client, Pace, Writers
-from tests.cluster.processes import send
-from tests.cluster.writers import CREATE, TABLE
-from tests.waiting import until
+from tests.rigs.cluster.processes import send
+from tests.rigs.cluster.writers import CREATE, TABLE
+from tests.rigs.waiting import until
 
 WORKLOADS = {
     EMPTY: "empty database",

@@ -22,8 +22,8 @@ from bench.race.rounds import Fault, run_round
 from bench.race.table import mode_name
 from bench.tables import describe_machine, print_progress
 from bench.workloads import EMPTY, Workload
-from tests.cluster.chaos.net import Host
-from tests.cluster.plain import make_directory
+from tests.rigs.chaos.net import Host
+from tests.rigs.cluster.plain import make_directory
 
 _CLONE_NEWNET = 0x40000000
 

@@ -29,7 +29,7 @@ from bench.wal_position import position_for_fault, position_of_fork
 from bench.workloads import BULK_LOAD, Workload
 from pgregent.adapters.faults import frozen, kill_at_once, victims
 from pgregent.drill.writers import Pace
-from tests.cluster.writers import Writers
+from tests.rigs.cluster.writers import Writers
 
 _PACE = Pace(query_timeout=TIMEOUT_S)
 _BULK_LOAD_LAG = 1 << 30

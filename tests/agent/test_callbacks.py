@@ -15,8 +15,8 @@ from pgregent.config.sections.callbacks import Callbacks as Section
 from pgregent.core.state import State
 from pgregent.core.state.operations import Shutdown
 from pgregent.core.types.observation import PgState, Postgres
-from tests.api.members import N1, N2, PRIMARY, STANDBY, primary, standby, with_register
-from tests.waiting import LIMIT_S, eventually
+from tests.rigs.api.members import N1, N2, PRIMARY, STANDBY, primary, standby, with_register
+from tests.rigs.waiting import LIMIT_S, eventually
 
 STOPPED, STARTING, ABSENT, UNKNOWN = (
     Postgres(state)

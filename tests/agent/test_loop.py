@@ -21,8 +21,8 @@ from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
 from pgregent.core.types.settings import Settings
 from pgregent.ports.dcs import CasResult, Versioned
-from tests.conformance.fakes.memory_dcs import MemoryDcs
-from tests.waiting import LIMIT_S, eventually
+from tests.rigs.dcs.memory_dcs import MemoryDcs
+from tests.rigs.waiting import LIMIT_S, eventually
 
 KEYS = Keys("/service/demo/pgregent")
 OTHER = Incarnation(name="n2", id="b")

@@ -13,8 +13,8 @@ from pgregent.api.node import Node
 from pgregent.api.restart import RestartService, pop_due_restart
 from pgregent.api.schedule import MAX_OVERDUE_S, ScheduledRestart
 from pgregent.core.events import Event, Restart
-from tests.api.members import PRIMARY, node, primary
-from tests.waiting import LIMIT_S
+from tests.rigs.api.members import PRIMARY, node, primary
+from tests.rigs.waiting import LIMIT_S
 
 STARTED_AT = 1_700_000_000.5
 

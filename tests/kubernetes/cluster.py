@@ -19,10 +19,10 @@ from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any
 
-from tests import conda, places
-from tests.cluster import processes
 from tests.kubernetes import files, image
-from tests.waiting import until
+from tests.rigs import conda, places
+from tests.rigs.cluster import processes
+from tests.rigs.waiting import until
 
 API_NEEDS = ("micromamba", "namespaces", "openssl")
 NODE_NEEDS = (*API_NEEDS, "kubernetes-node", "pgbackrest", "postgresql-15")

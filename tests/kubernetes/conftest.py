@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.suites.needs import NEEDS
+from tests.rigs.suites.needs import NEEDS
 
 _NODE = "kubernetes-node"
 

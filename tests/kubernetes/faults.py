@@ -5,9 +5,9 @@ import time
 from collections.abc import Callable
 
 from pgregent.api.client import fetch_statuses
-from tests.cluster.writers import Writers
 from tests.kubernetes.release import Release, wait_for_commits
-from tests.waiting import until
+from tests.rigs.cluster.writers import Writers
+from tests.rigs.waiting import until
 
 Fault = Callable[[Release, Writers], None]
 

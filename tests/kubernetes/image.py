@@ -20,9 +20,9 @@ from pathlib import Path
 from packaging.requirements import Requirement
 
 import pgregent
-from tests import patience
-from tests.cluster import servers
 from tests.kubernetes.files import REPOSITORY, TAG
+from tests.rigs import patience
+from tests.rigs.cluster import servers
 
 _DOCKERFILE = Path(__file__).parents[2] / "deploy/compose/Dockerfile"
 _VENV = Path("/opt/pgregent-venv")

@@ -11,11 +11,11 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from tests.cluster.writers import TABLE
 from tests.kubernetes import manual
 from tests.kubernetes.cluster import SLOW_S
 from tests.kubernetes.release import ROWS, Release
-from tests.waiting import until
+from tests.rigs.cluster.writers import TABLE
+from tests.rigs.waiting import until
 
 _NEW_CA = """
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 30 \

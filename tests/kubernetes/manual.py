@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.production.page import recipe
 from tests.kubernetes.release import CHART, ONE_NODE, Release
+from tests.rigs.hosts.page import recipe
 
 PAGE = "kubernetes.md"
 _AWAIT_FORWARDING = """ &>forward.log &

@@ -19,10 +19,10 @@ from psycopg.conninfo import make_conninfo
 from pgregent.api.client import Statuses, fetch_statuses
 from pgregent.drill.verdict import lost_or_repeated
 from pgregent.drill.writers import Pace
-from tests.cluster.writers import CREATE, TABLE, Writers
 from tests.kubernetes import files
 from tests.kubernetes.cluster import SLOW_S, Cluster
-from tests.waiting import until
+from tests.rigs.cluster.writers import CREATE, TABLE, Writers
+from tests.rigs.waiting import until
 
 CHART = Path(__file__).parents[2] / "deploy/helm/pgregent"
 ONE_NODE = {

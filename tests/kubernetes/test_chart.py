@@ -20,7 +20,7 @@ from pgregent.kubernetes.release import Release
 from tests.kubernetes import files
 from tests.kubernetes.cluster import API_NEEDS, Cluster, running
 from tests.kubernetes.release import CHART
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.needs(*API_NEEDS)
 

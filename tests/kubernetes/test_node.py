@@ -9,12 +9,12 @@ from typing import Any
 import psycopg
 import pytest
 
-from tests import patience
-from tests.cluster.writers import TABLE
 from tests.kubernetes import faults, maintenance, manual
 from tests.kubernetes.cluster import NODE_NEEDS, SLOW_S, Cluster, running
 from tests.kubernetes.release import ROWS, Release
-from tests.waiting import until
+from tests.rigs import patience
+from tests.rigs.cluster.writers import TABLE
+from tests.rigs.waiting import until
 
 pytestmark = [pytest.mark.needs(*NODE_NEEDS), pytest.mark.timeout(1500)]
 

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from pgregent.api.metrics import PROBLEMS
-from tests.docs.check import read
+from tests.tools.docs.check import read
 
 ROOT = Path(__file__).parents[2]
 ALERTS = ROOT / "deploy/monitoring/alerts.yml"

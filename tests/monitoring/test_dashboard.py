@@ -12,9 +12,9 @@ import psycopg
 import pytest
 import yaml
 
-from tests.cluster.cluster import Cluster
-from tests.ports import free_port
-from tests.waiting import LIMIT_S, until
+from tests.rigs.cluster.cluster import Cluster
+from tests.rigs.ports import free_port
+from tests.rigs.waiting import LIMIT_S, until
 
 DEPLOY = Path(__file__).parents[2] / "deploy/monitoring"
 DASHBOARD = json.loads((DEPLOY / "grafana-dashboard.json").read_text())

@@ -29,45 +29,45 @@ class Mutant:
         return source.replace(self.old, self.new)
 
 
-SYNC_SETS = "tests/stories/test_mutants_sync_sets.py::"
-STRICT = "tests/stories/test_switchover_strict.py::"
-LASTING = "tests/stories/test_lasting_faults.py::"
-DAMAGED_WAL = "tests/stories/test_damaged_wal.py::"
-HOLES = "tests/conformance/test_wal_holes.py::"
-ELECTIONS = "tests/stories/test_mutants_elections.py::"
-PROMOTIONS = "tests/stories/test_mutants_promotions.py::"
-LEASE = "tests/stories/test_mutants_lease.py::"
-DCS_RESTORE = "tests/stories/test_mutants_dcs_restore.py::"
-CORNERS = "tests/stories/test_mutants_corner_cases.py::"
-GATE = "tests/stories/test_mutants_gate.py::"
-REGISTER = "tests/stories/test_mutants_register.py::"
-SYNC_SET_STORIES = "tests/stories/test_sync_sets.py::"
-DCS_STORIES = "tests/stories/test_dcs.py::"
+SYNC_SETS = "tests/simulator/stories/mutants/test_mutants_sync_sets.py::"
+STRICT = "tests/simulator/stories/operations/test_switchover_strict.py::"
+LASTING = "tests/simulator/stories/faults/test_lasting_faults.py::"
+DAMAGED_WAL = "tests/simulator/stories/faults/test_damaged_wal.py::"
+HOLES = "tests/postgresql/wal/test_wal_holes.py::"
+ELECTIONS = "tests/simulator/stories/mutants/test_mutants_elections.py::"
+PROMOTIONS = "tests/simulator/stories/mutants/test_mutants_promotions.py::"
+LEASE = "tests/simulator/stories/mutants/test_mutants_lease.py::"
+DCS_RESTORE = "tests/simulator/stories/mutants/test_mutants_dcs_restore.py::"
+CORNERS = "tests/simulator/stories/mutants/test_mutants_corner_cases.py::"
+GATE = "tests/simulator/stories/mutants/test_mutants_gate.py::"
+REGISTER = "tests/simulator/stories/mutants/test_mutants_register.py::"
+SYNC_SET_STORIES = "tests/simulator/stories/replication/test_sync_sets.py::"
+DCS_STORIES = "tests/simulator/stories/dcs/test_dcs.py::"
 LOOP = "tests/agent/test_loop.py::"
 REAL = "tests/mutants/test_real_postgres.py::"
-GUARD = "tests/conformance/test_guard.py::"
-FAILOVER = "tests/stories/test_failover.py::"
-PAUSE = "tests/stories/test_pause.py::"
-ROLLBACK = "tests/stories/test_rollback.py::"
-NO_CONNECTIONS = "tests/stories/test_not_accepting_connections.py::"
-REINITIALIZE = "tests/stories/test_reinitialize.py::"
-LOSSES = "tests/stories/test_accepted_loss.py::"
-HEALTH = "tests/stories/test_health.py::"
-SITES = "tests/stories/test_sites.py::"
-RESTORED = "tests/stories/test_restored.py::"
-RESTART = "tests/stories/test_restart.py::"
-ASYNCHRONOUS = "tests/stories/test_asynchronous.py::"
-POOLERS = "tests/stories/test_poolers.py::"
-SHORT_LEASE = "tests/stories/test_short_lease.py::"
-SUSPENSION = "tests/stories/test_suspension.py::"
-UPGRADE = "tests/stories/test_upgrade.py::"
-NETWORK = "tests/stories/test_network_faults.py::"
-EARLY_VOTES = "tests/stories/test_early_votes.py::"
-SETTINGS = "tests/stories/test_settings.py::"
-BARRIER = "tests/conformance/test_postgres_sql.py::test_barrier[pg18]"
-LOST_WINNER = "tests/stories/test_lost_winner.py::"
-ADMISSION = "tests/stories/test_admission.py::"
-MISSING_DISKS = "tests/stories/test_missing_disks.py::"
+GUARD = "tests/postgresql/processes/test_guard.py::"
+FAILOVER = "tests/simulator/stories/failover/test_failover.py::"
+PAUSE = "tests/simulator/stories/operations/test_pause.py::"
+ROLLBACK = "tests/simulator/stories/operations/test_rollback.py::"
+NO_CONNECTIONS = "tests/simulator/stories/faults/test_not_accepting_connections.py::"
+REINITIALIZE = "tests/simulator/stories/operations/test_reinitialize.py::"
+LOSSES = "tests/simulator/stories/failover/test_accepted_loss.py::"
+HEALTH = "tests/simulator/stories/reports/test_health.py::"
+SITES = "tests/simulator/stories/failover/test_sites.py::"
+RESTORED = "tests/simulator/stories/faults/test_restored.py::"
+RESTART = "tests/simulator/stories/operations/test_restart.py::"
+ASYNCHRONOUS = "tests/simulator/stories/failover/test_asynchronous.py::"
+POOLERS = "tests/simulator/stories/operations/test_poolers.py::"
+SHORT_LEASE = "tests/simulator/stories/failover/test_short_lease.py::"
+SUSPENSION = "tests/simulator/stories/failover/test_suspension.py::"
+UPGRADE = "tests/simulator/stories/operations/test_upgrade.py::"
+NETWORK = "tests/simulator/stories/faults/test_network_faults.py::"
+EARLY_VOTES = "tests/simulator/stories/failover/test_early_votes.py::"
+SETTINGS = "tests/simulator/stories/operations/test_settings.py::"
+BARRIER = "tests/postgresql/test_postgres_sql.py::test_barrier[pg18]"
+LOST_WINNER = "tests/simulator/stories/failover/test_lost_winner.py::"
+ADMISSION = "tests/simulator/stories/failover/test_admission.py::"
+MISSING_DISKS = "tests/simulator/stories/faults/test_missing_disks.py::"
 
 MUTANTS: tuple[Mutant, ...] = (
     # Missing disks
@@ -300,7 +300,7 @@ MUTANTS: tuple[Mutant, ...] = (
         old=">= len(self.members) - self.k + 1",
         new=">= len(self.members) - self.k",
         why="The voters may include no member that confirmed the last commit.",
-        caught_by="tests/sim/test_sim.py::test_false_alarms_break_no_invariant",
+        caught_by="tests/simulator/schedules/test_sim.py::test_false_alarms_break_no_invariant",
         says="S1: ",
     ),
     Mutant(
@@ -309,7 +309,7 @@ MUTANTS: tuple[Mutant, ...] = (
         old="retired=r not in lacking",
         new="retired=False",
         why="There is no primary, although a member has every commit.",
-        caught_by="tests/sim/test_sim.py::test_a_lost_successor_breaks_no_invariant",
+        caught_by="tests/simulator/schedules/test_sim.py::test_a_lost_successor_breaks_no_invariant",
         says="L12: ",
         breaks_safety=False,
     ),
@@ -319,7 +319,7 @@ MUTANTS: tuple[Mutant, ...] = (
         old="peer.record if writes else state.recent_record(name, NEWS_WITHIN)",
         new="peer.record",
         why="`why` says that a dead primary accepts writes.",
-        caught_by="tests/sim/test_sim.py::test_the_remedy_of_why_ends_an_outage",
+        caught_by="tests/simulator/schedules/test_sim.py::test_the_remedy_of_why_ends_an_outage",
         says="L12: ",
         breaks_safety=False,
     ),
@@ -424,7 +424,7 @@ MUTANTS: tuple[Mutant, ...] = (
         old="secrets.token_hex(4)",
         new='"0"',
         why="A recreated node counts as having the commits of the node that it replaces.",
-        caught_by="tests/agent/test_state_file.py::test_a_member_without_a_file_gets_a_new_incarnation",
+        caught_by="tests/agent/state/test_state_file.py::test_a_member_without_a_file_gets_a_new_incarnation",
         says="!= Incarnation",
     ),
     Mutant(
@@ -850,7 +850,7 @@ state.dcs.read_at = state.now
 """,
         new="",
         why="After a power failure the member does not know that it has voted.",
-        caught_by="tests/agent/test_state_file_syncs.py::test_a_save_is_on_disk_when_it_returns",
+        caught_by="tests/agent/state/test_state_file_syncs.py::test_a_save_is_on_disk_when_it_returns",
         says="was not synced after its write",
     ),
     Mutant(
@@ -911,7 +911,7 @@ state.dcs.read_at = state.now
         old="    note_own_vote(state)\n",
         new="",
         why="A start ends its WAL at a damaged record, before acknowledged commits.",
-        caught_by="tests/stories/test_damaged_wal.py"
+        caught_by="tests/simulator/stories/faults/test_damaged_wal.py"
         "::test_a_winner_that_dies_before_it_finds_the_damage_is_not_promoted",
         says="without the acknowledged write",
     ),
@@ -921,7 +921,7 @@ state.dcs.read_at = state.now
         old="(is_sealed or record.upstream_timeline",
         new="(record.upstream_timeline",
         why="A voter that restarts with damaged WAL votes again, without acknowledged commits.",
-        caught_by="tests/stories/test_damaged_wal.py"
+        caught_by="tests/simulator/stories/faults/test_damaged_wal.py"
         "::test_a_voter_that_restarts_before_it_finds_the_damage_is_not_promoted",
         says="without the acknowledged write",
     ),
@@ -1149,7 +1149,7 @@ state.dcs.read_at = state.now
         return await""",
         new="        return await",
         why="A vote understates the voter's WAL, so a member with less WAL is elected.",
-        caught_by="tests/conformance/test_end_of_wal.py::"
+        caught_by="tests/postgresql/wal/test_end_of_wal.py::"
         "test_vote_includes_wal_replayed_between_two_polls",
         says="the vote is behind the end of WAL",
         needs="postgresql-15",
@@ -1208,7 +1208,7 @@ state.dcs.read_at = state.now
         old="slot, (self._number, data) = max(",
         new="slot, (_, data) = max(",
         why="A new agent overwrites the newest state, and the next agent loads an older one.",
-        caught_by="tests/agent/test_state_file.py::test_the_newest_save_is_loaded",
+        caught_by="tests/agent/state/test_state_file.py::test_the_newest_save_is_loaded",
         says="assert 4 == 7",
     ),
     Mutant(

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 import pgregent
-from tests.sim import assertions
+from tests.rigs.sim import assertions
 
 HERE = Path(__file__).resolve().parents[2]
 

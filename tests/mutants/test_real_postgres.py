@@ -21,9 +21,9 @@ from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.core.errors import Unavailable
 from pgregent.core.synchronous.sync_sets import placeholder_names
-from tests.conformance import pg
-from tests.conformance.trio import Trio, any_of, label, real_trio
-from tests.waiting import LIMIT_S, eventually
+from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.trio import Trio, any_of, label, real_trio
+from tests.rigs.waiting import LIMIT_S, eventually
 
 NOBODY = placeholder_names()
 WRONG_SEAL_S = 4.0

@@ -14,12 +14,12 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 
-from tests import patience
-from tests.cluster.cluster import Cluster
-from tests.cluster.faults import kill_postgres
-from tests.cluster.trial import Trials
-from tests.places import make_directory
-from tests.waiting import LIMIT_S
+from tests.rigs import patience
+from tests.rigs.cluster.cluster import Cluster
+from tests.rigs.cluster.faults import kill_postgres
+from tests.rigs.cluster.trial import Trials
+from tests.rigs.places import make_directory
+from tests.rigs.waiting import LIMIT_S
 
 pytestmark = pytest.mark.slow
 

@@ -1,12 +1,12 @@
-"""The cluster of tests/lab_report as Patroni creates it. Our agents then get the same files."""
+"""The cluster of tests/rigs/lab_report as Patroni creates it. Our agents then get the same files."""
 
 from pathlib import Path
 
-from tests import preloaded
-from tests.cluster.command import run_command
-from tests.cluster.configured import ConfiguredCluster, Dcs
-from tests.cluster.pair import Pair
-from tests.waiting import until
+from tests.rigs import preloaded
+from tests.rigs.cluster.command import run_command
+from tests.rigs.cluster.configured import ConfiguredCluster, Dcs
+from tests.rigs.cluster.pair import Pair
+from tests.rigs.waiting import until
 
 
 class PatroniPair(Pair):

@@ -15,12 +15,12 @@ from typing import Any
 import psycopg
 import yaml
 
-from tests import patience
-from tests.cluster.command import clean_environment
-from tests.cluster.plain import as_servers_user, own
-from tests.cluster.processes import kill_all_of
-from tests.conformance.etcd_servers import EtcdServer
-from tests.waiting import LIMIT_S, until
+from tests.rigs import patience
+from tests.rigs.cluster.command import clean_environment
+from tests.rigs.cluster.plain import as_servers_user, own
+from tests.rigs.cluster.processes import kill_all_of
+from tests.rigs.dcs.etcd_servers import EtcdServer
+from tests.rigs.waiting import LIMIT_S, until
 
 Seen = dict[tuple[str, str], dict[str, object]]
 """(kind, name), to what was found at each occasion."""

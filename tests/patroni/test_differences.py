@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.command import COMMAND
 from tests.patroni.side_by_side import Story
-from tests.places import make_directory
-from tests.ports import free_ports
+from tests.rigs.cluster.command import COMMAND
+from tests.rigs.places import make_directory
+from tests.rigs.ports import free_ports
 
 PAGE = Path(__file__).parents[2] / "docs" / "from-patroni.md"
 HEADING = "## What your files and programs see\n"

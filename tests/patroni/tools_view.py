@@ -11,8 +11,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from pgregent.agent.open_dcs import open_dcs
 from pgregent.config.load import load
-from tests.cluster.configured import HOST, ConfiguredCluster
-from tests.waiting import LIMIT_S, until
+from tests.rigs.cluster.configured import HOST, ConfiguredCluster
+from tests.rigs.waiting import LIMIT_S, until
 
 View = dict[str, object]
 MOVING = ("lsn", "lag", "location", "time", "timestamp", "last_seen", "version")

@@ -8,12 +8,12 @@ import tempfile
 from pathlib import Path
 
 from pgregent.adapters.postgres.process.installation import postgres_version
-from tests import places, preloaded, releases
-from tests.scenario import versions
+from tests.rigs import places, preloaded, releases
+from tests.rigs.postgresql import versions
+from tests.rigs.suites.needs import why_unmet
 from tests.scenario.operations import NOT_IN_RELEASES, OPERATIONS, WITH_SITES
 from tests.scenario.run import Plan, draw, run
 from tests.scenario.stores import STORES
-from tests.suites.needs import why_unmet
 
 
 def _names(text: str) -> list[str]:

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import psycopg
 
-from tests.cluster.configured import HOST
-from tests.cluster.processes import kill_all_of
-from tests.ports import free_port
+from tests.rigs.cluster.configured import HOST
+from tests.rigs.cluster.processes import kill_all_of
+from tests.rigs.ports import free_port
+from tests.rigs.waiting import until
 from tests.scenario.hosts import Machine, directory, last_lines
-from tests.waiting import until
 
 
 class Backups(ABC):

@@ -12,8 +12,8 @@ from typing import Any
 from psycopg import sql
 
 from pgregent.drill.writers import create_table
-from tests.cluster.plain import PlainServer
-from tests.ports import free_port
+from tests.rigs.cluster.plain import PlainServer
+from tests.rigs.ports import free_port
 from tests.scenario.hosts import Machine, directory, last_lines
 
 TABLE = "ledger"

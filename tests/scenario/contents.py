@@ -4,7 +4,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from tests.cluster.command import clean_environment
+from tests.rigs.cluster.command import clean_environment
 from tests.scenario.consumers import TABLE
 from tests.scenario.system import WITHIN_S, System, wait_through_errors
 

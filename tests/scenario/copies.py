@@ -8,7 +8,7 @@ from typing import Any
 
 import psycopg
 
-from tests.cluster.command import COMMAND
+from tests.rigs.cluster.command import COMMAND
 from tests.scenario.consumers import TABLE
 from tests.scenario.contents import INTACT_KEYS, stored_keys
 from tests.scenario.system import WITHIN_S, Cluster, System, say, wait_through_errors

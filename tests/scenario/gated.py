@@ -5,9 +5,9 @@ import time
 from contextlib import ExitStack
 
 from pgregent.drill.writers import Client, Pace, Writers
-from tests.cluster.command import COMMAND, clean_environment
-from tests.cluster.configured import HOST, PASSWORD
-from tests.ports import free_port
+from tests.rigs.cluster.command import COMMAND, clean_environment
+from tests.rigs.cluster.configured import HOST, PASSWORD
+from tests.rigs.ports import free_port
 from tests.scenario.hosts import directory
 from tests.scenario.system import WITHIN_S, Cluster, System, wait_through_errors
 

@@ -5,9 +5,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.cluster.command import clean_environment
-from tests.cluster.configured import PASSWORD
-from tests.cluster.plain import as_servers_user, own
+from tests.rigs.cluster.command import clean_environment
+from tests.rigs.cluster.configured import PASSWORD
+from tests.rigs.cluster.plain import as_servers_user, own
 
 _BIND = 'mount --bind "$1" "$2" && shift 2 && exec "$@"'
 

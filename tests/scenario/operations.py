@@ -12,9 +12,10 @@ from contextlib import suppress
 
 from pgregent.adapters import faults
 from pgregent.drill.writers import Writers
-from tests import patience
-from tests.cluster import sickness
-from tests.cluster.processes import belonging_to, send, working_in
+from tests.rigs import patience
+from tests.rigs.cluster import sickness
+from tests.rigs.cluster.processes import belonging_to, send, working_in
+from tests.rigs.waiting import until
 from tests.scenario import cluster_stop, copies
 from tests.scenario.backups import PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
@@ -22,7 +23,6 @@ from tests.scenario.contents import stored_keys
 from tests.scenario.missing_disk import reboot_without_disk
 from tests.scenario.system import CLUSTER_SLOT, TAGS, Cluster, System, say, wait_through_errors
 from tests.scenario.upgrades import Upgrades
-from tests.waiting import until
 
 _ARCHIVE_TIMEOUT_S = 10.0
 _FAILOVER_S = 25.0

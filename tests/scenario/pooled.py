@@ -9,10 +9,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from pgregent.drill.writers import Client, Pace, Writers
-from tests.cluster.command import COMMAND, run_cli
-from tests.cluster.configured import PASSWORD
-from tests.cluster.pooler import HOST, Pooler
-from tests.ports import free_port, free_ports
+from tests.rigs.cluster.command import COMMAND, run_cli
+from tests.rigs.cluster.configured import PASSWORD
+from tests.rigs.cluster.pooler import HOST, Pooler
+from tests.rigs.ports import free_port, free_ports
 from tests.scenario.system import Cluster, System, say, wait_through_errors
 
 _PATH = "pooler"

@@ -11,9 +11,10 @@ from tempfile import TemporaryDirectory
 
 from pgregent.adapters.postgres.process import installation
 from pgregent.drill.writers import Client, Pace, Writers, create_table
-from tests.cluster.plain import reap
-from tests.cluster.processes import kill_all_of
-from tests.places import make_directory
+from tests.rigs.cluster.plain import reap
+from tests.rigs.cluster.processes import kill_all_of
+from tests.rigs.places import make_directory
+from tests.rigs.postgresql.versions import LAST_FOR_PGBACKREST
 from tests.scenario import contents
 from tests.scenario.backups import BaseBackup, PgBackRest
 from tests.scenario.checks import Checks
@@ -33,7 +34,6 @@ from tests.scenario.pooled import PooledEntry
 from tests.scenario.stores import STORES, Store
 from tests.scenario.system import CLUSTER_SLOT, SITES, Cluster, System, say, wait_through_errors
 from tests.scenario.upgrades import Upgrades
-from tests.scenario.versions import LAST_FOR_PGBACKREST
 
 _CREATORS = ("the consumer", "Patroni", "pgregent")
 _RESTORE_EVERY = 10

@@ -5,8 +5,8 @@ from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from tests.conformance import consul_servers, etcd_servers, kubernetes_servers
-from tests.conformance.server_process import ServerProcess
+from tests.rigs.dcs import consul_servers, etcd_servers, kubernetes_servers
+from tests.rigs.server_process import ServerProcess
 
 Running = tuple[ServerProcess, Mapping[str, Any]]
 """The server, and its section in the members' files."""

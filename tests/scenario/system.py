@@ -11,12 +11,12 @@ from typing import Any, TypeVar
 
 import psycopg
 
-from tests.cluster.command import Finished
-from tests.cluster.configured import HOST, PASSWORD, ConfiguredCluster
-from tests.conformance.server_process import ServerProcess
+from tests.rigs.cluster.command import Finished
+from tests.rigs.cluster.configured import HOST, PASSWORD, ConfiguredCluster
+from tests.rigs.server_process import ServerProcess
+from tests.rigs.waiting import until
 from tests.scenario.backups import Backups
 from tests.scenario.hosts import Machine
-from tests.waiting import until
 
 T = TypeVar("T")
 WITHIN_S = 120.0

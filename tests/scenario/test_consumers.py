@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.plain import PlainCluster, PlainServer
+from tests.rigs.cluster.plain import PlainCluster, PlainServer
+from tests.rigs.waiting import until
 from tests.scenario.consumers import WalReceiver
 from tests.scenario.hosts import Machine, directory
-from tests.waiting import until
 
 
 def receive_segment(server: PlainServer, receiver: WalReceiver) -> str:

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.rigs.postgresql.versions import bin_dir_of
 from tests.scenario.run import Plan, run
-from tests.scenario.versions import bin_dir_of
 
 pytestmark = [
     pytest.mark.needs("namespaces", "etcd", "haproxy", "pgbouncer", "pgbackrest", "micromamba"),

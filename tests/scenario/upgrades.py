@@ -9,16 +9,16 @@ from pathlib import Path
 
 from pgregent.adapters import faults
 from pgregent.adapters.postgres.process.installation import postgres_version
-from tests.cluster import servers
-from tests.cluster.command import COMMAND, clean_environment
-from tests.cluster.processes import belonging_to
+from tests.rigs.cluster import servers
+from tests.rigs.cluster.command import COMMAND, clean_environment
+from tests.rigs.cluster.processes import belonging_to
+from tests.rigs.postgresql.versions import LAST_FOR_PGBACKREST
+from tests.rigs.waiting import until
 from tests.scenario.backups import BaseBackup, PgBackRest
 from tests.scenario.consumers import TABLE, Consumers
 from tests.scenario.contents import INTACT_KEYS, stored_keys
 from tests.scenario.hosts import Machine
 from tests.scenario.system import CLUSTER_SLOT, WITHIN_S, Cluster, System, say, wait_through_errors
-from tests.scenario.versions import LAST_FOR_PGBACKREST
-from tests.waiting import until
 
 _KEYS = f"SELECT key FROM {TABLE}"
 BEFORE_COMMIT = ("preparing", "pg_upgrade", "linking")

@@ -1,0 +1,34 @@
+"""Without a replication password anyone can sign, so an agent checks the client's address."""
+
+from typing import Any, cast
+
+from pgregent.adapters.peers.channel import PATH
+from pgregent.agent import authentication
+from pgregent.config.load import check_config
+from pgregent.messages.signing import SIGNED
+from pgregent.ports.keyring import Keyring
+from tests.agent.config.test_load import MINIMAL
+
+
+def test_signatures_prove_nothing_while_the_public_key_is_accepted() -> None:
+    with_password, _ = check_config(MINIMAL)
+    without, _ = check_config(MINIMAL.replace(", password: s3cret-two", ""))
+    assert with_password is not None and without is not None
+    key = Keyring(authentication.cluster_key(with_password), lambda: None)
+    access = authentication.build_access(with_password, cast(Any, None), key, [])
+    assert access.unprotected() == frozenset()
+    for config in (without, with_password):
+        key.renew(authentication.cluster_key(config))
+        assert access.unprotected() == SIGNED | {PATH}
+
+
+def test_a_key_of_its_own_takes_the_place_of_the_password() -> None:
+    without = MINIMAL.replace(", password: s3cret-two", "")
+    found = [check_config(text, {"PGREGENT_KEY": "own"})[0] for text in (MINIMAL, without)]
+    assert [config and config.secret for config in found] == ["own", "own"]
+
+
+def test_a_wrong_key_is_not_shown() -> None:
+    config, [error] = check_config(MINIMAL + 'pgregent: {key: "s3cret\\0"}\n')
+    assert (config, error.key) == (None, "pgregent.key")
+    assert "s3cret" not in error.text

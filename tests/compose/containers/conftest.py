@@ -1,0 +1,20 @@
+"""The images of these tests, and the downtimes that they saw."""
+
+import pytest
+
+from tests.compose.containers import engine, figures
+
+
+@pytest.fixture(scope="session", autouse=True)
+def images() -> None:
+    """The engine with the images that the Compose files name."""
+    assert engine.has_image(engine.BASE), f"no image {engine.BASE}: run .ci/container-engine"
+    engine.make_images()
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Print the write downtime."""
+    if figures.noted:
+        terminalreporter.section("writes out through the entry point")
+    for fault, milliseconds in figures.noted:
+        terminalreporter.line(f"{milliseconds:8.0f} ms  {fault}")

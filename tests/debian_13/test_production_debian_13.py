@@ -1,0 +1,70 @@
+"""The hosts' tests on Debian 13, the way there from Debian 12, and the manual's shorter recipes."""
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.hosts.test_production import FOURTH, follow_the_pages
+from tests.rigs.hosts import dcs_loss, packages, renewal, system_upgrade
+from tests.rigs.hosts.debian import DEBIAN_12, debian_13
+from tests.rigs.hosts.demo import Demo
+from tests.rigs.hosts.hosts import NEEDS
+from tests.rigs.hosts.installed import installed
+from tests.rigs.hosts.recipes import RECIPES
+from tests.rigs.hosts.second_month import checked_writes, do_jobs, fail_over
+
+pytestmark = [pytest.mark.needs(*NEEDS, "mmdebstrap"), pytest.mark.timeout(3600)]
+
+
+@pytest.fixture(scope="module")
+def built(tmp_path_factory: pytest.TempPathFactory) -> packages.Packages:
+    return packages.build(tmp_path_factory.mktemp("packages"), debian_13())
+
+
+def check_failover(demo: Demo) -> None:
+    demo.wait_healthy()
+    with checked_writes(demo):
+        fail_over(demo)
+
+
+class TestOnOneCluster:
+    """A class, so that its hosts are gone before the other tests make theirs."""
+
+    @pytest.fixture(scope="class")
+    @staticmethod
+    def demo(built: packages.Packages, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Demo]:
+        with installed(built, tmp_path_factory.mktemp("admin"), spare=FOURTH) as found:
+            found.wait_healthy()
+            yield found
+
+    def test_the_dcs_is_rebuilt_with_the_operators_own_ca(self, demo: Demo) -> None:
+        renewal.use_own_ca(demo)
+        demo.wait_healthy()
+        with checked_writes(demo) as applications:
+            dcs_loss.dcs_is_rebuilt(demo, applications)
+        check_failover(demo)
+
+    @pytest.mark.parametrize("follow", RECIPES)
+    def test_a_recipe(self, demo: Demo, follow: Callable[[Demo], None]) -> None:
+        follow(demo)
+        check_failover(demo)
+
+
+def test_hosts_are_upgraded_from_debian_12(built: packages.Packages, tmp_path: Path) -> None:
+    with installed(packages.build(tmp_path, DEBIAN_12), tmp_path, spare={}) as demo:
+        with checked_writes(demo) as applications:
+            system_upgrade.upgrade_hosts(demo, applications, built)
+        with checked_writes(demo) as applications:
+            system_upgrade.upgrade_postgresql(demo, applications)
+        check_failover(demo)
+
+
+def test_an_operators_jobs_in_a_row(built: packages.Packages, tmp_path: Path) -> None:
+    with installed(built, tmp_path, spare={}) as demo:
+        do_jobs(demo)
+
+
+def test_the_manuals_commands_work_as_written(built: packages.Packages, tmp_path: Path) -> None:
+    with installed(built, tmp_path, spare=FOURTH) as demo:
+        follow_the_pages(demo)

@@ -1,0 +1,238 @@
+"""The agents' routing streams on real sockets, and which of them a gate believes."""
+
+import asyncio
+import socket
+import ssl
+from collections.abc import AsyncGenerator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+
+import aiohttp
+import psycopg
+import pytest
+
+from pgregent.adapters.entry.route_feed import RouteFeed
+from pgregent.adapters.entry.route_table import Port, RouteTable
+from pgregent.adapters.entry.sockets import raise_descriptor_limit
+from pgregent.adapters.tls_reload import new_context
+from pgregent.api import server
+from pgregent.api.route_stream import KEEP_ALIVE_S, MAX_GATES, RouteStream
+from pgregent.core.routing.route_reports import PATH, RouteReport, routing_record
+from pgregent.core.routing.routes import Routes, TimedRecord, route
+from pgregent.core.types.observation import Postgres
+from pgregent.core.types.register import Incarnation, Register, Term
+from pgregent.watchers.route_streams import RouteStreams
+from tests.rigs.api.members import EPOCH, LOOPBACK, N2, PRIMARY, REGISTER, node, record, state
+from tests.rigs.certificates import Authority
+from tests.rigs.cluster.command import run_cli
+from tests.rigs.cluster.local_gate import local_gate
+from tests.rigs.ports import free_port
+from tests.rigs.waiting import eventually
+
+pytestmark = pytest.mark.slow
+
+NEXT = replace(REGISTER, seq=9, term=4, primary=N2)
+STRANGER = Incarnation(name="n1", id="other")
+FOREIGN = replace(
+    REGISTER,
+    seq=99,
+    primary=STRANGER,
+    sync_sets=(),
+    terms=(Term(term=3, primary=STRANGER, parent=0, start=0, at=EPOCH),),
+)
+
+
+class Agent:
+    """The stream of a member that takes itself for the primary of `register`."""
+
+    def __init__(self, register: Register) -> None:
+        self.node = node(state(register.primary, PRIMARY), hold_timeout=0.25)
+        self.stream, self.port = RouteStream(self.node), free_port()
+        self.url, self.server = f"http://{LOOPBACK}:{self.port}", (LOOPBACK, free_port())
+        own = record(register.primary, PRIMARY, serving=True)
+        self.record = replace(own, register=register, port=self.server[1])
+        self.beats = True
+
+    def lists(self, **urls: str) -> None:
+        self.node.state.durable = replace(self.node.state.durable, api_urls=urls)
+
+    async def beat(self) -> None:
+        while True:
+            if self.beats:
+                self.record = replace(self.record, beat=self.record.beat + 1)
+                self.node.state.now += KEEP_ALIVE_S
+                self.node.state.heartbeats.published = self.record
+                self.stream.on_heartbeat(self.record)
+            await asyncio.sleep(0.05)
+
+
+@asynccontextmanager
+async def agent(register: Register, tls: ssl.SSLContext | None = None) -> AsyncGenerator[Agent]:
+    one = Agent(register)
+    runner = server.runner(server.application(one.stream.routes()))
+    tasks = [asyncio.create_task(job) for job in (one.beat(), one.stream.run())]
+    await runner.setup()
+    await server.listen(runner, LOOPBACK, one.port, tls)
+    try:
+        yield one
+    finally:
+        for task in tasks:
+            task.cancel()
+        await runner.cleanup()
+
+
+@asynccontextmanager
+async def following(
+    *agents: Agent, saved: RouteReport | None = None, scope: str = ""
+) -> AsyncGenerator[tuple[list[Routes], list[RouteReport]]]:
+    routes, known = list[Routes](), list[RouteReport]()
+    urls, feed = [one.url for one in agents], RouteFeed(routes.append)
+    streams = RouteStreams(urls, new_context(), feed, saved, known.append, scope=scope)
+    task = asyncio.create_task(streams.run())
+    try:
+        await eventually("a route", lambda: routes)
+        yield routes, known
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
+
+
+async def test_a_deposed_primary_never_wins_and_removes_no_member() -> None:
+    async with agent(REGISTER) as old, following(old) as (routes, known):
+        async with agent(NEXT) as new:
+            new.lists(n2=new.url)
+            old.lists(n1=old.url, n2=new.url)
+            await eventually("n1 is removed", lambda: known[-1].api_urls == {"n2": new.url})
+            assert routes[-1].primary == new.server
+            routes.clear()
+        old.lists(n1=old.url)
+        await eventually("n2 is silent", lambda: routes and routes[-1].primary is None)
+        assert old.server not in {one.primary for one in routes}
+        assert "n2" in known[-1].api_urls
+
+
+async def test_another_cluster_of_the_same_name_is_ignored(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    async with (
+        agent(FOREIGN) as foreign,
+        agent(REGISTER) as one,
+        agent(NEXT) as two,
+        following(foreign, one, two) as (routes, _),
+    ):
+        await eventually("it is noticed", lambda: foreign.url in caplog.text or routes[100:])
+        assert {found.primary for found in routes} == {two.server}
+
+
+async def test_a_restarted_gate_remembers_that_a_primary_was_deposed() -> None:
+    async with agent(NEXT) as new, following(new) as (_, known):
+        saved = known[-1]
+    async with agent(REGISTER) as old, following(old, saved=saved) as (routes, _):
+        assert {found.primary for found in routes} == {None}
+
+
+async def test_a_standby_cluster_is_not_taken_for_its_upstream() -> None:
+    async with agent(replace(REGISTER, terms=(), sync_sets=())) as own, agent(FOREIGN) as upstream:
+        upstream.node.state.peers.clear()
+        own.lists(n2=upstream.url)
+        async with following(own) as (routes, _):
+            await eventually("both have reported", lambda: routes[40:])
+            assert {found.primary for found in routes} == {own.server}
+
+
+async def test_the_given_scope_outweighs_a_majority() -> None:
+    async with agent(FOREIGN) as one, agent(FOREIGN) as two, agent(REGISTER) as own:
+        own.node.scope = "own"
+        async with following(one, two, own, scope="own") as (routes, _):
+            assert {found.primary for found in routes} == {own.server}
+
+
+@pytest.mark.timing
+async def test_a_silent_stream_is_replaced(caplog: pytest.LogCaptureFixture) -> None:
+    async with agent(REGISTER) as one, following(one) as (routes, _):
+        one.beats = False
+        await eventually("the silence is noticed", lambda: one.url in caplog.text)
+        routes.clear()
+        await eventually("a new stream", lambda: routes)
+
+
+async def test_gates_beyond_the_limit_are_refused_until_one_leaves() -> None:
+    raise_descriptor_limit()
+    connector = aiohttp.TCPConnector(limit=0)
+    async with agent(REGISTER) as one, aiohttp.ClientSession(connector=connector) as session:
+        streams = await asyncio.gather(*(session.get(one.url + PATH) for _ in range(MAX_GATES + 9)))
+        assert sorted(s.status for s in streams) == [200] * MAX_GATES + [503] * 9
+        first = next(s for s in streams if s.ok)
+        lines = [await first.content.readline() for _ in range(3)]
+        assert lines[0].strip() and lines[1:] == [b"\n", b"\n"], "only changes are sent"
+        first.close()
+        while not (await session.get(one.url + PATH)).ok:  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+
+
+async def test_a_gate_that_reads_nothing_is_dropped_and_delays_no_other() -> None:
+    async with agent(REGISTER) as one, following(one) as (routes, _):
+        with socket.socket() as slow:
+            slow.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1024)
+            slow.connect((LOOPBACK, one.port))
+            slow.sendall(f"GET {PATH} HTTP/1.1\r\nHost: agent\r\n\r\n".encode())
+            gates = one.stream._gates  # pyright: ignore[reportPrivateUsage]
+            await eventually("it has subscribed", lambda: len(gates) == 2)
+
+            def is_dropped() -> bool:
+                one.record = replace(one.record, site=f"{one.record.beat:060000}")
+                return len(gates) == 1
+
+            await eventually("it is dropped", is_dropped)
+        assert {found.primary for found in routes} == {one.server}
+
+
+@pytest.mark.needs("openssl")
+async def test_a_renewed_ca_and_the_agents_hold_timeout_apply(tmp_path: Path) -> None:
+    old, new = Authority(tmp_path, "old"), Authority(tmp_path, "new")
+    tls, (certificate, key) = new_context(server=True), new.issue("gate")
+    tls.load_cert_chain(*new.issue("agent"))
+    tls.load_verify_locations(new.file)
+    tls.verify_mode = ssl.CERT_REQUIRED
+    files = (f"--cacert={old.file}", f"--cert={certificate}", f"--key={key}")
+    async with agent(REGISTER, tls) as one:
+        with local_gate(tmp_path, f"--agent=localhost:{one.port}", *files) as gate:
+            await asyncio.to_thread(gate.wait_logged, "--cacert")
+            new.file.replace(old.file)
+            await asyncio.to_thread(gate.wait_logged, f":{one.server[1]} ")
+            with pytest.raises(psycopg.OperationalError, match=r"0\.25 s"):
+                await psycopg.AsyncConnection.connect(host=LOOPBACK, port=gate.port)
+
+
+@pytest.mark.parametrize(("answered_ago", "stays"), [(0.0, True), (9.0, False)])
+def test_readers_outlive_a_new_agent_but_not_a_sick_server(
+    answered_ago: float, stays: bool
+) -> None:
+    sent = routing_record(record(N2, Postgres(), answered_ago=answered_ago))
+    table = RouteTable(1.0)
+    table.change(route([TimedRecord(replace(sent, register=REGISTER), 0.0)], 0.0, 3.0))
+    assert table.may_stay(Port.RO, (sent.host, sent.port), REGISTER.term) is stays
+
+
+@pytest.mark.parametrize(
+    "option",
+    [
+        "--agent=localhost:99999",
+        "--agent=https://me:secret@localhost",
+        "--listen=localhost",
+        "--cacert=notes",
+        "--cert=missing",
+        "--key=notes",
+        "--state-file=notes",
+        "--state-file=missing/state",
+        "--hold-timeout=nan",
+    ],
+)
+def test_a_bad_option_is_named_and_changes_nothing(option: str, tmp_path: Path) -> None:
+    (tmp_path / "notes").write_text("mine")
+    good = (f"--agent=localhost:{free_port()}", f"--listen={free_port()}")
+    done = run_cli("gate", *good, option, cwd=tmp_path)
+    assert done.code == 2 and option.partition("=")[0] in done.err, done.err
+    assert "secret" not in done.err
+    assert [file.read_text() for file in tmp_path.iterdir()] == ["mine"]

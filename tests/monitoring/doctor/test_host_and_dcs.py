@@ -1,0 +1,151 @@
+"""The facts of a member whose PostgreSQL is down: real files, certificates and DCS servers."""
+
+import asyncio
+import urllib.error
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from pgregent.agent.settings import build_server_config
+from pgregent.api.access import Access
+from pgregent.api.status import status
+from pgregent.config.load import load
+from pgregent.core import codec
+from pgregent.doctor.facts import Cluster, Facts
+from pgregent.doctor.findings import Finding
+from pgregent.doctor.gather import gather_facts
+from pgregent.doctor.report import run_checks
+from tests.rigs.api.members import REGISTER, node, primary
+from tests.rigs.certificates import Authority
+from tests.rigs.cluster.servers import bin_dir_of
+from tests.rigs.dcs import etcd_servers, zookeeper_servers
+from tests.rigs.ports import free_port
+from tests.rigs.waiting import until
+
+ROLE = {"username": "postgres", "password": "secret"}
+
+
+def gather(place: Path, sections: Mapping[str, Any]) -> Facts:
+    """Return the facts of a member with this configuration, as a command receives them."""
+    postgresql = {
+        "listen": f"127.0.0.1:{free_port()}",
+        "data_dir": str(place / "data"),
+        "authentication": {"superuser": ROLE, "replication": ROLE},
+    }
+    usual = {"scope": "demo", "name": "n1", "restapi": {"listen": "127.0.0.1:8008"}}
+    file = place / "agent.yml"
+    file.write_text(yaml.safe_dump({**usual, "postgresql": postgresql, **sections}))
+    config = load(file, {}).config
+    server = build_server_config(config, config.bootstrap.dcs, bin_dir_of(18), None)
+    access = Access(config.restapi, list)
+    facts = asyncio.run(gather_facts(config, server, primary(), access, lambda: load(file, {})))
+    return codec.decode(Facts, codec.encode(facts), "the facts")
+
+
+def findings(place: Path, kind: str, **sections: Any) -> list[Finding]:
+    own = status(node(primary()), dict)
+    cluster = Cluster(own, REGISTER, {"n1": own}, {}, {"n1": gather(place, sections)})
+    return [one for one in run_checks(cluster) if one.kind.startswith(kind)]
+
+
+def local(place: Path) -> dict[str, str]:
+    return {"path": str(place / "dcs")}
+
+
+def test_what_could_not_be_checked_is_reported(tmp_path: Path) -> None:
+    (damaged := tmp_path / "damaged.pem").write_text(
+        "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n"
+    )
+    ctl = {"cacert": str(tmp_path / "absent.pem"), "certfile": str(damaged)}
+    server, *files = findings(tmp_path, "not_checked", local=local(tmp_path), ctl=ctl)
+    assert (server.severity, "could not connect" in server.text) == ("unknown", True)
+    assert [one.text.rpartition(": ")[2] for one in files] == [
+        "a certificate is damaged",
+        "No such file or directory",
+    ]
+    assert gather(tmp_path, {"local": local(tmp_path)}).installed_version // 10000 == 18
+
+
+def test_an_open_rest_api(tmp_path: Path) -> None:
+    """Nothing listens here: only the file is read."""
+    restapi: dict[str, Any] = {"listen": "0.0.0.0:8008", "connect_address": "127.0.0.1:8008"}
+    found = findings(tmp_path, "rest_", local=local(tmp_path), restapi=restapi)
+    assert [one.kind for one in found] == ["rest_without_authentication", "rest_without_tls"]
+    found = findings(
+        tmp_path, "rest_", local=local(tmp_path), restapi=restapi | {"authentication": ROLE}
+    )
+    assert [one.kind for one in found] == ["rest_without_tls"]
+    assert not findings(tmp_path, "rest_", local=local(tmp_path))
+
+
+@pytest.mark.needs("openssl")
+def test_certificates(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    days = {"tonight": 1, "soon": 20, "after_2049": 20000}
+    pairs = {name: [str(f) for f in authority.issue(name, days=n)] for name, n in days.items()}
+    bundle = tmp_path / "bundle.pem"
+    bundle.write_text(authority.file.read_text() + Path(pairs["after_2049"][0]).read_text())
+    rest = dict(zip(("certfile", "keyfile"), pairs["tonight"], strict=True))
+    etcd = dict(zip(("cert", "key"), pairs["soon"], strict=True))
+    sections = {
+        "restapi": {"listen": "127.0.0.1:8008", "cafile": str(bundle), **rest},
+        "ctl": {"certfile": pairs["after_2049"][0], "insecure": True},
+        "etcd3": {
+            "host": f"127.0.0.1:{free_port()}",
+            "protocol": "https",
+            "cacert": str(authority.file),
+            **etcd,
+        },
+    }
+    found = findings(tmp_path, "certificate_", **sections)
+    assert [(one.severity, one.text.split(" (")[0], one.text.split(") ")[1]) for one in found] == [
+        ("critical", "the certificate in restapi.certfile", "expires in 24 h"),
+        ("warning", "one of the CAs in restapi.cafile", "expires in 48 h"),
+        ("warning", "the certificate in etcd3.cert", "expires in 20 days"),
+        ("warning", "the certificate in etcd3.cacert", "expires in 48 h"),
+    ]
+    assert findings(tmp_path, "tls_unverified", **sections)
+
+
+@pytest.mark.needs("etcd")
+def test_etcd_with_a_server_down_fills_its_quota(tmp_path: Path) -> None:
+    with etcd_servers.running({"quota-backend-bytes": 2 << 20}) as server:
+        absent = f"127.0.0.1:{free_port()}"
+
+        def kinds() -> dict[str, str]:
+            found = findings(tmp_path, "dcs_", etcd3={"hosts": [server.host, absent]})
+            return {one.kind: one.text for one in found}
+
+        assert kinds().keys() == {"dcs_server_down", "dcs_not_redundant"}
+        assert (
+            kinds()["dcs_server_down"] == f"etcd http://{absent} does not serve: Connection refused"
+        )
+
+        def is_full() -> bool:
+            try:
+                etcd_servers.put(server, "/filler", bytes(100_000))
+            except urllib.error.HTTPError:
+                return True
+            return False
+
+        until("etcd is full", is_full, every=0.01)
+        until("the alarm", lambda: {"dcs_alarm", "dcs_quota"} <= kinds().keys())
+        assert "NOSPACE" in kinds()["dcs_alarm"]
+        assert "of its quota of 2 MB" in kinds()["dcs_quota"]
+
+
+@pytest.mark.needs("zookeeper")
+def test_zookeeper_with_a_server_down(tmp_path: Path) -> None:
+    with zookeeper_servers.running() as server:
+        absent = f"127.0.0.1:{free_port()}"
+        found = findings(tmp_path, "", zookeeper={"hosts": [server.host, absent]})
+    texts = {(one.kind, one.severity): one.text for one in found}
+    assert (
+        texts["dcs_server_down", "warning"]
+        == f"ZooKeeper {absent} does not serve: Connection refused"
+    )
+    assert ("dcs_not_redundant", "warning") in texts
+    assert "does not report its free space" in texts["not_checked", "note"]

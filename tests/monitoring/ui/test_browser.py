@@ -1,0 +1,144 @@
+"""The page in Chromium, while the agent that serves it and its PostgreSQL fail."""
+
+import json
+import os
+import re
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Page, expect, sync_playwright
+
+from pgregent import __version__
+from pgregent.adapters.faults import frozen
+from pgregent.agent.downtime import PHASES
+from tests.rigs.cluster.cluster import Cluster
+from tests.rigs.cluster.faults import kill_postgres, some
+from tests.rigs.waiting import LIMIT_S
+
+CHROMIUM = shutil.which("chromium")
+QUIET = (
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-gpu",
+    "--disable-quic",
+    "--disable-sync",
+    "--no-first-run",
+)
+LIMIT_MS = 1000 * LIMIT_S
+pytestmark = pytest.mark.needs("chromium")
+
+
+@pytest.fixture(scope="module")
+def cluster(bin_dir: Path) -> Iterator[Cluster]:
+    with Cluster(bin_dir) as found:
+        yield found
+
+
+@pytest.fixture
+def page() -> Iterator[Page]:
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(
+            executable_path=CHROMIUM, args=QUIET, chromium_sandbox=os.geteuid() != 0
+        )
+        found = browser.new_page()
+        found.set_default_timeout(LIMIT_MS)
+        yield found
+        browser.close()
+
+
+def test_page_switches_to_another_agent_and_shows_the_failover(
+    cluster: Cluster, page: Page
+) -> None:
+    expect.set_options(timeout=LIMIT_MS)
+    errors: list[str] = []
+    page.on("pageerror", lambda error: errors.append(str(error)))
+    old = cluster.wait_healthy()
+    page.goto(f"{cluster.members[old].api_url}/ui")
+    title, link = page.locator("h1"), page.locator("#link")
+    expect(title).to_have_text(f"{old} accepts writes")
+    expect(link).to_have_text(f"Live from {old}")
+    expect(page.get_by_text(f"v{__version__}")).to_have_count(len(cluster.members))
+    expect(page.locator("#findings [data-kind=no_archive]")).to_contain_text("Remedy: see docs")
+    expect(page.locator("#backups")).to_contain_text("Last backup: unknown")
+    agent = some(cluster.node(old).agent, "agent")
+    with frozen({agent}):
+        kill_postgres(cluster, old)
+        expect(link).to_contain_text(f"because {old} did not respond")
+        expect(title).to_contain_text("accepts writes")
+        new = (title.text_content() or "").split()[0]
+        assert new != old
+        assert new == cluster.primary()
+        outage = page.locator(".outage").first
+        expect(outage.locator(".title")).to_have_text(f"{new} took over from {old}")
+        expect(outage.locator(".parts li")).to_have_count(len(PHASES))
+    # The page that is open now learns that the old primary is back.
+    expect(page.get_by_label(f"{old}, streaming")).to_be_visible()
+    with frozen({some(cluster.node(name).agent, "agent") for name in cluster.members}):
+        expect(page.locator("#lost")).to_contain_text("Lost connection to")
+    assert not errors
+
+
+def test_resources_are_shown_only_while_they_are_current(cluster: Cluster, page: Page) -> None:
+    expect.set_options(timeout=LIMIT_MS)
+    primary = cluster.wait_healthy()
+    standby, url = cluster.standbys()[0], cluster.members[primary].api_url
+    own, other = (page.locator(f"[data-member={name}]") for name in (primary, standby))
+    page.goto(f"{url}/ui")
+    limit = int(cluster.sql(primary, "SHOW max_connections")[0][0])
+    limit -= int(cluster.sql(primary, "SHOW superuser_reserved_connections")[0][0])
+    expect(own.locator(".connections")).to_have_text(re.compile(rf"^[1-9]\d* of {limit}$"))
+    version = cluster.sql(primary, "SHOW server_version")[0][0].split()[0]
+    expect(other.locator(".version")).to_have_text(version)
+    expect(other.locator(".disks")).to_contain_text(str(cluster.members[standby].data_dir))
+
+    # From here on, the page gets the same report again and again, with markup in its paths.
+    report = page.request.get(f"{url}/pgregent/doctor").text().replace("/nodes/", "<i>x</i>")
+    page.route("**/pgregent/doctor", lambda route: route.fulfill(body=report))
+    page.reload()
+    expect(other.locator(".disks")).to_contain_text("<i>x</i>")
+    with frozen({some(cluster.node(standby).agent, "agent")}):
+        expect(other.locator("td")).to_have_text(["unknown"] * 4)
+        expect(own.locator(".version")).to_have_text(version)
+
+    # A hidden page requests no reports, so its last report expires.
+    page.evaluate("Object.defineProperty(document, 'hidden', {value: true})")
+    page.evaluate("() => { const now = Date.now; Date.now = () => now() + 60000; }")
+    expect(own.locator("td")).to_have_text(["unknown"] * 4)
+
+
+def test_operator_logs_in_and_changes_the_cluster(cluster: Cluster, page: Page) -> None:
+    expect.set_options(timeout=LIMIT_MS)
+    old = cluster.wait_healthy()
+    new, other = (name for name in cluster.members if name != old)
+    page.goto(f"{cluster.members[other].api_url}/ui")
+    dialog = page.get_by_role("dialog")
+
+    page.get_by_role("button", name="Change the configuration").click()
+    text = dialog.get_by_label("Configuration as JSON")
+    expect(text).to_be_enabled()
+    before = json.loads(text.input_value())
+    text.fill(json.dumps({**before, "maximum_lag_on_failover": 2 << 20}))
+    expect(dialog.locator(".changes")).to_contain_text("→ 2097152")
+    dialog.get_by_role("button", name="Change").click()
+    for password in ("wrong", (cluster.dir / "secrets" / "restapi").read_text().strip()):
+        dialog.get_by_label("User").fill("admin")
+        dialog.get_by_label("Password").fill(password)
+        dialog.get_by_role("button", name="Change").click()
+        if password == "wrong":
+            expect(dialog.get_by_role("alert")).to_contain_text("Wrong user or password")
+    expect(dialog).to_be_hidden()
+
+    # The page keeps the login, and its agent forwards the request to the other member.
+    before_it = cluster.postmaster(new)
+    card = page.get_by_label(f"{new}, streaming")
+    card.get_by_role("button", name="Restart").click()
+    dialog.get_by_role("button", name="Restart").click()
+    expect(dialog).to_be_hidden()
+    cluster.wait_gone({before_it})
+    cluster.wait_healthy()
+    card.get_by_role("button", name="Switch over to it").click()
+    dialog.get_by_role("button", name="Switch over").click()
+    expect(page.locator("h1")).to_have_text(f"{new} accepts writes")
+    expect(dialog).to_be_hidden()

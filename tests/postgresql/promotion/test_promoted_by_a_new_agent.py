@@ -1,0 +1,25 @@
+"""A standby that an earlier agent started is promoted by the current one."""
+
+from dataclasses import replace
+from pathlib import Path
+
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.core.synchronous.sync_sets import placeholder_names
+from tests.rigs.postgresql.trio import real_standbys, real_trio
+
+
+async def test_a_reload_writes_its_pg_hba(bin_dir: Path) -> None:
+    async with real_trio(bin_dir) as trio:
+        n1, n2, _ = await real_standbys(trio)
+        await n1.stop(False)
+        await n2.close()
+        agent = LocalServer(n2.config, lambda path, size: None)
+        try:
+            await agent.observe()
+            await agent.promote(2, placeholder_names())
+            line = "host all intruder 127.0.0.1/32 reject"
+            await agent.reconfigure(replace(agent.config, pg_hba=(line, *n2.config.pg_hba)))
+            assert line in (n2.config.conf_dir / conf_format.HBA_CONF).read_text()
+        finally:
+            await agent.close()

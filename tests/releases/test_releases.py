@@ -1,0 +1,99 @@
+"""An earlier release and today's in one cluster: upgraded one member after the other, and back."""
+
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from tests.releases.mixed import Mixed
+from tests.rigs.cluster.configured import ConfiguredCluster
+from tests.rigs.cluster.faults import HeldSession, kill_node
+from tests.rigs.cluster.processes import command_line
+from tests.rigs.cluster.trial import Trial, Trials
+from tests.rigs.releases import EARLIER, FIRST, source_of
+from tests.rigs.waiting import until
+
+pytestmark = pytest.mark.needs("git")
+
+TODAY = Path(__file__).resolve().parents[2] / "src"
+
+
+@pytest.fixture(scope="module", params=EARLIER)
+def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return source_of(request.param, tmp_path_factory.mktemp("release"))
+
+
+@pytest.fixture(scope="module")
+def cluster(bin_dir: Path, old: Path) -> Iterator[Mixed]:
+    with Mixed(bin_dir, old) as found:
+        yield found
+
+
+def move(trial: Trial[Mixed], release: Path, *names: str) -> None:
+    """One member after the other, as docs/operations.md says."""
+    cluster = trial.cluster
+    for name in names:
+        if not cluster.runs(name, release):
+            cluster.replace_agent(name, release)
+            until(f"{name} has its new agent", partial(cluster.runs, name, release))
+            cluster.wait_healthy()
+
+
+def fail_over(trial: Trial[Mixed], then: Path) -> str:
+    """The primary's node is killed, and comes back with that release; returns who took over."""
+    cluster, dead = trial.cluster, trial.cluster.primary()
+    fault = kill_node(cluster, dead)
+    trial.wait_writes(fault)
+    cluster.replace_agent(dead, then)
+    new_primary = cluster.wait_healthy()
+    assert new_primary != dead
+    return new_primary
+
+
+def test_an_upgrade_and_the_way_back_are_not_noticed(trials: Trials[Mixed], old: Path) -> None:
+    with trials.trial() as trial:
+        cluster, order = trial.cluster, (*trial.standbys, trial.primary)
+        servers = {name: cluster.node(name) for name in order}
+        with HeldSession(cluster.with_password()) as session:
+            for release in (TODAY, old):
+                move(trial, release, *order)
+                for name, before in servers.items():
+                    now = cluster.node(name)
+                    assert (now.guard, now.postmaster) == (before.guard, before.postmaster)
+                    assert now.guard is not None
+                    assert any(str(old) in word for word in command_line(now.guard))
+            assert session.intact()
+        assert cluster.primary() == trial.primary
+        assert not trial.not_acknowledged()
+
+
+def test_an_upgraded_cluster_keeps_the_names_of_its_slots(bin_dir: Path, tmp_path: Path) -> None:
+    old = source_of(FIRST, tmp_path)
+    slots = "SELECT slot_name::text, active FROM pg_replication_slots"
+    with ConfiguredCluster(bin_dir, ("pg-1", "n-2"), {"synchronous_mode": True}) as cluster:
+        cluster.start("pg-1", release=old).wait_passing("/primary")
+        cluster.start("n-2").wait_passing("/sync", "n-2")
+        cluster.wait_sql("pg-1", slots, [("n_2_cf7e2b71", True)])
+        cluster.stop("pg-1")
+        cluster.wait_passing("/primary", "n-2")
+        for release in (old, None):
+            cluster.start("pg-1", release=release).wait_passing("/sync", "pg-1")
+            cluster.wait_sql("n-2", slots, [("pg_1_885d3f5f", True)])
+            cluster.stop("pg-1")
+
+
+def test_failovers_on_the_way_there_and_back(trials: Trials[Mixed], old: Path) -> None:
+    with trials.trial() as trial:
+        cluster = trial.cluster
+        for after in (TODAY, old):
+            first, last = cluster.standbys()
+            move(trial, after, first)
+            # Members of both releases vote.
+            if fail_over(trial, after) != last:
+                done = cluster.cli("switchover", "--candidate", last, "--force")
+                assert done.code == 0, done.message
+                assert cluster.wait_healthy() == last
+            # The new primary runs the other release.
+            fail_over(trial, after)
+            assert all(cluster.runs(name, after) for name in cluster.members)

@@ -1,0 +1,115 @@
+"""A server with a history of rows, which is restored, and judged with psql."""
+
+import asyncio
+import subprocess
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pgregent.adapters.postgres import conf_format
+from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.restore import prepare, workspace
+from pgregent.backups.restore.plan import RestorePlan, plan
+from pgregent.backups.restore.request import RestoreRequest
+from pgregent.backups.restore.workspace import Prepared
+from pgregent.core.errors import Refused
+from tests.rigs.postgresql import pg
+from tests.rigs.waiting import LIMIT_S
+
+ROWS = "SELECT string_agg(t::text, ' ' ORDER BY t) FROM t"
+
+
+def psql(bin_dir: Path, port: int, *statements: str) -> str:
+    argv = [bin_dir / "psql", "-XAtq", "-h", "127.0.0.1", "-p", str(port), "-U", pg.SUPERUSER]
+    commands = (f"--command={statement}" for statement in statements)
+    done = subprocess.run(
+        [*argv, "-v", "ON_ERROR_STOP=1", *commands, "postgres"],
+        env={"PGPASSWORD": pg.PASSWORD, "PGTZ": "Asia/Kolkata"},
+        capture_output=True,
+        text=True,
+        timeout=LIMIT_S,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    return done.stdout.strip()
+
+
+@dataclass
+class Site:
+    """`config` is the member. `source` is part of each request."""
+
+    servers: pg.Servers
+    config: ServerConfig
+    source: Mapping[str, Any] = field(default_factory=dict[str, Any])
+    reports: list[str] = field(default_factory=list[str])
+
+    def sql(self, *statements: str) -> str:
+        return psql(self.config.bin_dir, self.config.port, *statements)
+
+    def insert(self, row: int) -> str:
+        """Commit a row, and return a time after it."""
+        return self.sql(f"INSERT INTO t VALUES ({row})", "SELECT clock_timestamp()")
+
+    async def run(self, *argv: object) -> None:
+        """Run a program as PostgreSQL's user."""
+        words, output = list(map(str, argv)), self.servers.root / "output"
+        try:
+            env = {"PGPASSWORD": pg.PASSWORD}
+            await tools.run_command(words, env, self.servers.owner, output_file=output)
+        except Refused:
+            pytest.fail(output.read_text())
+
+    async def archive_all(self) -> str:
+        """Return the name of the last archived segment."""
+        last = self.sql("SELECT pg_walfile_name(pg_switch_wal() - 1)")
+        status = self.config.data_dir / "pg_wal" / "archive_status"
+        await pg.eventually("all is archived", lambda: not any(status.glob("*.ready")))
+        return last
+
+    async def plan(self, **request: Any) -> RestorePlan:
+        return await plan(self.config, RestoreRequest(**{**self.source, **request}))
+
+    async def refusal(self, **request: Any) -> Refused:
+        with pytest.raises(Refused) as refused:
+            await self.plan(**request)
+        return refused.value
+
+    async def prepare(self, above: int = 0, **request: Any) -> Prepared:
+        planned = await self.plan(**request)
+        done = await prepare.prepare(self.config, planned, above, self.reports.append)
+        assert workspace.prepared(self.config) == done
+        return done
+
+    async def query(self, place: Path, *statements: str) -> str:
+        """Start a server that archives nothing in `place`, and run the statements there."""
+        side = pg.Pg("side", self.config.bin_dir, place, self.servers.owner)
+        side.configure(archive_mode="off")
+        if not (place / "recovery.signal").exists():
+            side.set_role(conf_format.Role())
+        try:
+            side.spawn()
+
+            async def is_promoted() -> bool:
+                return not (await side.status()).in_recovery
+
+            await pg.eventually("recovery ends", is_promoted)
+            return psql(side.bin_dir, side.port, *statements)
+        finally:
+            await asyncio.to_thread(side.stop)
+            side.log.unlink()
+
+    async def restored_rows(self, **request: Any) -> str:
+        return await self.query((await self.prepare(**request)).path, ROWS)
+
+    def swap_in(self, done: Prepared) -> Path:
+        """Replace the stopped server's directory, and return where that was moved."""
+        data = self.config.data_dir
+        prepare.record_cut_over(self.config, time.time())
+        aside = data.rename(f"{data}.before-{done.timeline}")
+        done.path.rename(data)
+        return aside

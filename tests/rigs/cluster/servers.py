@@ -1,0 +1,41 @@
+"""The PostgreSQL installations of tests and benchmarks: Debian's 15, the wheel's 16 and 18, and
+conda-forge's 14 and 17."""
+
+import shutil
+from importlib.util import find_spec
+from pathlib import Path
+
+from pgregent.adapters.postgres.process.installation import WHEEL
+from tests.rigs import conda
+
+DEBIAN = 15
+_IN_WHEEL = {16: "pginstall", 18: "pginstall18"}
+FROM_CONDA = {14: "14.23", 17: "17.10"}
+"""Fixed minor releases: a newer one's dump may not load into the wheel's versions."""
+
+
+def bin_dir_of(version: int) -> Path:
+    """Return where that major version is. Those of conda-forge are installed at the first call."""
+    if version == DEBIAN:
+        return Path(f"/usr/lib/postgresql/{DEBIAN}/bin")
+    if version in FROM_CONDA:
+        return conda.bin_dir((f"postgresql={FROM_CONDA[version]}",))
+    spec = find_spec(WHEEL)
+    assert spec and spec.origin, "the embedded PostgreSQL is missing: run `make dev`"
+    return Path(spec.origin).parent / _IN_WHEEL[version] / "bin"
+
+
+def preferred() -> Path:
+    """Return the default of benchmarks: Debian's where it is installed, else the embedded one."""
+    return bin_dir_of(DEBIAN) if (bin_dir_of(DEBIAN) / "postgres").exists() else bin_dir_of(18)
+
+
+def copy_programs(bin_dir: Path, place: Path) -> Path:
+    """Return a copy of `bin_dir` below `place`, with links to the libraries around it."""
+    copy = place.joinpath(*bin_dir.parts[-3:])
+    shutil.copytree(bin_dir, copy)
+    for parent, original in zip(copy.parents[:3], bin_dir.parents[:3], strict=True):
+        for path in original.iterdir():
+            if not (parent / path.name).exists():
+                (parent / path.name).symlink_to(path)
+    return copy

@@ -1,0 +1,19 @@
+"""Clients that put a cluster to work and judge what became of it."""
+
+from collections.abc import Mapping
+
+from tests.rigs.cluster.workloads.appends import Appends
+from tests.rigs.cluster.workloads.bank import Bank
+from tests.rigs.cluster.workloads.inserts import Inserts
+from tests.rigs.cluster.workloads.registers import Registers
+from tests.rigs.cluster.workloads.session import Connect
+from tests.rigs.cluster.workloads.workload import Workload
+
+WORKLOADS: Mapping[str, type[Workload]] = {
+    "inserts": Inserts,
+    "registers": Registers,
+    "bank": Bank,
+    "appends": Appends,
+}
+
+__all__ = ["WORKLOADS", "Connect", "Workload"]

@@ -1,0 +1,165 @@
+"""The Debian packages under real apt and dpkg, on the hosts of a cluster that takes writes."""
+
+import shlex
+import sys
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.rigs.cluster.faults import HeldSession
+from tests.rigs.hosts.debian import DEBIAN_12, Debian
+from tests.rigs.hosts.demo import DATA_DIR, Applications, Demo, agent, postmaster, retry
+from tests.rigs.hosts.hosts import Admin, Host
+from tests.rigs.hosts.page import DOCS
+
+ROOT = DOCS.parent
+_UPGRADE = "Upgrade pgregent"
+# This machine's /etc stays, because it tells pip how to reach its index.
+_BUILD_IN_ROOT = 'mount --bind -o ro "$1/usr" /usr; /usr/bin/python3 -m venv v; v/bin/python "$2" .'
+# Another release: the same program in another directory, with a higher version.
+_REPACK = r"""
+dpkg-deb --raw-extract pgregent_*.deb tree
+command=tree/usr/lib/pgregent/package/bin/pgregent
+sed -i "s/$(head -1 $command | cut -d/ -f5)/99-later/" tree/DEBIAN/postinst $command
+sed -i 's/^Version: .*/Version: 99/' tree/DEBIAN/control
+mkdir later
+dpkg-deb -Znone --build tree later
+rm -r tree
+"""
+_DROP_INS = "/etc/systemd/system/pgregent.service.d"
+# Longer than HAProxy keeps the sessions of a silent agent when it has no watcher.
+_SLOW_START = f"""
+mkdir {_DROP_INS}
+printf '[Service]\\nExecStartPre=/bin/sleep 4\\n' > {_DROP_INS}/slow.conf
+systemctl daemon-reload
+"""
+_STAND_IN = """
+mkdir -p patroni/DEBIAN patroni/usr/bin
+touch patroni/usr/bin/patroni
+printf 'Package: patroni\\nVersion: 4\\nArchitecture: all\\nMaintainer: -\\nDescription: -\\n' \\
+    > patroni/DEBIAN/control
+dpkg-deb --build patroni
+dpkg --install patroni.deb
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Packages:
+    program: Path
+    patroni_names: Path
+    debian: Debian
+
+
+def build(directory: Path, debian: Debian) -> Packages:
+    """Build them as `make deb` does on that release."""
+    script = str(ROOT / "deploy/debian/build.py")
+    if debian == DEBIAN_12:
+        command = (sys.executable, script, ".")
+    else:
+        command = ("unshare", "-m", "sh", "-ec", _BUILD_IN_ROOT, "sh", str(debian.root), script)
+    Admin(directory).sh(shlex.join(command))
+    [program], [names] = directory.glob("pgregent_*.deb"), directory.glob("pgregent-patroni_*.deb")
+    return Packages(program, names, debian)
+
+
+def _release(host: Host) -> str:
+    """Return the directory of the release that the agent runs."""
+    return host.sh(f"tr '\\0' ' ' < /proc/{agent(host)}/cmdline").partition("/bin/python")[0]
+
+
+def _restart_agent(demo: Demo, host: Host) -> None:
+    old = agent(host)
+    host.sh("systemctl kill -s USR1 --kill-whom=main pgregent")
+    demo.wait_another_agent(host, old)
+
+
+def _restart_watchers(demo: Demo, applications: Applications) -> None:
+    primary = demo.primary()
+    name, serves = primary.name, f"curl -fsk https://{primary.address}:8008/primary"
+    retry("the new agent has resumed", lambda: primary.sh(serves))
+    seen = f"curl -s 'http://localhost:7000/;csv' | grep '^agent_{name},{name},.*,UP,'"
+    demo.on_each(lambda host: retry("HAProxy has seen the agent", lambda: host.sh(seen)))
+    demo.run(_UPGRADE, "try-restart")
+    applications.wait_served(time.monotonic())
+
+
+def release_is_changed_and_changed_back(demo: Demo, applications: Applications) -> None:
+    """test_releases.py checks that different releases work together."""
+    host = demo.primary()
+    host.sh(_REPACK)
+    first, processes = _release(host), (agent(host), postmaster(host))
+    with HeldSession(applications.dsn_through(host)) as session:
+        assert "is still running" in host.sh("apt-get install -y ./later/pgregent_*.deb")
+        assert (agent(host), postmaster(host)) == processes
+        host.sh(f"{first}/bin/python -c 'import pgregent.doctor.gather'")
+        _restart_agent(demo, host)
+        assert _release(host) == "/usr/lib/pgregent/99-later"
+        host.sh(_SLOW_START)
+        demo.run(_UPGRADE, "apt-get install", host)
+        host.sh(f"rm -r {_DROP_INS}; systemctl daemon-reload")
+        _restart_watchers(demo, applications)
+        assert (_release(host), postmaster(host)) == (first, processes[1])
+        assert session.intact()
+
+
+def package_is_removed(demo: Demo, applications: Applications) -> None:
+    """The primary keeps all its abilities: lazy imports, archiving, a restart, a switchover."""
+    host = demo.primary()
+    server = postmaster(host)
+    with HeldSession(applications.dsn) as session:
+        assert "DOES NOT START AT BOOT" in host.sh("apt-get purge -y pgregent")
+        assert "OK: main" in demo.standby().sh("pgregent doctor --ignore no_backup")
+        host.sh("pgregent wal-archive push --help; test ! -e /usr/lib/pgregent/99-later")
+        _restart_agent(demo, host)
+        assert session.intact() and postmaster(host) == server
+    host.sh("systemctl stop pgregent")
+    demo.wait_another_primary(host)
+    bin_dir = f"/usr/lib/postgresql/{host.debian.postgresql}/bin"
+    state = host.sh(f"{bin_dir}/pg_controldata {DATA_DIR} | grep 'cluster state'")
+    assert "shut down" in state
+    demo.follow("2. Install", host)
+    assert host.sh("find /run/systemd/system -name 'pgregent*'") == ""
+
+
+def installation_by_hand_is_upgraded(demo: Demo, _: Applications) -> None:
+    """Earlier manuals had a virtual environment in /opt, and a copy of the unit in /etc."""
+    host, old, unit = demo.standby(), "/opt/pgregent-0.1.0", "systemd/system/pgregent.service"
+    packaged, server = _release(host), postmaster(host)
+    host.sh(f"""
+        cp -a {packaged} {old}
+        sed -i '1s|.*|#!{old}/bin/python|' {old}/bin/pgregent
+        ln -s {old} /opt/pgregent
+        sed 's|/usr/lib/pgregent/current|/opt/pgregent|g' /usr/lib/{unit} > /etc/{unit}
+        systemctl daemon-reload""")
+    _restart_agent(demo, host)
+    assert _release(host) == old
+    demo.run(_UPGRADE, "/opt/pgregent", host)
+    assert (_release(host), postmaster(host)) == (packaged, server)
+
+
+def check_patroni_names(host: Host) -> None:
+    """An installed Patroni stays, whether apt or pip installed it."""
+    install = "apt-get install -y ./pgregent-patroni_*.deb"
+    host.sh(_STAND_IN)
+    assert "Patroni is installed (/usr/bin/patroni)" in host.sh(f"! {install}")
+    host.sh("test ! -L /usr/bin/patroni; mv /usr/bin/patroni /usr/local/bin; dpkg --purge patroni")
+    assert "Patroni is installed (/usr/local/bin/patroni)" in host.sh(f"! {install}")
+    host.sh(f"rm /usr/local/bin/patroni; {install}")
+    assert host.sh("patroni --version 2>/dev/null").startswith("patroni 4.")
+    host.sh("patroni --validate-config --ignore-listen-port /etc/pgregent/agent.yml")
+    assert "Leader" in host.sh("patronictl -c /etc/pgregent/agent.yml list")
+
+
+def check_completion(host: Host) -> None:
+    typed = "COMP_WORDS=(pgregent swi); COMP_CWORD=1; _pgregent_completion pgregent"
+    script = f". /usr/share/bash-completion/completions/pgregent; {typed}; echo $COMPREPLY"
+    assert host.sh(script) == "switchover\n"
+    host.sh("test -s /usr/share/zsh/vendor-completions/_pgregent")
+    host.sh("test -s /usr/share/fish/vendor_completions.d/pgregent.fish")
+
+
+def check_purge(host: Host) -> None:
+    """Where nothing runs, the program is gone, and the operator's files are not."""
+    host.sh("apt-get purge -y pgregent")
+    host.sh("test ! -e /usr/lib/pgregent; test ! -L /usr/bin/pgregent; test ! -L /usr/bin/patroni")
+    host.sh(f"test -s {DATA_DIR}/global/pg_control; test -s /etc/pgregent/agent.yml")

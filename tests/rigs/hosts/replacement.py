@@ -1,0 +1,25 @@
+"""A host is replaced, as docs/operations.md says."""
+
+from tests.rigs.hosts.demo import DATA_DIR, Applications, Demo
+
+AS_NEW = """
+systemctl disable --now pgregent pgregent-{haproxy,pgbouncer}{,-watch}
+systemctl disable --now pgregent-etcd
+rm -r /etc/pgregent /etc/pgbackrest /var/lib/pgregent{,-etcd} /var/lib/postgresql/pgregent
+"""
+
+
+def host_is_replaced(demo: Demo, _: Applications) -> None:
+    """The new host is cloned from the backup, and ends as the primary, which must archive."""
+    host = demo.standby()
+    host.sh(AS_NEW)
+    host.sh("cp -p /etc/pgbackrest.conf packaged; echo process-max=4 >> /etc/pgbackrest.conf")
+    assert "has your settings" in host.sh(f"! pgregent install --force {host.name}")
+    host.sh("test ! -e /etc/pgregent; mv packaged /etc/pgbackrest.conf")
+
+    demo.follow("2. Install", host)
+    assert host.sh(". /etc/pgregent/env; etcdctl member list").count(", started,") == 3
+    demo.wait_healthy()
+    host.sh(f"grep pgBackRest {DATA_DIR}/backup_label.old")
+    host.sh(f"pgregent switchover --force --candidate {host.name}")
+    host.sh("runuser -u postgres -- pgbackrest --stanza=main check")

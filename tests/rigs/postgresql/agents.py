@@ -1,0 +1,154 @@
+"""Real agents, each with its guard and its server, observed from outside."""
+
+import asyncio
+import contextlib
+import json
+import re
+import signal
+import subprocess
+import sys
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import yaml
+
+from tests.rigs import patience
+from tests.rigs.ports import free_port
+from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.trio import _kill as kill
+from tests.rigs.waiting import LIMIT_S
+
+PROGRAM = (sys.executable, "-P", "-m", "pgregent.cli.main", "agent")
+
+Section = dict[str, Any]
+
+
+def _leave_with_tests() -> None:
+    # Also when the tests are killed no server stays: PR_SET_PDEATHSIG, and the agent leaves.
+    pg._libc.prctl(1, signal.SIGTERM)
+
+
+@dataclass
+class Agent:
+    """One agent's process. `pids`: it, its guard and its server, as far as it has reported them."""
+
+    file: Path
+    log: Path
+    port: int
+    process: "subprocess.Popen[bytes]"
+    pids: set[int] = field(default_factory=set[int])
+
+    async def get(self, path: str) -> tuple[int, Any]:
+        """The status and the document; (0, None) while nobody answers."""
+        limit = aiohttp.ClientTimeout(total=10)
+        url = f"http://127.0.0.1:{self.port}{path}"
+        try:
+            async with (
+                aiohttp.ClientSession(timeout=limit) as session,
+                session.get(url) as answer,
+            ):
+                return answer.status, json.loads(await answer.read())
+        except (aiohttp.ClientError, TimeoutError):
+            assert self.process.poll() is None, self.log.read_text()[-3000:]
+            return 0, None
+
+    async def post(self, path: str) -> tuple[int, str]:
+        """The status and the text."""
+        limit = aiohttp.ClientTimeout(total=LIMIT_S)
+        async with (
+            aiohttp.ClientSession(timeout=limit) as session,
+            session.post(f"http://127.0.0.1:{self.port}{path}") as answer,
+        ):
+            return answer.status, await answer.text()
+
+    async def status(self) -> Any:
+        _, document = await self.get("/pgregent/status")
+        if document is not None:
+            self.pids |= {pid for pid in document["processes"].values() if pid is not None}
+        return document
+
+    def levels(self) -> set[str]:
+        """Return those of the lines that the agent has logged."""
+        return set(re.findall(r"^[-0-9]+ [:.0-9]+ ([A-Z]+) ", self.log.read_text(), re.MULTILINE))
+
+    async def replace(self, **postgresql: str) -> None:
+        """Have another agent take over the running server, with these settings in its file."""
+        content = yaml.safe_load(self.file.read_text())
+        content["postgresql"] |= postgresql
+        self.file.write_text(yaml.safe_dump(content))
+        self.process.send_signal(signal.SIGUSR1)
+        assert await asyncio.to_thread(self.process.wait, LIMIT_S) == 0
+        self.process = _run(self.file, self.log)
+
+    async def stop(self) -> None:
+        with contextlib.suppress(AssertionError):
+            await self.status()
+        self.process.send_signal(signal.SIGTERM)
+        try:
+            await asyncio.to_thread(self.process.wait, LIMIT_S)
+        finally:
+            self.process.kill()
+            if self.process.wait() != 0:
+                kill(list(self.pids))
+
+
+@dataclass
+class Agents:
+    """Agents in one folder."""
+
+    root: Path
+    bin_dir: Path
+    made: list[Agent] = field(default_factory=list[Agent])
+
+    def start(
+        self,
+        name: str,
+        rest: int,
+        postgresql: Section,
+        *,
+        by_directory: bool = False,
+        **sections: Any,
+    ) -> Agent:
+        """Start an agent with these settings and REST port, passing the file or its directory."""
+        place = self.root / name
+        place.mkdir()
+        place.chmod(0o711)
+        content = {
+            "scope": "demo",
+            "name": name,
+            "restapi": {"listen": f"127.0.0.1:{rest}"},
+            "bootstrap": {"dcs": {"synchronous_mode": True}},
+            **sections,
+            "pgregent": patience.cluster_timing() | sections.get("pgregent", {}),
+            "postgresql": {
+                "listen": f"127.0.0.1:{free_port()}",
+                "data_dir": str(place / "data"),
+                "bin_dir": str(self.bin_dir),
+                "parameters": {"shared_buffers": "16MB"},
+                "authentication": {
+                    "superuser": {"username": "postgres", "password": "one"},
+                    "replication": {"username": "replicator", "password": "two"},
+                },
+                **postgresql,
+            },
+        }
+        file, log = place / "agent.yml", place / "agent.log"
+        file.write_text(yaml.safe_dump(content))
+        process = _run(place if by_directory else file, log)
+        self.made.append(Agent(file, log, rest, process))
+        return self.made[-1]
+
+
+def _run(config: Path, log: Path) -> "subprocess.Popen[bytes]":
+    with log.open("ab") as out:
+        return subprocess.Popen(
+            (*PROGRAM, str(config)),
+            stdin=subprocess.DEVNULL,
+            stdout=out,
+            stderr=out,
+            cwd="/",
+            start_new_session=True,
+            preexec_fn=_leave_with_tests,  # noqa: PLW1509 (one system call)
+        )

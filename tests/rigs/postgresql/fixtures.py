@@ -1,0 +1,46 @@
+"""Real PostgreSQL servers: plain ones, behind the port, with members' files, and with agents."""
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from pathlib import Path
+
+import pytest
+
+from pgregent.adapters.postgres.process import installation
+from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.agents import Agents
+from tests.rigs.postgresql.members import Members
+from tests.rigs.postgresql.trio import RealTrio, end, real_trio
+
+
+@pytest.fixture
+def servers(bin_dir: Path) -> Iterator[pg.Servers]:
+    with pg.servers_of(bin_dir) as made:
+        yield made
+
+
+@pytest.fixture
+async def trio(bin_dir: Path) -> AsyncGenerator[RealTrio]:
+    async with real_trio(bin_dir) as made:
+        yield made
+
+
+@pytest.fixture
+async def members(bin_dir: Path) -> AsyncIterator[Members]:
+    owner = (await asyncio.to_thread(pg.template_of, bin_dir))[2]
+    with pg.folder(owner) as root:
+        made = Members(root, bin_dir)
+        try:
+            yield made
+        finally:
+            await asyncio.gather(*(end(server) for server in made.made))
+
+
+@pytest.fixture
+async def agents(bin_dir: Path) -> AsyncIterator[Agents]:
+    with pg.folder(installation.service_owner()) as root:
+        made = Agents(root, bin_dir)
+        try:
+            yield made
+        finally:
+            await asyncio.gather(*(agent.stop() for agent in made.made))

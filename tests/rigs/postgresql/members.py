@@ -1,0 +1,125 @@
+"""Real servers that are configured from a member's file, as its agent would configure them."""
+
+import os
+import time
+from pathlib import Path
+from typing import LiteralString
+
+import yaml
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.datadir import roles
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.agent.settings import build_server_config, load_custom_conf
+from pgregent.config.load import check_config
+from pgregent.config.schema import AgentConfig
+from pgregent.core.synchronous.sync_sets import placeholder_names
+from pgregent.ports.postgres import Upstream
+from tests.rigs.ports import free_port
+from tests.rigs.postgresql import pg
+from tests.rigs.postgresql.trio import SERVERS_END_AFTER, label
+
+NOBODY = placeholder_names()
+
+SMALL = {
+    "fsync": "off",
+    "shared_buffers": "16MB",
+    "max_wal_size": "256MB",
+    "unix_socket_directories": "",
+}
+
+
+class Members:
+    """Servers as the agents of a cluster would run them; nothing runs at first."""
+
+    def __init__(self, root: Path, bin_dir: Path) -> None:
+        self.bin_dir, self.template, self.owner = pg.template_of(bin_dir)
+        self.root = root
+        self.made: list[LocalServer] = []
+        self.configs: dict[str, AgentConfig] = {}
+        self.deadline = time.clock_gettime(time.CLOCK_BOOTTIME) + SERVERS_END_AFTER
+
+    async def add(
+        self,
+        name: str,
+        *,
+        postgresql: dict[str, object] | None = None,
+        bootstrap: dict[str, object] | None = None,
+    ) -> LocalServer:
+        """Add a member with these configuration sections, and start its guard."""
+        place = self.root / name
+        for folder in (place, place / "log"):
+            folder.mkdir(mode=0o711)
+            if self.owner is not None:
+                os.chown(folder, self.owner.uid, self.owner.gid)
+        (place / "data.pgregent").mkdir(mode=0o711)
+        content = {
+            "scope": "demo",
+            "name": name,
+            "restapi": {"listen": "127.0.0.1:1"},
+            "local": {"path": str(self.root / "dcs.sqlite")},
+            "bootstrap": bootstrap or {},
+            "postgresql": {
+                "listen": f"127.0.0.1:{free_port()}",
+                "data_dir": str(place / "data"),
+                "authentication": {
+                    "superuser": {"username": pg.SUPERUSER, "password": pg.PASSWORD},
+                    "replication": {"username": "replicator", "password": "r'e p"},
+                },
+                "parameters": SMALL,
+                **(postgresql or {}),
+            },
+        }
+        config, found = check_config(yaml.safe_dump(content), {})
+        assert config is not None, found
+        self.configs[name] = config
+        server = LocalServer(
+            build_server_config(
+                config, config.bootstrap.dcs, self.bin_dir, load_custom_conf(config)
+            ),
+            lambda path, size: None,
+        )
+        self.made.append(server)
+        await server.open(lambda why: None)
+        return server
+
+    async def start_primary(self, server: LocalServer) -> None:
+        pg.copy_tree(self.template, server.config.data_dir)
+        roles.request_creation(server.config.data_dir, self.owner)
+        await server.start("", "", None, False, self.deadline)
+        await server.ensure_roles()
+
+    async def start_standby(self, server: LocalServer, of: LocalServer) -> None:
+        """Clone it and wait until it streams."""
+        await server.clone(upstream(of))
+        await self.restart_standby(server, of)
+
+    async def restart_standby(self, server: LocalServer, of: LocalServer) -> None:
+        """Start it and wait until it streams."""
+        await server.start(label(server.config.name), NOBODY, upstream(of), True, self.deadline)
+        await streams(server)
+
+
+def upstream(of: LocalServer) -> Upstream:
+    return Upstream(name=of.config.name, host="127.0.0.1", port=of.config.port)
+
+
+async def streams(server: LocalServer) -> None:
+    async def now() -> bool:
+        return (await server.observe()).streaming
+
+    await pg.eventually(f"{server.config.name} streams", now)
+
+
+async def shown(server: LocalServer, query: LiteralString) -> list[tuple[object, ...]]:
+    conn = await sql.connect(sql.Server("127.0.0.1", server.config.port), pg.ADMIN, timeout=5)
+    try:
+        return [tuple(row.values()) for row in await (await conn.execute(query)).fetchall()]
+    finally:
+        await sql.close(conn)
+
+
+async def run(server: LocalServer, *statements: str) -> None:
+    async with sql.session(server.config.local, server.config.superuser, timeout=5) as conn:
+        for statement in statements:
+            await conn.execute(statement.encode())

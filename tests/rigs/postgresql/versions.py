@@ -1,0 +1,17 @@
+"""The scenario's versions of PostgreSQL. All are conda-forge's, which have amcheck."""
+
+from pathlib import Path
+
+from tests.rigs import conda
+from tests.rigs.cluster import servers
+
+RELEASES = {15: "15.18", 16: "16.14", 18: "18.6", **servers.FROM_CONDA}
+"""Fixed minor releases, each of which can be upgraded to the newer ones. A distribution's release
+may be too recent for that: a dump of 15.20 does not load into 16.14 or 18.6."""
+LAST_FOR_PGBACKREST = 15
+"""Debian 12's pgBackRest supports no newer version."""
+
+
+def bin_dir_of(major: int) -> Path:
+    """Return the programs of that version. They are installed at the first call."""
+    return conda.bin_dir((f"postgresql={RELEASES[major]}",))

@@ -1,0 +1,54 @@
+"""The source of an earlier release, for members that run it beside today's."""
+
+import subprocess
+import sys
+import tarfile
+from io import BytesIO
+from pathlib import Path
+
+FIRST = "e2f6530"
+"""The first release: format 1 of the register, the state directory and cluster.json."""
+EARLIER = (FIRST, "16854a1", "7fdf951", "f8e04bb4", "dff01be7")
+"""Every earlier release, from each of which a rolling upgrade has to work. `IN_CI` of
+rigs/suites/areas.py names the last."""
+_ROOT = Path(__file__).resolve().parents[2]
+
+
+def _archive(commit: str) -> bytes:
+    """Raises LookupError where the history does not hold the commit."""
+    command = ["git", "archive", "--format=tar", commit, "src"]
+    done = subprocess.run(command, cwd=_ROOT, capture_output=True, timeout=60, check=False)
+    if done.returncode:
+        reason = done.stderr.decode(errors="replace").strip()
+        raise LookupError(f"no source of {commit} here (git fetch --unshallow): {reason}")
+    return done.stdout
+
+
+def history_problem() -> str:
+    """Return why this checkout cannot give the first release, or ""."""
+    try:
+        _archive(FIRST)
+    except LookupError as error:
+        return str(error)
+    return ""
+
+
+def source_of(commit: str, place: Path) -> Path:
+    """Put the commit's source into `place`; returns what PYTHONPATH has to name."""
+    with tarfile.open(fileobj=BytesIO(_archive(commit))) as archive:
+        archive.extractall(place)
+    return place / "src"
+
+
+def run_with(source: Path, program: str, given: bytes = b"") -> bytes:
+    """Run a program in Python on that source; returns its standard output."""
+    done = subprocess.run(
+        [sys.executable, "-P", "-c", program],
+        env={"PYTHONPATH": str(source), "PATH": "/usr/bin:/bin", "LC_ALL": "C.UTF-8"},
+        input=given,
+        capture_output=True,
+        timeout=60,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr.decode(errors="replace")
+    return done.stdout

@@ -1,0 +1,101 @@
+"""The area of each file of tests, and the tests that `.ci/run` runs.
+
+`python -m tests.rigs.suites.areas` prints the names of the areas for the workflow.
+"""
+
+import json
+from collections.abc import Iterable, Mapping
+from fnmatch import fnmatchcase
+
+AREAS: Mapping[str, tuple[str, ...]] = {
+    "kubernetes": ("kubernetes/*", "*/test_*kubernetes*"),
+    "models": ("model/*",),
+    "compose": ("compose/*", "cli/test_compose*"),
+    "mutants": ("mutants/*",),
+    "simulator": ("sim/*", "stories/*", "conformance/fakes/*"),
+    "debian-13": ("cluster/test_production_debian_13*",),
+    "hosts": ("cluster/test_production*", "cli/test_init*", "packaging/test_units*"),
+    "patroni": ("patroni/*", "*/test_adopt*", "*/test_patroni*", "*/test_public_files*"),
+    "releases": ("*/test_*release*",),
+    "upgrade": ("*/test_upgrade*", "*/test_long_work*"),
+    "restore": ("*/test_restore*", "*/test_*archiv*", "*/test_*backup*", "*/test_pgbackrest*"),
+    "slots": ("*/test_*slots*",),
+    "standby-cluster": ("*/test_standby_cluster*", "*/test_upstream_cluster*"),
+    "scenario": ("scenario/*",),
+    "zookeeper": ("*/test_*zookeeper*",),
+    "etcd": ("*/test_*etcd*",),
+    "consul": ("*/test_*consul*",),
+    "dcs": ("*/test_dcs*",),
+    "entry-points": tuple(
+        f"*/test_{name}*" for name in ("gate", "haproxy", "pgbouncer", "pooler", "virtual_ip")
+    ),
+    "chaos": ("cluster/test_chaos*", "cluster/test_checkers*", "cluster/test_workloads*"),
+    "monitoring": ("doctor/*", "monitoring/*", "ui/*"),
+    "commands": ("api/*", "cli/*", "drill/*", "*/test_cli*", "*/test_drill*", "*/test_rest.py"),
+    "agent": ("agent/*", "config/*", "*/test_agent*", "*/test_dns*", "*/test_peers*"),
+    "failover": ("cluster/*",),
+    "postgresql": ("conformance/*",),
+    "packaging": ("packaging/*",),
+    "tools": ("bench/*", "docs/*", "suites/*"),
+}
+"""Patterns of paths below tests/. A file belongs to the first area that matches it. A run takes
+the areas in this order, so those with long files come first."""
+
+SHARED_CLUSTER = "failover/test_first_failovers.py"
+"""The only file whose servers `make test` starts."""
+
+NOT_IN_CI = frozenset({"debian-13"})
+"""Building this area's root would take too much of the time of `.ci/run`."""
+
+IN_CI = (
+    # Fixed seeds, the remaining stories, and the mutants of the safety rules.
+    "simulator/schedules/test_schedules.py::test_the_first_200",
+    "stories/",
+    "mutants/test_mutants.py::test_a_broken_safety_rule_is_caught",
+    # Failovers on real servers.
+    "failover/test_asynchronous.py",
+    "failover/test_lost_winner.py",
+    "failover/test_missing_disks.py::test_a_standby_waits_for_its_disk",
+    "failover/test_primary.py",
+    "failover/test_services.py::test_everything_is_killed_at_once",
+    "failover/test_standby.py::test_the_primary_is_killed_while_a_standby_is_away",
+    "failover/test_two_nodes.py::test_the_standby_takes_over_from_a_killed_primary",
+    # One test from end to end of each other area.
+    "commands/cli/test_tutorial.py",
+    "chaos/test_chaos_dcs.py::test_agents_take_the_files[etcd",
+    "etcd/test_etcd.py::test_the_primary_killed",
+    "slots/test_logical_slots.py::test_a_subscriber_misses_nothing[pg15-publisher-pg18",
+    "entry_points/pgbouncer/test_pooler.py::test_planned_changes_fail_no_transaction",
+    "hosts/test_production.py::test_installed_hosts_fail_over_without_losing_a_commit",
+    "releases/test_releases.py::test_failovers_on_the_way_there_and_back[dff01be7",
+    "restore/test_restore.py::test_restores_an_undo_a_failover_and_new_hosts",
+    "standby_cluster/test_standby_cluster.py::test_the_sites_change_places[",
+    "upgrade/test_upgrade.py::test_a_major_upgrade_keeps_data_files_and_redundancy",
+    "zookeeper/test_zookeeper.py::test_zookeeper_comes_back_empty_under_a_running_cluster",
+    "compose/containers/test_report.py::test_failover_when_the_master_is_stopped",
+    "agent/settings/test_agent_settings.py::test_a_patroni_file_creates_the_same_cluster_as_patroni",
+    "dcs/test_dcs.py::test_successful_cas_calls_form_one_chain",
+    "consul/test_dcs_consul.py::test_consul_is_restored_and_emptied",
+    "postgresql/test_postgres_port.py::test_a_diverged_primary_is_rewound_and_follows",
+    "kubernetes/test_node.py::test_a_killed_primary_is_replaced_without_losing_a_commit",
+    "models/test_model_quorum.py",
+    "monitoring/test_dashboard.py::test_a_healthy_cluster_raises_no_alert",
+    "packaging/test_wheel.py::test_every_module_finds_what_it_imports",
+    "patroni/migration/test_adopt_asynchronous.py",
+    "scenario/test_scenario.py::test_backup_and_consumers_survive_a_switchover",
+    "tools/suites/test_plugins.py::test_a_failed_test_leaves_nothing_for_the_next",
+)
+"""The beginnings of node ids below tests/. Every other area has one. `.ci/run` leaves out their
+tests that are `exhaustive`, and those that `make test` has run."""
+
+
+def area_of(path: str) -> str | None:
+    return next((area for area, patterns in AREAS.items() if _matches(path, patterns)), None)
+
+
+def _matches(path: str, patterns: Iterable[str]) -> bool:
+    return any(fnmatchcase(path, pattern) for pattern in patterns)
+
+
+if __name__ == "__main__":
+    print(json.dumps(sorted(AREAS)))

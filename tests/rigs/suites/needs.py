@@ -1,0 +1,146 @@
+"""What a test can need beyond what `make up` needs. `make test` leaves out a test that names an
+entry with `@pytest.mark.needs(NAME)`."""
+
+import os
+import shutil
+import subprocess
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import cache
+from pathlib import Path
+
+from tests.rigs import releases
+from tests.rigs.cluster import servers
+
+BASIC_PROGRAMS = frozenset(
+    {"bash", "make", "sh"}
+    | {"cat", "chmod", "chown", "cp", "env", "false", "head", "ls", "sleep", "tail", "true"}
+    | {"diff3", "find", "grep", "install", "ln", "mkdir", "mv", "sed", "setpriv", "tar"}
+)
+"""What a test may start without a need, besides Python: every Linux distribution has these."""
+
+
+@dataclass(frozen=True, slots=True)
+class Need:
+    files: Mapping[str, str] = field(default_factory=dict[str, str])
+    """Programs by name, and other files by absolute path, each with its Debian package; "" if
+    Debian has none: then `problem` has to tell that it is missing."""
+    root: bool = False
+    problem: Callable[[], str] = str
+    """Returns what else is wrong, or ""."""
+
+
+def _engine_problem() -> str:
+    asked = subprocess.run(
+        ["docker", "info"], check=False, capture_output=True, text=True, timeout=30
+    )
+    return f"no container engine runs: {asked.stderr.strip()}" if asked.returncode else ""
+
+
+def _micromamba_problem() -> str:
+    if shutil.which("micromamba"):
+        return ""
+    return "not installed, and Debian 12 has no package: put the program micromamba on PATH"
+
+
+def _cgroup_problem() -> str:
+    return "" if Path("/sys/fs/cgroup/freezer/tasks").exists() else "the machine has no cgroup v1"
+
+
+NEEDS: Mapping[str, Need] = {
+    "chromium": Need({"chromium": "chromium", "node": "nodejs"}),  # Playwright runs on Node.js.
+    "containers": Need(
+        {"docker": "docker.io", "docker-compose": "docker-compose"}, problem=_engine_problem
+    ),
+    "curl": Need({"curl": "curl"}),
+    "drivers": Need(
+        {
+            "/usr/share/java/HikariCP.jar": "libhikaricp-java",
+            "/usr/share/java/postgresql.jar": "libpostgresql-jdbc-java",
+            "/usr/share/java/slf4j-nop.jar": "libslf4j-java",
+            "java": "default-jdk-headless",
+            "javac": "default-jdk-headless",
+            "node": "nodejs",
+            "npm": "npm",
+        }
+    ),
+    "etcd": Need({"etcd": "etcd-server", "etcdctl": "etcd-client"}),
+    "git": Need({"git": "git"}, problem=releases.history_problem),
+    "haproxy": Need({"haproxy": "haproxy"}),
+    "keepalived": Need({"keepalived": "keepalived"}),
+    "kubernetes-node": Need(
+        {
+            "/usr/lib/cni/bridge": "containernetworking-plugins",
+            "containerd": "containerd",
+            "ldd": "libc-bin",
+            "runc": "runc",
+        },
+        root=True,
+        problem=_cgroup_problem,
+    ),
+    "logrotate": Need({"logrotate": "logrotate"}),
+    "micromamba": Need({"micromamba": ""}, problem=_micromamba_problem),
+    "mmdebstrap": Need({"mmdebstrap": "mmdebstrap", "apt-get": "apt", "gpg": "gpg"}, root=True),
+    "namespaces": Need(
+        {
+            "fsfreeze": "util-linux",
+            "hostname": "hostname",
+            "ip": "iproute2",
+            "losetup": "mount",
+            "mkfs.ext4": "e2fsprogs",
+            "mount": "mount",
+            "nc": "netcat-openbsd",
+            "nft": "nftables",
+            "nsenter": "util-linux",
+            "sysctl": "procps",
+            "umount": "mount",
+            "unshare": "util-linux",
+        },
+        root=True,
+    ),
+    "openssl": Need({"openssl": "openssl"}),
+    "pgbackrest": Need({"pgbackrest": "pgbackrest"}),
+    "pgbouncer": Need({"pgbouncer": "pgbouncer"}),
+    "postgresql-15": Need({str(servers.bin_dir_of(servers.DEBIAN) / "postgres"): "postgresql-15"}),
+    "prometheus": Need({"prometheus": "prometheus", "promtool": "prometheus"}),
+    "root": Need({"mount": "mount", "umount": "mount"}, root=True),
+    "seaweedfs": Need({"weed": ""}, problem=_micromamba_problem),
+    "systemd": Need(
+        {
+            "systemd-analyze": "systemd",
+            "/lib/systemd/systemd": "systemd",
+            "/usr/share/doc/python3-venv": "python3-venv",
+        }
+    ),
+    "vip-manager": Need({"vip-manager": "vip-manager"}),
+    "zookeeper": Need({"java": "zookeeper", "/usr/share/java/zookeeper.jar": "zookeeper"}),
+}
+
+
+def missing_packages(names: Iterable[str]) -> list[str]:
+    """Return the Debian packages that these needs lack on this machine."""
+    path = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
+    return sorted(
+        {
+            package
+            for name in names
+            for file, package in NEEDS[name].files.items()
+            if package
+            and not (Path(file).exists() if file.startswith("/") else shutil.which(file, path=path))
+        }
+    )
+
+
+@cache
+def why_unmet(name: str) -> str:
+    """Return why this machine does not meet a need, or ""."""
+    if NEEDS[name].root and os.geteuid() != 0:
+        return "not running as root"
+    if packages := missing_packages([name]):
+        return f"not installed: apt-get install {' '.join(packages)}"
+    return NEEDS[name].problem()
+
+
+def providers_of(program: str) -> list[str]:
+    """Return the needs that come with a program, which is given by name or path."""
+    return [name for name, need in NEEDS.items() if Path(program).name in need.files]

@@ -1,0 +1,65 @@
+"""A pytest plugin: a test that starts a program without the mark for it fails, also on a machine
+that has the program."""
+
+import os
+import re
+import shutil
+import sys
+from collections.abc import Generator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.rigs.suites.needs import BASIC_PROGRAMS, providers_of
+from tests.rigs.suites.selection import needs_of
+
+_SYSTEM_FOLDERS = ("/bin", "/sbin", "/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin")
+_declared: set[str] | None = None
+"""The needs of the test that runs. None during a teardown, which may be that of a whole module."""
+_complaints: list[str] = []
+
+
+def complaint(program: str, declared: set[str]) -> str:
+    """Return why a test with these needs may not start the program, or ""."""
+    if providers := providers_of(program):
+        if declared.isdisjoint(providers):
+            return f'the test starts {program}: mark it @pytest.mark.needs("{providers[-1]}")'
+        return ""
+    path = Path(shutil.which(program) or "")
+    is_basic = path.name in BASIC_PROGRAMS or re.fullmatch(r"python[0-9.]*", path.name)
+    if str(path.parent) in _SYSTEM_FOLDERS and not is_basic:
+        return f"the test starts {program}: add that program to tests/rigs/suites/needs.py"
+    return ""
+
+
+def _audit(event: str, arguments: tuple[Any, ...]) -> None:
+    if event == "subprocess.Popen" and _declared is not None:
+        _complaints.append(complaint(os.fsdecode(arguments[0]), _declared))
+
+
+def pytest_configure() -> None:
+    sys.addaudithook(_audit)
+
+
+def _watch(item: pytest.Item) -> Generator[None, None, None]:
+    global _declared  # noqa: PLW0603 (an audit hook gets no other argument)
+    _complaints.clear()
+    _declared = needs_of(item)
+    try:
+        yield
+    finally:
+        _declared = None
+        # Not in the hook: a thread or the code under test could swallow an exception from there.
+        if found := sorted(set(_complaints) - {""}):
+            pytest.fail("\n".join(found), pytrace=False)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_setup(item: pytest.Item) -> Generator[None, None, None]:
+    yield from _watch(item)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+    yield from _watch(item)

@@ -1,0 +1,181 @@
+"""A pytest plugin: which tests a run has, and which it leaves out.
+
+`--suite` selects the tests of `make test`, those of `.ci/run`, or an area. No test is skipped: one
+whose needs are not met fails.
+"""
+
+from collections import Counter
+from collections.abc import Generator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.rigs.suites.areas import AREAS, IN_CI, NOT_IN_CI, SHARED_CLUSTER, area_of
+from tests.rigs.suites.needs import NEEDS, why_unmet
+
+_MARKS = {
+    "slow": "needs no program, but takes too long for `make test`",
+    "exhaustive": "is a wider variant of another test, which only its area runs",
+    "timing": "has a timer as its subject: it gets the product's default timeouts, and runs alone",
+}
+_LEFT_OUT = pytest.StashKey[dict[str, int]]()
+"""The number of tests that were left out: by area for `make test`, and by need for `--without`."""
+
+
+def needs_of(item: pytest.Item) -> set[str]:
+    return {name for mark in item.iter_markers("needs") for name in mark.args}
+
+
+def _name(item: pytest.Item) -> str:
+    return item.nodeid.removeprefix("tests/")
+
+
+def _area(item: pytest.Item) -> str:
+    path = _name(item).partition("::")[0]
+    if area := area_of(path):
+        return area
+    raise pytest.UsageError(
+        f"tests/{path} belongs to no area: add it to tests/rigs/suites/areas.py"
+    )
+
+
+def _is_quick(item: pytest.Item) -> bool:
+    if needs_of(item) or any(item.get_closest_marker(name) for name in _MARKS):
+        return False
+    starts_postgresql = "bin_dir" in getattr(item, "fixturenames", ())
+    return not starts_postgresql or _name(item).startswith(SHARED_CLUSTER)
+
+
+def _is_in(suite: str, item: pytest.Item) -> bool:
+    if suite == "quick":
+        return _is_quick(item)
+    if suite == "ci":
+        is_listed = _name(item).startswith(IN_CI)
+        return is_listed and not item.get_closest_marker("exhaustive") and not _is_quick(item)
+    return suite in ("all", _area(item))
+
+
+def _check_ci(items: list[pytest.Item]) -> None:
+    """A test that was renamed must not drop out of `.ci/run` unnoticed."""
+    chosen = [item for item in items if _is_in("ci", item)]
+    untested = AREAS.keys() - NOT_IN_CI - set(map(_area, chosen))
+    problems = [
+        *(f"{one} selects no test" for one in IN_CI if not _has_prefix(chosen, one)),
+        *(f"the area {area} has no test" for area in untested),
+    ]
+    if problems:
+        raise pytest.UsageError(f"IN_CI of tests/rigs/suites/areas.py: {'; '.join(problems)}")
+
+
+def _has_prefix(items: list[pytest.Item], prefix: str) -> bool:
+    return any(_name(item).startswith(prefix) for item in items)
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--suite",
+        choices=("all", "quick", "ci", *AREAS),
+        default="all",
+        help="run the tests of `make test` (quick), the further ones of .ci/run (ci), or an area",
+    )
+    parser.addoption(
+        "--without", action="append", default=[], choices=NEEDS, help="leave out what needs this"
+    )
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", f"needs(*names): what the test needs of {', '.join(NEEDS)}")
+    for name, meaning in _MARKS.items():
+        config.addinivalue_line("markers", f"{name}: {meaning}")
+    config.stash[_LEFT_OUT] = {}
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """An area does not spend time on importing the tests of the others."""
+    suite = config.getoption("suite")
+    if suite in AREAS and collection_path.match("test_*.py"):
+        path = collection_path.relative_to(config.rootpath).as_posix().removeprefix("tests/")
+        return area_of(path) not in (suite, None) or None
+    return None
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    suite, without = config.getoption("suite"), set(config.getoption("without"))
+    order = {area: place for place, area in enumerate(AREAS)}
+    if suite == "ci" and config.args_source is not pytest.Config.ArgsSource.ARGS:
+        _check_ci(items)
+    kept: list[pytest.Item] = []
+    dropped: list[pytest.Item] = []
+    left_out = Counter[str]()
+    for item in sorted(items, key=lambda item: order[_area(item)]):
+        if not _is_in(suite, item):
+            dropped.append(item)
+            left_out.update([_area(item)] if suite == "quick" else [])
+        elif unwanted := needs_of(item) & without:
+            dropped.append(item)
+            left_out[f"without {min(unwanted)}"] += 1
+        else:
+            kept.append(item)
+    items[:] = kept
+    config.hook.pytest_deselected(items=dropped)
+    config.stash[_LEFT_OUT] = dict(left_out)
+    if hasattr(config, "workeroutput"):
+        config.workeroutput["left_out"] = config.stash[_LEFT_OUT]
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_testnodedown(node: Any) -> None:
+    """With xdist only the workers collect. One that crashed has no output."""
+    if left_out := getattr(node, "workeroutput", {}).get("left_out"):
+        node.config.stash[_LEFT_OUT] = left_out
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    for name in sorted(needs_of(item)):
+        if name not in NEEDS:
+            pytest.fail(
+                f"unknown need {name!r}: add it to tests/rigs/suites/needs.py", pytrace=False
+            )
+        if why := why_unmet(name):
+            remedy = f"Run `make test-all`, or leave such tests out with `--without {name}`."
+            pytest.fail(f"the test needs {name}: {why}. {remedy}", pytrace=False)
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    _refuse_skip(report)
+    return report
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
+    report = yield
+    _refuse_skip(report)
+    return report
+
+
+def _refuse_skip(report: pytest.TestReport | pytest.CollectReport) -> None:
+    """An expected failure is no skip: it has run, and pytest's summary names it."""
+    if report.skipped and not hasattr(report, "wasxfail"):
+        reason = report.longrepr
+        report.outcome = "failed"
+        report.longrepr = (
+            f"tests may not skip ({reason[-1] if isinstance(reason, tuple) else reason}): "
+            "name what the test needs with @pytest.mark.needs"
+        )
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_terminal_summary(
+    terminalreporter: pytest.TerminalReporter, config: pytest.Config
+) -> Generator[None, None, None]:
+    """Just above pytest's own last line, which has the total."""
+    yield
+    if left_out := config.stash[_LEFT_OUT]:
+        terminalreporter.section(f"{sum(left_out.values())} tests left out")
+        terminalreporter.line(", ".join(f"{name} ({n})" for name, n in sorted(left_out.items())))
+        if config.getoption("suite") == "quick":
+            terminalreporter.line("`make test-all AREA=NAME` runs one of these areas.")

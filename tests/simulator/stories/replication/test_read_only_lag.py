@@ -1,0 +1,69 @@
+"""Which standbys the read-only port uses, by the records that the members publish."""
+
+from dataclasses import replace
+
+from pgregent.core.routing.routes import Routes, TimedRecord, route
+from tests.rigs.sim.story import Story
+
+
+def routes(story: Story, older_release: str = "") -> Routes:
+    heard: list[TimedRecord] = []
+    for port, name in enumerate(("n1", "n2", "n3"), 1):
+        if (agent := story[name].agent) and (record := agent.state.heartbeats.published):
+            lagging = () if name == older_release else record.lagging
+            heard.append(TimedRecord(replace(record, port=port, lagging=lagging), 0.0))
+    return route(heard, 0.0, 3.0)
+
+
+def used(story: Story, older_release: str = "") -> list[int]:
+    return [port for _, port in routes(story, older_release).standbys]
+
+
+def block_replay(story: Story, name: str, *, blocked: bool = True) -> None:
+    server = story[name].server
+    assert server is not None
+    server.blocked = blocked
+
+
+def write_for(story: Story, seconds: int) -> None:
+    for _ in range(seconds):
+        story.acknowledges("n1")
+        story.run(1.0)
+
+
+def test_a_lagging_standby_is_left_out_until_it_has_caught_up() -> None:
+    story = Story(clients=False, read_only_max_lag=6.0)
+    block_replay(story, "n2")
+    story.run(8.0)
+    assert used(story) == [2, 3], "there is nothing to replay"
+    write_for(story, 5)
+    assert used(story) == [2, 3]
+    write_for(story, 4)
+    assert used(story, older_release="n1") == used(story, older_release="n2") == [3]
+    assert [port for _, port in routes(story).lagging] == [2]
+    block_replay(story, "n2", blocked=False)
+    write_for(story, 1)
+    block_replay(story, "n2")
+    for _ in range(9):
+        write_for(story, 1)
+        assert used(story) == [3], "catching up for a moment is not enough"
+    block_replay(story, "n2", blocked=False)
+    write_for(story, 9)
+    assert used(story) == [2, 3]
+    assert story.transcript().count("[read_only_lag]") == 2
+
+
+def test_if_all_standbys_lag_only_the_primary_is_left() -> None:
+    story = Story(clients=False, read_only_max_lag=2.0)
+    block_replay(story, "n2")
+    block_replay(story, "n3")
+    write_for(story, 5)
+    found = routes(story)
+    assert (found.standbys, len(found.lagging)) == ((), 2)
+    assert found.primary is not None
+    for name in story.cluster.nodes:
+        agent = story[name].agent
+        assert agent is not None
+        agent.state.settings = replace(agent.state.settings, read_only_max_lag=0.0)
+    story.run(1.5)
+    assert used(story) == [2, 3]

@@ -1,0 +1,38 @@
+"""`python -m bench.large`: its refusal, its table, and a run at a tiny size."""
+
+import sys
+from pathlib import Path
+
+import pytest
+
+from bench.large.results import ROWS, Column, Figure, Results, read
+from tests.rigs.cluster.command import Finished, run_command
+from tests.rigs.suites.postgresql import reachable
+
+
+def run(place: Path, *arguments: object) -> Finished:
+    words = map(str, ("--json", place / "large.json", *arguments))
+    root = Path(__file__).parents[3]
+    return run_command(sys.executable, "-m", "bench.large", *words, timeout=900, cwd=root)
+
+
+def test_the_table_shows_what_is_incomplete(tmp_path: Path) -> None:
+    figures = {"clone": Figure(61.2, 59.9), "doctor": Figure(0.5, note="no answer")}
+    columns = [Column("1 GB", figures, verified=True), Column("10 GB", failure="no space")]
+    Results("2026-12-29", "a machine", {"size": columns}).save(tmp_path / "large.json")
+    table = read(tmp_path / "large.json").table()
+    assert "| 61 (60) | - |" in table and "| 0.50 † | - |" in table
+    assert "1 GB: no answer" in table and "10 GB failed: no space" in table
+
+
+@pytest.mark.exhaustive
+@pytest.mark.postgresql(16)
+def test_what_fits_on_the_disk_is_measured_and_verified(bin_dir: Path, tmp_path: Path) -> None:
+    programs = ("--bin-dir", bin_dir, "--upgrade-to", reachable(18))
+    done = run(tmp_path, *programs, "--gigabytes", 1e9)
+    assert done.code == 2 and "GB free" in done.err and not (tmp_path / "large.json").exists()
+
+    done = run(tmp_path, *programs, "--gigabytes", 0.01, "--tables", 100)
+    assert done.code == 0, done.message
+    columns = [c for found in read(tmp_path / "large.json").databases.values() for c in found]
+    assert [(c.verified, c.figures.keys()) for c in columns] == [(True, ROWS.keys())] * 4

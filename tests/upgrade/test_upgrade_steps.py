@@ -1,0 +1,187 @@
+"""One member's check and steps of an upgrade, on servers without agents."""
+
+import asyncio
+import os
+import signal
+from collections.abc import Iterator
+from dataclasses import replace
+
+import pytest
+
+from pgregent.adapters.postgres import sql
+from pgregent.adapters.postgres.process.installation import service_owner
+from pgregent.adapters.postgres.server_config import DEFAULT_HBA, LogicalSlotConfig, ServerConfig
+from pgregent.core.errors import Refused
+from pgregent.upgrade.check.member import check
+from pgregent.upgrade.check.report import Report
+from pgregent.upgrade.steps import facts, last_checkpoint
+from pgregent.upgrade.steps.conclusion import Conclusion
+from tests.rigs.cluster.plain import SUPERUSER, PlainCluster, PlainServer, own
+from tests.rigs.cluster.servers import copy_programs
+from tests.rigs.cluster.upgrades import THIRD_PARTY
+from tests.rigs.postgresql.versions import bin_dir_of
+from tests.rigs.waiting import until
+
+pytestmark = pytest.mark.needs("micromamba")
+
+_PARAMETERS = {"wal_level": "logical", "autovacuum": "off", "fsync": "off"}
+
+
+@pytest.fixture(scope="module")
+def pair() -> Iterator[list[PlainServer]]:
+    with PlainCluster(bin_dir_of(17), 2, _PARAMETERS) as cluster:
+        _run(cluster.servers[0], "ALTER SYSTEM SET synchronous_commit = local")
+        _run(cluster.servers[0], "SELECT pg_reload_conf()")
+        yield cluster.servers
+
+
+def _run(server: PlainServer, *statements: str) -> list[tuple[object, ...]]:
+    with server.connect() as conn:
+        last = [conn.execute(statement.encode()) for statement in statements][-1]
+        return last.fetchall() if last.description else []
+
+
+def _config(server: PlainServer) -> ServerConfig:
+    login = sql.Credentials(user=SUPERUSER, password=server.password)
+    config = ServerConfig(
+        name=server.name,
+        data_dir=server.data_dir,
+        bin_dir=server.bin_dir,
+        log_file=server.root / "log",
+        listen_host="127.0.0.1",
+        port=server.port,
+        superuser=login,
+        replication=login,
+        owner=service_owner(),
+        user=None,
+        pg_hba=DEFAULT_HBA,
+    )
+    config.state_dir.mkdir(exist_ok=True)
+    own(config.state_dir)
+    return config
+
+
+async def _check(config: ServerConfig, major: int) -> Report:
+    return await check(config, bin_dir_of(major), ["plain1", "plain2"], lambda step: None)
+
+
+async def test_a_minor_update_is_checked_with_the_settings_of_roles_and_databases() -> None:
+    with PlainCluster(bin_dir_of(18), 1, _PARAMETERS) as cluster:
+        (server,) = cluster.servers
+        _run(
+            server,
+            *("CREATE DATABASE shop", "CREATE ROLE reader LOGIN", "CREATE ROLE app LOGIN"),
+            f"ALTER DATABASE postgres SET output_plugin_libraries = '{THIRD_PARTY}'",
+            f"ALTER ROLE reader IN DATABASE shop SET output_plugin_libraries = '{THIRD_PARTY}'",
+            "ALTER ROLE reader SET session_preload_libraries = auto_explain, test_decoding",
+            "ALTER ROLE app SET session_preload_libraries = not_installed",
+        )
+        slots = {
+            "by_database": LogicalSlotConfig(database="postgres", plugin=THIRD_PARTY),
+            "by_role": LogicalSlotConfig(database="shop", plugin=THIRD_PARTY),
+            "by_default": LogicalSlotConfig(database="template1", plugin="pgoutput"),
+            "forbidden": LogicalSlotConfig(database="template1", plugin=THIRD_PARTY),
+        }
+        report = await _check(replace(_config(server), logical_slots=slots), 18)
+
+    slot, library = report.blockers
+    assert [name for name in slots if name in slot] == ["forbidden"]
+    assert "role app" in library and "not_installed" in library
+
+
+async def test_a_dump_that_the_target_cannot_load_is_blamed_on_the_minor_release(
+    pair: list[PlainServer],
+) -> None:
+    """The wrapper gives a column an option that only a later minor release would know."""
+    primary = pair[0]
+    newer = copy_programs(primary.bin_dir, primary.root / "newer")
+    (newer / "pg_dumpall").write_text(
+        f"""#!/bin/sh
+{primary.bin_dir}/pg_dumpall "$@" || exit
+for one; do case $one in --file=*) cat >> "${{one#--file=}}" <<END
+CREATE TABLE public.marked (mark int);
+UPDATE pg_catalog.pg_attribute SET attoptions = '{{pg_attver=1}}' WHERE attname = 'mark';
+END
+esac; done
+"""
+    )
+
+    (blocker,) = (await _check(replace(_config(primary), bin_dir=newer), 18)).blockers
+
+    assert "pg_attver" in blocker and "minor release" in blocker
+
+
+async def test_slow_replay_is_waited_for_and_paused_replay_is_named(
+    pair: list[PlainServer], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    primary, standby = pair
+    monkeypatch.setattr(last_checkpoint, "REPLAY_IDLE_S", 0.1)
+
+    def write() -> int:
+        ((lsn,),) = _run(primary, "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint")
+        _run(primary, "CHECKPOINT")
+        received = f"SELECT pg_last_wal_receive_lsn() - '0/0' > {lsn}"
+        until("the standby has the WAL", lambda: _run(standby, received) == [(True,)])
+        return int(str(lsn))
+
+    async with _config(standby).local_session() as conn:
+        ((pid,),) = _run(standby, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'")
+        os.kill(int(str(pid)), signal.SIGSTOP)
+        try:
+            waiting = asyncio.create_task(last_checkpoint.wait_for_replay(conn, write()))
+            await asyncio.wait([waiting], timeout=0.5)
+        finally:
+            os.kill(int(str(pid)), signal.SIGCONT)
+        await waiting
+
+        _run(standby, "SELECT pg_wal_replay_pause()")
+        try:
+            state = "SELECT pg_get_wal_replay_pause_state()"
+            until("replay is paused", lambda: _run(standby, state) == [("paused",)])
+            with pytest.raises(Refused):
+                await last_checkpoint.wait_for_replay(conn, write())
+            report = await _check(_config(standby), 18)
+        finally:
+            _run(standby, "SELECT pg_wal_replay_resume()")
+    assert not report.blockers
+    assert any("pg_wal_replay_resume" in note for note in report.notes)
+
+
+async def test_each_pass_analyzes_a_table_once_although_another_fails(
+    pair: list[PlainServer],
+) -> None:
+    primary = pair[0]
+    _run(
+        primary,
+        "CREATE TABLE parts (i int) PARTITION BY RANGE (i)",
+        "CREATE TABLE part PARTITION OF parts DEFAULT",
+        "CREATE TABLE broken AS SELECT 1 AS i",
+        "CREATE TABLE plain AS SELECT 1 AS i",
+        "CREATE STATISTICS ON (1 / (i - 1)) FROM broken",
+    )
+    conclusion, config = Conclusion(1), _config(primary)
+    for _ in range(2):
+        with pytest.raises(Refused, match=r"public\.broken"):
+            await conclusion.run(config, lambda step: None, analyze=True)
+    _run(primary, "UPDATE broken SET i = 2")
+
+    await conclusion.run(config, lambda step: None, analyze=True)
+
+    counts = _run(primary, "SELECT relname, analyze_count FROM pg_stat_user_tables ORDER BY 1")
+    assert counts == [("broken", 1), ("part", 3), ("parts", 3), ("plain", 3)]
+
+
+async def test_no_dump_is_started_that_would_fill_the_lock_table() -> None:
+    small = {"max_locks_per_transaction": "10", "max_connections": "10"}
+    with PlainCluster(bin_dir_of(17), 1, _PARAMETERS | small) as plain:
+        (server,) = plain.servers
+        _run(server, *(f"CREATE TABLE t{number} ()" for number in range(101)))
+        (blocker,) = (await _check(_config(server), 18)).blockers
+        async with _config(server).local_session() as conn:
+            cluster = await facts.cluster(conn)
+        database = await facts.database(_config(server), "postgres")
+
+    assert "max_locks_per_transaction to 20" in blocker
+    for tables, jobs in (((1, 2), 8), ((5, 60, 30, 20), 2), ((101, 1), 1), ((12,) * 50, 8)):
+        databases = [replace(database, tables=count) for count in tables]
+        assert cluster.parallel_dumps(databases, 8) == jobs
