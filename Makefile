@@ -49,7 +49,7 @@ $(VENV)/.installed-dev: pyproject.toml requirements.lock | $(BIN)/pip
 	touch $(VENV)/.installed $(VENV)/.installed-test $@
 
 # The simulator is of the tests, and no part of the package: its command is made for this checkout.
-$(BIN)/pgregent-sim: $(VENV)/.installed-dev
+$(BIN)/pgregent-sim: $(VENV)/.installed-dev Makefile
 	printf '#!/bin/sh\nPYTHONPATH="%s" exec "%s/python" -m tests.rigs.sim.cli "$$@"\n' \
 		"$(CURDIR)" "$(CURDIR)/$(BIN)" > $@
 	chmod +x $@

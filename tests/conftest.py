@@ -1,4 +1,8 @@
-"""For every test: the plugins of tests/rigs/suites."""
+"""For every test: the plugins of tests/rigs/suites, and the fixtures that areas share.
+
+The fixtures import their rigs only when a test uses them. Otherwise each start of pytest would take
+a second longer, and each mutant starts one.
+"""
 
 import gc
 import sys
@@ -13,6 +17,9 @@ pytest_plugins = [
     "tests.rigs.suites.postgresql",
     "tests.rigs.suites.programs",
     "tests.rigs.suites.time_limits",
+    "tests.rigs.cli.fixtures",
+    "tests.rigs.cluster.fixtures",
+    "tests.rigs.postgresql.fixtures",
 ]
 
 # With Python's default, a process spends much of its time scanning modules and collected tests.

@@ -1,4 +1,5 @@
-"""The cluster of tests/rigs/lab_report as Patroni creates it. Our agents then get the same files."""
+"""The cluster of tests/rigs/lab_report as Patroni creates it. Our agents then get the same
+files."""
 
 from pathlib import Path
 

@@ -238,7 +238,8 @@ def shut_down(trial: Trial[Pair]) -> float:
 @pytest.mark.exhaustive
 @pytest.mark.parametrize("strike", [killed, frozen_node, shut_down])
 def test_the_primary_fails(trials: Trials[Pair], strike: Callable[[Trial[Pair]], float]) -> None:
-    """test_primary.py has these faults, and compose/containers/test_two_nodes.py has them on ZooKeeper."""
+    """test_primary.py has these faults, and compose/containers/test_two_nodes.py has them on
+    ZooKeeper."""
     with trials.trial() as trial:
         pair, (standby,) = trial.cluster, trial.standbys
         fault = strike(trial)

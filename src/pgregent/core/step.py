@@ -3,7 +3,8 @@
 If `state.durable` has changed, the caller has to write it to disk before it begins any effect. An
 answer to an effect that is no longer in progress changes nothing.
 
-tests/rigs/sim/assertions.py lists the invariants that every step has to keep; the simulator checks them.
+tests/rigs/sim/assertions.py lists the invariants that every step has to keep; the simulator checks
+them.
 
 Changes: agent, dcs, durable, epoch, now, operations, poolers, postgres, process, rejoining, role,
 server.

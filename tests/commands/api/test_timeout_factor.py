@@ -1,4 +1,4 @@
-"""PGREGENT_TIMEOUT_FACTOR makes commands wait longer. conformance/test_dcs*.py test the DCS."""
+"""PGREGENT_TIMEOUT_FACTOR makes commands wait longer. */test_dcs*.py test the DCS."""
 
 import asyncio
 

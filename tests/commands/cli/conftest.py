@@ -1,23 +1,11 @@
-"""Temporary directories and clusters for the command-line tests."""
+"""In this folder, the fixture `cluster` only describes a cluster, and starts nothing."""
 
-import shutil
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from pgregent.up.cluster_dir import ClusterDir, Node, Server
 from pgregent.up.free_ports import pick_free
-from tests.rigs.places import make_directory
-
-
-@pytest.fixture
-def place() -> Iterator[Path]:
-    """An empty directory that any user can enter."""
-    path = make_directory("cli-")
-    path.chmod(0o711)
-    yield path
-    shutil.rmtree(path)
 
 
 @pytest.fixture

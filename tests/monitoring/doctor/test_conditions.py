@@ -1,6 +1,6 @@
 """Each condition that an agent notices is in `why`, in `doctor`, and in a metric.
 
-The observations are those that tests/rigs/postgresql gets from real servers.
+The observations are those that tests/postgresql gets from real servers.
 """
 
 from dataclasses import replace

@@ -1,15 +1,17 @@
 """Fixtures of the cluster tests, and the ends of the logs in the report of a failure."""
 
+from __future__ import annotations
+
 from collections.abc import Generator, Iterator
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.rigs.cluster.cluster import Cluster
-from tests.rigs.cluster.nodes import Nodes
-from tests.rigs.cluster.plain import PlainCluster
-from tests.rigs.cluster.trial import Trials
-from tests.rigs.hosts.demo import Demo
+if TYPE_CHECKING:
+    from tests.rigs.cluster.nodes import Nodes
+    from tests.rigs.cluster.plain import PlainCluster
+    from tests.rigs.cluster.trial import Trials
 
 
 @pytest.fixture(scope="module")
@@ -18,6 +20,8 @@ def cluster(request: pytest.FixtureRequest, bin_dir: Path) -> Iterator[Nodes]:
 
     It is `pgregent up` with three nodes, unless the file has a `CLUSTER` that makes another one
     from `bin_dir`."""
+    from tests.rigs.cluster.cluster import Cluster
+
     with getattr(request.module, "CLUSTER", Cluster)(bin_dir) as found:
         found.wait_healthy()
         yield found
@@ -26,12 +30,16 @@ def cluster(request: pytest.FixtureRequest, bin_dir: Path) -> Iterator[Nodes]:
 @pytest.fixture(scope="module")
 def trials(cluster: Nodes) -> Trials[Nodes]:
     """That cluster, with the history of what was written to it."""
+    from tests.rigs.cluster.trial import Trials
+
     return Trials(cluster)
 
 
 @pytest.fixture
 def plain(bin_dir: Path) -> Iterator[PlainCluster]:
     """One plain server, without pgregent."""
+    from tests.rigs.cluster.plain import PlainCluster
+
     with PlainCluster(bin_dir, nodes=1) as found:
         yield found
 
@@ -41,7 +49,11 @@ def pytest_runtest_makereport(
     item: pytest.Item,
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
-    if report.when == "call" and report.failed:
+    is_shown = item.config.getoption("tbstyle") != "no"
+    if report.when == "call" and report.failed and is_shown:
+        from tests.rigs.cluster.nodes import Nodes
+        from tests.rigs.hosts.demo import Demo
+
         arguments: dict[str, object] = getattr(item, "funcargs", {})
         values = [v for a in arguments.values() for v in (a if type(a) is tuple else (a,))]
         for found in {id(c): c for c in (getattr(v, "cluster", v) for v in values)}.values():

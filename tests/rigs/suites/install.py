@@ -1,5 +1,6 @@
-"""python -m tests.rigs.suites.install [OPTIONS OF PYTEST]: install what the selected tests need from
-Debian, conda-forge, PyPI and npm, and start a container engine if they need one. Run it as root."""
+"""python -m tests.rigs.suites.install [OPTIONS OF PYTEST]: install what the selected tests need
+from Debian, conda-forge, PyPI and npm, and start a container engine if they need one. Run it as
+root."""
 
 import contextlib
 import io

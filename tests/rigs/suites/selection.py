@@ -36,7 +36,8 @@ def _area(item: pytest.Item) -> str:
     if area := area_of(path):
         return area
     raise pytest.UsageError(
-        f"tests/{path} belongs to no area: add it to tests/rigs/suites/areas.py"
+        f"tests/{path} belongs to no area: move it into the folder of one, "
+        "or add its folder to tests/rigs/suites/areas.py"
     )
 
 
@@ -59,7 +60,7 @@ def _is_in(suite: str, item: pytest.Item) -> bool:
 def _check_ci(items: list[pytest.Item]) -> None:
     """A test that was renamed must not drop out of `.ci/run` unnoticed."""
     chosen = [item for item in items if _is_in("ci", item)]
-    untested = AREAS.keys() - NOT_IN_CI - set(map(_area, chosen))
+    untested = set(AREAS) - NOT_IN_CI - set(map(_area, chosen))
     problems = [
         *(f"{one} selects no test" for one in IN_CI if not _has_prefix(chosen, one)),
         *(f"the area {area} has no test" for area in untested),

@@ -1,4 +1,4 @@
-"""The simulator's modules import each other as tests.rigs.sim, from the checkout's root."""
+"""Each test of the simulator begins without the snapshots of earlier ones."""
 
 from collections.abc import Iterator
 

@@ -14,7 +14,7 @@ _BASIC_FILES = ("test_transcripts", "test_failover", "test_switchover", "test_sy
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """`make test` plays the first variant of each basic story, and `.ci/run` all the rest."""
-    stories = (item for item in items if item.path.parent == Path(__file__).parent)
+    stories = (item for item in items if item.path.is_relative_to(Path(__file__).parent))
     for _, variants in groupby(stories, _story_of):
         for number, item in enumerate(variants):
             if number > 0 or item.path.stem not in _BASIC_FILES:

@@ -14,7 +14,7 @@ from pathlib import Path
 from tests.rigs.hosts.page import RUN, Block, all_blocks
 
 OTHER_PAGES = {
-    "commands.md": "commands/cli/test_examples.py runs its examples, and the other blocks are synopses",
+    "commands.md": "commands/cli/test_examples.py runs its examples; the other blocks are synopses",
     "development.md": "its commands run the tests",
     "tutorial.md": "commands/cli/test_tutorial.py runs every block, and fails for a new one",
 }

@@ -1,4 +1,5 @@
-"""Finds retired words in messages, comments and the manual: `python -m tests.tools.docs.words [FILE…]`.
+"""Finds retired words in messages, comments and the manual:
+`python -m tests.tools.docs.words [FILE…]`.
 
 The project uses the terms of PostgreSQL's manual and of Patroni. Names that users' programs read
 (JSON keys, events, metrics) never change, so a single word in quotes or backticks is not checked.

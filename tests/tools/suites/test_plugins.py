@@ -1,4 +1,4 @@
-"""The plugins of this folder, each time in a pytest of its own on a small file of tests."""
+"""The plugins of rigs/suites, each time in a pytest of its own on a small file of tests."""
 
 import os
 import subprocess
@@ -26,8 +26,8 @@ def run(tmp_path: Path) -> Run:
 
     def run(text: str, *options: str, before: str = "", **variables: str) -> tuple[int, str]:
         (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = -p no:asyncio\n")
-        (tmp_path / "suites").mkdir(exist_ok=True)
-        (tmp_path / "suites/test_inner.py").write_text(HEAD + textwrap.dedent(text))
+        (tmp_path / "tools").mkdir(exist_ok=True)
+        (tmp_path / "tools/test_inner.py").write_text(HEAD + textwrap.dedent(text))
         command = [sys.executable, "-m", "pytest", *(f"-p{name}" for name in plugins), *options]
         done = subprocess.run(
             ["sh", "-c", f'{before}\nexec "$@"', "sh", *command, "--basetemp=temp"],
