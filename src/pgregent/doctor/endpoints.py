@@ -10,9 +10,9 @@ from aiohttp import web
 from pgregent.api.node import Node
 from pgregent.api.responses import json_errors
 from pgregent.api.shared import Shared, Work
-from pgregent.api.signed.route import untyped_route
+from pgregent.api.signed.route import Served, signed_route
 from pgregent.core import codec
-from pgregent.messages.signing import FACTS, PROBES
+from pgregent.doctor.messages import GatherFacts, RunProbes
 from pgregent.ports.keyring import Key
 
 FACTS_FRESH_S = 0.5
@@ -33,8 +33,8 @@ def routes(
         return web.json_response(await page.get())
 
     return [
-        untyped_route(key, FACTS, partial(post, Shared(gather, FACTS_FRESH_S))),
-        untyped_route(key, PROBES, partial(post, Shared(probe, 0.0))),
+        signed_route(key, Served(GatherFacts, partial(post, Shared(gather, FACTS_FRESH_S)))),
+        signed_route(key, Served(RunProbes, partial(post, Shared(probe, 0.0)))),
         web.get("/pgregent/doctor", json_errors(get_report), allow_head=False),
     ]
 

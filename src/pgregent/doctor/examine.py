@@ -12,20 +12,23 @@ from pgregent.core.errors import Refused
 from pgregent.core.types.register import Register
 from pgregent.doctor.facts import Cluster, Facts, has_facts
 from pgregent.doctor.findings import Finding, finding
+from pgregent.doctor.messages import GatherFacts, RunProbes
 from pgregent.doctor.probe_results import Probes
 from pgregent.doctor.report import run_checks
 from pgregent.doctor.unchecked import Unchecked
-from pgregent.messages.signing import FACTS, HEADER, PROBES, sign
+from pgregent.messages.json_format import write_request
+from pgregent.messages.request import Request
+from pgregent.messages.signing import HEADER, sign
 from pgregent.ports.keyring import Key
 from pgregent.ports.time_limits import time_limit
 
 T = TypeVar("T", Facts, Probes)
 
-_REQUESTS = {
-    Facts: (FACTS, 7.0, "more than its status"),
-    Probes: (PROBES, 35.0, "starts and logins"),
+_ANSWERS = {
+    Facts: (7.0, "more than its status"),
+    Probes: (35.0, "starts and logins"),
 }
-"""The path, more seconds than an agent takes to give up, and what the answer is about."""
+"""The seconds to wait for each answer, which exceed the agent's own limit, and its subject."""
 _UNKNOWN_ROUTE = (401, 403, 404, 405)
 """How an agent that has accepted the request for facts answers one that it does not know."""
 _REJECTED = {
@@ -49,7 +52,9 @@ async def examine(
         text = f"nothing was checked: no answer from {names}"
         return [finding("no_agent", None, text)], None
     able = [name for name, one in sorted(statuses.by_node.items()) if one and has_facts(one)]
-    answers = await asyncio.gather(*(_fetch(Facts, agents[name], key, tls) for name in able))
+    answers = await asyncio.gather(
+        *(_fetch(GatherFacts(), agents[name], key, tls) for name in able)
+    )
     register = None
     if fields := best.get("register"):
         stored = json.dumps({"v": codec.VERSION, **fields}).encode()
@@ -57,22 +62,27 @@ async def examine(
     facts = dict(zip(able, answers, strict=True))
     # Only now: the probes' load and connections would distort the facts.
     probed = [name for name in able if probe and facts[name].access is not None]
-    results = await asyncio.gather(*(_fetch(Probes, agents[name], key, tls) for name in probed))
+    results = await asyncio.gather(
+        *(_fetch(RunProbes(), agents[name], key, tls) for name in probed)
+    )
     probes = dict(zip(probed, results, strict=True))
     cluster = Cluster(statuses.judged, register, statuses.by_node, statuses.problems, facts, probes)
     return run_checks(cluster), cluster
 
 
-async def _fetch(cls: type[T], address: tuple[str, int], key: Key, tls: ssl.SSLContext | None) -> T:
+async def _fetch(
+    asked: Request[T], address: tuple[str, int], key: Key, tls: ssl.SSLContext | None
+) -> T:
     """Return an agent's answer, or one that says why there is none."""
-    path, limit, what = _REQUESTS[cls]
-    body = b"{}"
+    cls = asked.answer_type()
+    limit, what = _ANSWERS[cls]
+    body = json.dumps(write_request(asked)).encode()
     limit = time_limit(limit)
-    header = f"{HEADER}: {sign(key, path, body)}\r\n"
+    header = f"{HEADER}: {sign(key, asked.path, body)}\r\n"
     try:
         async with asyncio.timeout(limit):
             code, answer, _ = await request(
-                *address, "POST", path, body=body, headers=header, tls=tls
+                *address, "POST", asked.path, body=body, headers=header, tls=tls
             )
         if code == 200:
             return codec.decode(cls, answer, "its agent's answer")

@@ -1,0 +1,22 @@
+"""The requests of `pgregent doctor` to an agent. Their answers are encoded with `core.codec`."""
+
+from dataclasses import dataclass
+
+from pgregent.doctor.facts import Facts
+from pgregent.doctor.probe_results import Probes
+from pgregent.messages.request import Request
+from pgregent.messages.signing import FACTS, PROBES
+
+
+@dataclass(frozen=True, kw_only=True)
+class GatherFacts(Request[Facts]):
+    """Read the state of the member's server, disks, certificates and DCS."""
+
+    path = FACTS
+
+
+@dataclass(frozen=True, kw_only=True)
+class RunProbes(Request[Probes]):
+    """Try whether the member could start again, and whether it can log in to the others."""
+
+    path = PROBES
