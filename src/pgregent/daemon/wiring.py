@@ -20,7 +20,6 @@ from pgregent.adapters.postgres.queries.unlogged import find_unlogged_tables
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Server
-from pgregent.agent.apply_config import RunningMember
 from pgregent.agent.authentication import build_access
 from pgregent.agent.callbacks import Callbacks
 from pgregent.agent.certificates import watch_certificates
@@ -63,6 +62,7 @@ from pgregent.core.state import State
 from pgregent.core.synchronous.site_problems import settings_refusal
 from pgregent.core.types.observation import PgState
 from pgregent.daemon import routes as app
+from pgregent.daemon.apply_config import RunningMember
 from pgregent.daemon.start_checks import check_scope_unused
 from pgregent.doctor.probes.start import find_obstacle
 from pgregent.ports import dcs as port
