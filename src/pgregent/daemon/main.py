@@ -35,12 +35,12 @@ from pgregent.config.dynamic import Dcs
 from pgregent.config.load import Loaded
 from pgregent.config.lockfile import hold_lock
 from pgregent.config.schema import AgentConfig
+from pgregent.core.cluster.adopted import is_untouched
 from pgregent.core.cluster.view import is_foreign_register
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state import State
 from pgregent.daemon.start_checks import check_dcs, check_server, drop_unknown_parameters
 from pgregent.daemon.wiring import serve
-from pgregent.migration.decisions.adoption import is_untouched
 from pgregent.ports.postgres import ArchiveIncomplete
 
 log = logging.getLogger("pgregent")

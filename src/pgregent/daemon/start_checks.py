@@ -16,7 +16,7 @@ from pgregent.adapters.postgres.preflight import (
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.unmanaged import foreign_postmaster
 from pgregent.agent.open_dcs import keys
-from pgregent.agent.patroni_keys.reader import Entries, read_patroni_state
+from pgregent.agent.patroni_keys.reader import Entries
 from pgregent.agent.patroni_keys.writer import check_no_patroni
 from pgregent.api.tls import client_context
 from pgregent.config.dynamic import Dcs
@@ -28,6 +28,7 @@ from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.register import Register
 from pgregent.core.upgrade.member import has_unsettled_files
 from pgregent.daemon.identity_checks import check_name_unused, check_scope, check_slot_name_unused
+from pgregent.migration.patroni_state import read_patroni_state
 from pgregent.ports import dcs as port
 
 log = logging.getLogger("pgregent")

@@ -49,6 +49,7 @@ from pgregent.api.signed.operations import SignedOperations
 from pgregent.api.signed.wal import fetch_wal
 from pgregent.api.switchover import SwitchoverService
 from pgregent.api.tls import client_context, server_context
+from pgregent.backups.restore import cut_over
 from pgregent.backups.restore.service import SignedRestore
 from pgregent.backups.saved_config import BackupConfig
 from pgregent.backups.schedule import BackupScheduler
@@ -303,6 +304,7 @@ async def _listen(
 def _set_server_callbacks(server: LocalServer, agent: Agent, forward: SignedClient) -> None:
     server.fetch_wal = partial(fetch_wal, forward)
     server.upgrade.fetch = partial(fetch_bundle, forward)
+    server.cut_over = cut_over.set_aside
     server.request_restart = partial(_restart_standby, agent)
     server.storage.restart_agent = lambda: agent.post(RestartAgent())
     server.tuning.awaits_promotion = partial(_awaits_promotion, agent.state)

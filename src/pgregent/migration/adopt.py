@@ -9,7 +9,6 @@ from pgregent.adapters.postgres import conf_format, tablespaces
 from pgregent.adapters.postgres.conf.auto_conf import read_owned_settings
 from pgregent.adapters.postgres.datadir import roles
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.agent.patroni_keys.reader import read_patroni_state
 from pgregent.client.output import say
 from pgregent.config.schema import AgentConfig
 from pgregent.core.codec import encode
@@ -19,6 +18,7 @@ from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation
 from pgregent.migration import patroni_files
 from pgregent.migration.decisions.adoption import NothingToDo, TakeOver
+from pgregent.migration.patroni_state import read_patroni_state
 from pgregent.migration.plan import plan_adoption
 from pgregent.migration.scope import Scope, open_scope
 from pgregent.ports.patroni_keys import HasPatroniKeys

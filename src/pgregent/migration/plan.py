@@ -11,17 +11,18 @@ from dataclasses import dataclass, replace
 from typing import Any, cast
 from urllib.parse import urlsplit
 
-from pgregent.adapters.postgres import unmanaged
 from pgregent.adapters.postgres.preflight import check_data_dir, check_files, check_parameters
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.agent.patroni_keys.reader import Entries, read_patroni_state
+from pgregent.agent.patroni_keys.reader import Entries
 from pgregent.config.dynamic import Dcs as Dynamic
 from pgregent.config.parameters import is_weak_commit
 from pgregent.config.timers import member_timing
 from pgregent.core.errors import Refused
 from pgregent.core.reports.tolerance import describe_tolerance
+from pgregent.migration import inspection
 from pgregent.migration.decisions.adoption import Join, NothingToDo, TakeOver, adopt
 from pgregent.migration.decisions.standby_adoption import adopt_standby
+from pgregent.migration.patroni_state import read_patroni_state
 from pgregent.migration.scope import Scope
 from pgregent.ports.time_limits import time_limit
 
@@ -73,7 +74,7 @@ async def plan_adoption(scope: Scope, *, patroni_runs: bool = False) -> Adoption
     changed = dynamic_config_changes(before)
     dynamic = await scope.dynamic.preview(_changes_for_this_member(scope, changed))
     server = await check_server(scope, dynamic.dcs)
-    seen = await unmanaged.inspect(server)
+    seen = await inspection.inspect(server)
     own = scope.store.load(name)
     if seen.data.is_standby and own.register is None:
         await _check_member_name(name, server)
@@ -117,7 +118,7 @@ def _is_standby_cluster(scope: Scope, dynamic: Dynamic) -> bool:
 
 async def _check_member_name(name: str, server: ServerConfig) -> None:
     """Raise Refused if this standby streams under another member's name."""
-    found = await unmanaged.read_application_name(server)
+    found = await inspection.read_application_name(server)
     if found not in ("", name):
         raise Refused(
             f"the data directory belongs to member {found}, according to its primary_conninfo: "

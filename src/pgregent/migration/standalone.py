@@ -3,18 +3,18 @@
 import time
 from dataclasses import replace
 
-from pgregent.adapters.postgres import unmanaged
 from pgregent.adapters.postgres.conf_format import POSTGRESQL_CONF
 from pgregent.adapters.postgres.datadir import roles
 from pgregent.adapters.postgres.server_config import ServerConfig, cluster_wide_parameters
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.agent.dynamic_config import merge_patch
-from pgregent.agent.patroni_keys.reader import read_patroni_state
 from pgregent.client.output import say
 from pgregent.config.schema import AgentConfig
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.migration import inspection
 from pgregent.migration.adopt import back_up_files, create_member_keys
 from pgregent.migration.decisions.adoption import DataDir, NothingToDo, first_member
+from pgregent.migration.patroni_state import read_patroni_state
 from pgregent.migration.plan import check_server, dynamic_config_changes
 from pgregent.migration.scope import open_scope
 
@@ -51,7 +51,7 @@ async def adopt_standalone(config: AgentConfig) -> None:
 
 async def _inspect_data_dir(server: ServerConfig) -> DataDir:
     try:
-        return (await unmanaged.inspect(server)).data
+        return (await inspection.inspect(server)).data
     except Unavailable as error:
         raise Refused(
             f"{error}; the agent must log in as postgresql.authentication.superuser: correct that "

@@ -4,8 +4,9 @@ from typing import Any
 
 import pytest
 
-from pgregent.agent.patroni_keys.reader import read_patroni_state, running_agents, running_patronis
+from pgregent.agent.patroni_keys.reader import running_agents, running_patronis
 from pgregent.migration.decisions.adoption import EndedTimeline, PatroniState
+from pgregent.migration.patroni_state import read_patroni_state
 from pgregent.ports.dcs import Versioned
 
 BASE = "/service/demo"

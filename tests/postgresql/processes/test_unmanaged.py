@@ -13,7 +13,7 @@ from pgregent.adapters.postgres.unmanaged import foreign_postmaster
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.timelines import STUB, history_name
 from pgregent.core.types.observation import PgState
-from pgregent.migration import patroni_files
+from pgregent.migration import inspection, patroni_files
 from pgregent.migration.decisions.adoption import DataDir, EndedTimeline
 from pgregent.utilities.atomic_files import write_file
 from tests.rigs.postgresql import pg
@@ -50,26 +50,26 @@ async def test_a_running_primary_and_its_standbys_slots(servers: pg.Servers) -> 
     await standby.execute("SELECT pg_reload_conf()")
 
     async def uses_it() -> bool:
-        found = (await unmanaged.inspect(config)).standbys
+        found = (await inspection.inspect(config)).standbys
         assert found in ((), ("b",))
         return found == ("b",)
 
     config = configured(primary)
     await pg.eventually("it streams through its slot", uses_it)
     status = await primary.status()
-    data = (await unmanaged.inspect(config)).data
+    data = (await inspection.inspect(config)).data
     identifier = str(status.system_identifier)
     assert data == DataDir(
         system_id=identifier, timeline=1, is_standby=False, wal_end=data.wal_end, followed=True
     )
     assert data.wal_end >= status.flush_lsn
-    theirs = (await unmanaged.inspect(configured(standby))).data
+    theirs = (await inspection.inspect(configured(standby))).data
     assert (theirs.system_id, theirs.is_standby) == (identifier, True)
     primary.stop()
-    stopped = (await unmanaged.inspect(config)).data
+    stopped = (await inspection.inspect(config)).data
     assert not stopped.is_standby and stopped.wal_end >= data.wal_end
     standby.stop()
-    assert (await unmanaged.inspect(configured_again(standby))).data.is_standby
+    assert (await inspection.inspect(configured_again(standby))).data.is_standby
 
 
 def configured_again(server: pg.Pg) -> ServerConfig:
@@ -82,7 +82,7 @@ async def test_inspection_reports_the_timeline_history(servers: pg.Servers) -> N
     standby = await servers.standby("b", primary)
     primary.stop()
     await standby.execute("SELECT pg_promote()")
-    data = (await unmanaged.inspect(configured(standby))).data
+    data = (await inspection.inspect(configured(standby))).data
     ((parent, end_lsn),) = [(e.timeline, e.at_lsn) for e in data.lineage]
     assert (data.timeline, parent) == (2, 1) and 0 < end_lsn <= data.wal_end
     assert data.lineage == (EndedTimeline(timeline=1, at_lsn=end_lsn),)
@@ -99,7 +99,7 @@ async def test_server_reachable_only_by_unix_socket(servers: pg.Servers) -> None
 
     async def seen() -> bool:
         runs = foreign_postmaster(config.data_dir, config.state_dir) is not None
-        return runs and (await unmanaged.inspect(config)).data.wal_end > 0
+        return runs and (await inspection.inspect(config)).data.wal_end > 0
 
     await pg.eventually("the server is inspected", seen)
 
@@ -108,7 +108,7 @@ async def test_end_of_wal_is_unknown_after_a_crash(servers: pg.Servers) -> None:
     primary = await servers.primary("a")
     primary.signal_all(9)
     primary.stop()
-    assert (await unmanaged.inspect(configured(primary))).data.wal_end == 0
+    assert (await inspection.inspect(configured(primary))).data.wal_end == 0
 
 
 async def test_agent_cleanly_stops_only_an_unguarded_server(

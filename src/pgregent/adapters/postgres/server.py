@@ -55,9 +55,8 @@ from pgregent.adapters.postgres.supervisor import Supervisor
 from pgregent.adapters.postgres.wal.records import is_record_end
 from pgregent.adapters.postgres.wal.timelines import correct_fork, newest_history
 from pgregent.adapters.postgres.walreceiver_tuning import WalreceiverTuning
-from pgregent.backups.restore import cut_over
 from pgregent.core.effects import FindLosses
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.core.events import LossesFound, Promoted, Sealed, SuspensionChanged
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.large_value import updated
@@ -78,12 +77,17 @@ OTHER_PASSWORD_AFTER = 2.0
 """Seconds between a standby's attempts to stream with its old and its new password."""
 
 FetchWal = Callable[[str, int, int, int], Awaitable[tuple[int, bytes]]]
+CutOver = Callable[[ServerConfig, Restore, bool], Path | None]
 
 log = logging.getLogger("pgregent")
 
 
 async def _no_peer_client(api_url: str, number: int, start: int, end: int) -> tuple[int, bytes]:
     raise Unavailable("peer", f"cannot fetch WAL from {api_url}: no peer client is set up")
+
+
+def _no_cut_over(config: ServerConfig, restore: Restore, install: bool) -> Path | None:
+    raise Bug("a restore was requested, but LocalServer.cut_over is not set")
 
 
 class LocalServer:
@@ -101,6 +105,8 @@ class LocalServer:
         """Called before each start, with True for a standby's. It may change `config`."""
         self.fetch_wal: FetchWal = _no_peer_client
         """Fetches WAL from another agent, given its URL, a segment number, and a byte range."""
+        self.cut_over: CutOver = _no_cut_over
+        """Moves the directories for the effect SetAside, and returns where the old data is."""
         self._files = FileRunner("files")
         self._observer = Observer(config)
         self._supervisor = Supervisor(self._config, self._observer, lease, self._use_start_config)
@@ -695,7 +701,7 @@ class LocalServer:
         await self._supervisor.stop_unguarded()
         self._archiving.forget_data()
         self._observer.primary_flush_lsn = self._observer.upstream_lsn = 0
-        move = partial(cut_over.set_aside, self.config, restore, install)
+        move = partial(self.cut_over, self.config, restore, install)
         await self._replacement.set_aside(self.config, move)
         self.storage.forget()
 

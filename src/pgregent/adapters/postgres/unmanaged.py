@@ -1,4 +1,4 @@
-"""Inspects and shuts down a server that no guard started, such as Patroni's."""
+"""Finds and shuts down a server that no guard started, such as Patroni's."""
 
 import asyncio
 import contextlib
@@ -6,11 +6,7 @@ import logging
 import os
 import signal
 import time
-from dataclasses import dataclass
 from pathlib import Path
-
-from psycopg import ProgrammingError
-from psycopg.conninfo import conninfo_to_dict
 
 from pgregent.adapters.postgres import promotion, sql
 from pgregent.adapters.postgres.postmaster import (
@@ -19,54 +15,16 @@ from pgregent.adapters.postgres.postmaster import (
     pid_file_head,
     postmaster_of,
 )
-from pgregent.adapters.postgres.process import archiver, tools
+from pgregent.adapters.postgres.process import archiver
 from pgregent.adapters.postgres.process.guard_client import is_guard_running
 from pgregent.adapters.postgres.process.progress import Progress
-from pgregent.adapters.postgres.queries import slots as slot_queries
-from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.timelines import parse_history, read_history
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.migration.decisions.adoption import DataDir, EndedTimeline
 
-_STANDBYS = (
-    "SELECT pid FROM pg_stat_replication WHERE state = 'streaming' AND replay_lsn IS NOT NULL"
-)
-"""Excludes pg_receivewal, which replays nothing."""
 SHUTDOWN_POLL_S = 0.01
 ARCHIVER_TIMEOUT_S = 0.5
-POSTGRES_TIMEOUT_S = 10.0
 
 log = logging.getLogger("pgregent")
-
-
-@dataclass(frozen=True, slots=True)
-class Inspection:
-    """A data directory, and the standbys that stream through slots which pgregent would keep."""
-
-    data: DataDir
-    standbys: tuple[str, ...] = ()
-
-
-async def inspect(config: ServerConfig) -> Inspection:
-    """Inspect the data directory: query its server if one runs, else read its files. Raises
-    Refused, and Unavailable if the agent could not log in to the server."""
-    if foreign_postmaster(config.data_dir, config.state_dir) is None:
-        return Inspection(_inspect_files(config))
-    async with session(config) as conn:
-        status = await status_queries.observe(conn)
-        users = await slot_queries.slot_users(conn)
-        has_standbys = bool(await sql.fetch(conn, _STANDBYS))
-    data = DataDir(
-        system_id=str(status.system_identifier),
-        timeline=status.timeline,
-        is_standby=status.in_recovery,
-        wal_end=status.flush_lsn,
-        lineage=_lineage(config, status.timeline),
-        followed=has_standbys,
-    )
-    standbys = tuple(name for slot, name in users.items() if slot == config.slot_of(name))
-    return Inspection(data, standbys)
 
 
 def session(
@@ -74,18 +32,6 @@ def session(
 ) -> contextlib.AbstractAsyncContextManager[sql.Connection]:
     """Connect the way the agent will. Raises Unavailable."""
     return sql.session(_address(config), config.superuser, timeout=timeout)
-
-
-async def read_application_name(config: ServerConfig) -> str:
-    """Return the application_name in this standby's primary_conninfo, or an empty string. Patroni
-    sets it to the member's name."""
-    arguments = ("-C", "primary_conninfo", *config.path_arguments)
-    code, output = await tools.run_postgres(
-        config.bin_dir, arguments, config.owner, timeout=POSTGRES_TIMEOUT_S
-    )
-    with contextlib.suppress(IndexError, ProgrammingError):
-        return str(conninfo_to_dict(output[-1] if code == 0 else "").get("application_name", ""))
-    return ""
 
 
 def _address(config: ServerConfig) -> sql.Server:
@@ -97,27 +43,6 @@ def _address(config: ServerConfig) -> sql.Server:
             if folder := lines[4].strip():
                 return sql.Server(str(config.data_dir / folder), config.port)
     return config.local
-
-
-def _inspect_files(config: ServerConfig) -> DataDir:
-    control = config.control_data()
-    signals = ("standby.signal", "recovery.signal")
-    standby = "recovery" in control.state or any((config.data_dir / s).exists() for s in signals)
-    timeline = control.newest_timeline
-    return DataDir(
-        system_id=str(control.system_identifier),
-        timeline=timeline,
-        is_standby=standby,
-        wal_end=control.checkpoint_lsn if control.state == "shut down" else 0,
-        lineage=_lineage(config, timeline),
-    )
-
-
-def _lineage(config: ServerConfig, timeline: int) -> tuple[EndedTimeline, ...]:
-    history = read_history(config.data_dir, timeline)
-    return tuple(
-        EndedTimeline(timeline=e.timeline, at_lsn=e.switch_lsn) for e in parse_history(history)
-    )
 
 
 async def shut_down(config: ServerConfig) -> None:

@@ -17,12 +17,12 @@ from pgregent.agent.patroni_keys import documents
 from pgregent.agent.patroni_keys.reader import Entries, running_patronis
 from pgregent.api import patroni_documents
 from pgregent.api.node import Node
+from pgregent.core.cluster.adopted import is_untouched
 from pgregent.core.codec import Keys, decode
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.pace import awaits_primary
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Register
-from pgregent.migration.decisions.adoption import is_untouched
 from pgregent.ports.dcs import Dcs
 from pgregent.ports.patroni_keys import HasPatroniKeys, PatroniKeys, Precondition, StoredKey
 from pgregent.ports.service import HasService, Offer, Service

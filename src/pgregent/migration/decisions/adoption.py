@@ -9,6 +9,7 @@ anywhere: a second run continues where the first one stopped.
 
 from dataclasses import dataclass, replace
 
+from pgregent.core.cluster.adopted import is_untouched
 from pgregent.core.errors import Refused
 from pgregent.core.types.durable import Durable, Stage
 from pgregent.core.types.register import Incarnation, Register, SyncSet, Term
@@ -359,16 +360,6 @@ def fresh_number(released: Register | None, now: float) -> int:
     exceeds any that agents may still have on disk, if pgregent has managed this cluster before."""
     known = max(released.seq, released.round) if released is not None else 0
     return max(known + 1, int(now * 1000))
-
-
-def is_untouched(register: Register) -> bool:
-    """Whether the register in the DCS is still as `pgregent adopt` wrote it when it took the
-    cluster over: no agent has changed it since."""
-    if not register.terms or register.seq != register.round:
-        return False
-    # `pgregent dcs restore` also leaves seq and round equal, but its last term is a skipped one.
-    last = register.terms[-1]
-    return (last.term, last.why) == (register.term, register.why)
 
 
 def why_superseded(register: Register, patroni: PatroniState, promoted: int = 0) -> str:

@@ -9,10 +9,11 @@ any running server is then Patroni's.
 
 from dataclasses import dataclass
 
+from pgregent.core.cluster.adopted import is_untouched
 from pgregent.core.errors import Refused
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.register import NOBODY, Register
-from pgregent.migration.decisions.adoption import PatroniState, is_untouched, why_superseded
+from pgregent.migration.decisions.adoption import PatroniState, why_superseded
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
