@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import logging
 import ssl
 from collections.abc import Awaitable, Callable, Iterable
 
@@ -10,7 +11,7 @@ from aiohttp import web
 from pgregent.api import health, metrics, patroni_documents
 from pgregent.api.access import Access
 from pgregent.api.node import Node
-from pgregent.api.responses import Handler, json_errors
+from pgregent.api.responses import Handler, error_response, json_errors
 from pgregent.config.bounded_json import BYTES_MAX
 
 IDLE_S = 10.0
@@ -24,6 +25,8 @@ BACKLOG = 1024
 
 ReadHandler = Callable[[web.Request], web.Response | Awaitable[web.Response]]
 METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
+
+log = logging.getLogger("pgregent")
 
 
 def application(routes: Iterable[web.RouteDef], access: Access | None = None) -> web.Application:
@@ -154,6 +157,13 @@ def with_slash(*routes: web.RouteDef) -> list[web.RouteDef]:
     ]
 
 
+def _defect_response(request: web.Request, error: Exception) -> web.Response:
+    """Only the log has the exception's text, which could contain a secret."""
+    log.error("internal error in %s %r", request.method, request.path, exc_info=error)
+    why = f"internal error ({type(error).__name__}): please report this bug, with the agent's log"
+    return error_response(500, why, "internal_error")
+
+
 @web.middleware
 async def _write_with_timeout(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Disconnect clients that do not read their responses: aiohttp would wait forever."""
@@ -163,6 +173,12 @@ async def _write_with_timeout(request: web.Request, handler: Handler) -> web.Str
         allowed = {"Allow": error.headers["Allow"]} if "Allow" in error.headers else None
         message = f"{request.method} {request.path}: {error.reason}"
         response = web.json_response({"error": message}, status=error.status, headers=allowed)
+    except ConnectionError:
+        raise  # aiohttp itself handles a client that has disconnected.
+    except Exception as error:
+        if request.writer.output_size:
+            raise  # The response has begun, so aiohttp logs the error and disconnects.
+        response = _defect_response(request, error)
     if response.prepared:
         return response
     try:

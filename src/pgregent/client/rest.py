@@ -51,6 +51,8 @@ class Reply:
         reason = error.get("error") or f"HTTP status {self.code}: {self.text[:200]}"
         if self.code == 503:
             raise Unavailable(f"agent {self.name}", reason)
+        if error.get("code") == "internal_error":
+            raise Unavailable(f"agent {self.name}", reason, "internal_error")
         if self.code == 401:
             raise Refused(f"{self.name}: {reason}: {login_hint}", "unauthorized")
         raise Refused(f"{self.name}: {reason}", error.get("code") or self.refusal)
