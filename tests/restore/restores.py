@@ -14,7 +14,8 @@ from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.backups.restore import prepare, workspace
-from pgregent.backups.restore.plan import RestorePlan, plan
+from pgregent.backups.restore.messages import RestorePlan
+from pgregent.backups.restore.plan import plan
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.backups.restore.workspace import Prepared
 from pgregent.core.errors import Refused

@@ -2,31 +2,12 @@
 in its state directory, so that a test does not have to write to the repository."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.messages import BackupTest, BackupTests
 from pgregent.utilities import state_files
 
 _FILE = "backup-tests.json"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class BackupTest:
-    """`finished_at` is a Unix time. `failure` is empty if the test has succeeded."""
-
-    system_id: str
-    member: str
-    finished_at: float
-    failure: str = ""
-    backup: str = ""
-    last_commit: str | None = None
-    restore_seconds: float = 0.0
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class BackupTests:
-    last: BackupTest | None = None
-    last_success: BackupTest | None = None
 
 
 def load_tests(config: ServerConfig, system_id: str) -> BackupTests:

@@ -27,9 +27,10 @@ from pgregent.api.body import Body, invalid_value
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node, is_silent, primary_record
 from pgregent.api.signed.route import untyped_route
+from pgregent.backups.messages import BackupTest, BackupTests
 from pgregent.backups.repositories.mounts import add_directories, seen_directories
 from pgregent.backups.repositories.stanza import TYPES, read_stanza, require_call
-from pgregent.backups.results import BackupTest, BackupTests, add_tests, load_tests
+from pgregent.backups.results import add_tests, load_tests
 from pgregent.backups.spans import restorable_spans
 from pgregent.backups.take import take_backup
 from pgregent.backups.verify import remove_copy, verify_backup

@@ -1,6 +1,5 @@
 """Finds the spans of time to which the backups and the archive can restore a cluster."""
 
-from dataclasses import dataclass
 from datetime import timedelta
 
 from pgregent.adapters.postgres.datadir.recovery import Progress
@@ -8,24 +7,13 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.adapters.postgres.wal.takeovers import live_timeline
 from pgregent.adapters.postgres.wal.timelines import newest_timeline
+from pgregent.backups.messages import Span
 from pgregent.backups.repositories import sources
 from pgregent.backups.repositories.repository import scratch_dir
 from pgregent.backups.restore import own_files
 from pgregent.backups.restore.request import RestoreRequest, format_time
 from pgregent.backups.restore.route import Archive
 from pgregent.backups.restore.wal_search import WalSearch
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Span:
-    """It reaches from the end of a backup to the last archived commit, which is None if no commit
-    follows the backup. `gap` is the missing segment at which it ends, if the archive continues."""
-
-    timeline: int
-    start: str
-    last_commit: str | None
-    end_lsn: str
-    gap: str | None
 
 
 async def restorable_spans(config: ServerConfig, system_id: str, progress: Progress) -> list[Span]:

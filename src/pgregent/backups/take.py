@@ -7,14 +7,10 @@ from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import script_environment
 from pgregent.adapters.postgres.queries import archive as archive_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.messages import StoredBackup
 from pgregent.backups.repositories.mounts import remember_directory, require_new
 from pgregent.backups.repositories.repository import READ_TIMEOUT_S, run
-from pgregent.backups.repositories.stanza import (
-    StoredBackup,
-    read_own_stanza,
-    read_stanza,
-    require_call,
-)
+from pgregent.backups.repositories.stanza import read_own_stanza, read_stanza, require_call
 from pgregent.core.errors import Refused, Unavailable
 
 _COPIED = re.compile(r"DETAIL: .*, (\d+)[.\d]*%\)")

@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pgregent.backups.repositories.stanza import Stanza, StoredBackup
+from pgregent.backups.messages import StoredBackup
+from pgregent.backups.repositories.stanza import Stanza
 from pgregent.config.cron import last_due
 from pgregent.config.sections.backup import BackupSchedule
 from tests.rigs.cluster.command import run_cli

@@ -8,6 +8,7 @@ from typing import Any
 
 from pgregent.adapters.postgres.conf import auto_conf
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.messages import StoredBackup
 from pgregent.backups.repositories.pgbackrest import call_in
 from pgregent.backups.repositories.repository import READ_TIMEOUT_S, run, scratch_dir
 from pgregent.core.errors import Refused, Unavailable
@@ -16,20 +17,6 @@ TYPES = ("full", "diff", "incr")
 """A backup of one type also serves as one of the later types."""
 _UNREADABLE = 99
 """The status of a repository that pgBackRest could not read."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StoredBackup:
-    """`type` is full, diff or incr. Times are Unix times, and `size` is that of the database."""
-
-    label: str
-    type: str
-    system_id: str
-    timeline: int
-    started_at: float
-    finished_at: float
-    size: int
-    has_checksum_errors: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -20,7 +20,8 @@ from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.backups.repositories.repository import run, scratch_dir
 from pgregent.backups.restore import placement, prepare, workspace
-from pgregent.backups.restore.plan import RestorePlan, plan
+from pgregent.backups.restore.messages import RestorePlan
+from pgregent.backups.restore.plan import plan
 from pgregent.backups.restore.request import RestoreRequest, format_time
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import file_errors, make_dir, write_file

@@ -35,7 +35,7 @@ from pgregent.backups.restore import (
     placement,
     workspace,
 )
-from pgregent.backups.restore.plan import RestorePlan
+from pgregent.backups.restore.messages import RestorePlan
 from pgregent.backups.restore.plan import plan as make_plan
 from pgregent.backups.restore.request import format_time
 from pgregent.backups.restore.route import Archive, Route
