@@ -1,4 +1,5 @@
-"""pgregent differs from Patroni in what docs/from-patroni.md lists, and in nothing else."""
+"""Compares pgregent with a real Patroni, and tests that docs/from-patroni.md lists exactly the
+differences that are found."""
 
 import re
 import shutil

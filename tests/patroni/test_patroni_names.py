@@ -1,4 +1,5 @@
-"""The commands `patroni` and `patronictl`, compared with Patroni's own where scripts parse them."""
+"""Tests pgregent's commands `patroni` and `patronictl`. Output that scripts parse is compared with
+that of Patroni's own commands."""
 
 import json
 import re

@@ -1,4 +1,5 @@
-"""Authorization: the order of the checks, and that reads need none of them."""
+"""Tests the order in which the REST API checks who may change something, and that reads need no
+authorization."""
 
 import base64
 import contextlib

@@ -1,4 +1,5 @@
-"""GET /cluster: an agent queries the others for what their records do not contain."""
+"""Tests GET /cluster, for which an agent asks the other agents for the facts that their records in
+the DCS do not contain."""
 
 import socket
 import ssl

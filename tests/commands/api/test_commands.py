@@ -1,4 +1,5 @@
-"""Commands against one agent's real API: configuration, reload, and read-only commands."""
+"""Tests the commands that edit the configuration, reload it, or only read, against one agent's real
+REST API."""
 
 import asyncio
 import json

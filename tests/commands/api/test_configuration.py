@@ -1,4 +1,5 @@
-"""GET, PATCH and PUT /config on a real DCS."""
+"""Tests reading and changing the cluster's configuration in a real DCS with GET, PATCH and PUT
+/config."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""The JSON and the metrics that tools read."""
+"""Tests the JSON documents and the metrics that the REST API serves to other tools."""
 
 from dataclasses import replace
 from datetime import UTC, datetime

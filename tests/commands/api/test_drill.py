@@ -1,4 +1,5 @@
-"""An agent injects a drill's fault only if its configuration allows drills."""
+"""Tests the faults that an agent injects for a drill, and that it injects them only if its
+configuration allows drills."""
 
 import contextlib
 import json

@@ -1,4 +1,5 @@
-"""The checks while the real core fails over, in the simulator."""
+"""Tests the REST API's health checks while the real core fails over in the simulator. At most one
+member may pass as the primary."""
 
 from pgregent.api import health
 from pgregent.api.node import Node

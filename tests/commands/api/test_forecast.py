@@ -1,4 +1,5 @@
-"""The forecasts count all that runs on a lost host, and the DCS's servers that are down already."""
+"""Tests the forecasts of what a failure would do to the cluster. They must count everything that
+runs on a lost host, and the DCS servers that are already down."""
 
 import asyncio
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""Which health checks a member passes over HTTP, in each state."""
+"""Tests which HTTP health checks a member passes in each of its states."""
 
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""docs/monitoring.md names the metrics, events and alerts that there are."""
+"""Tests that docs/monitoring.md lists the metrics, events and alerts that pgregent has."""
 
 import ast
 import re

@@ -1,4 +1,4 @@
-"""docs/openapi.yaml lists exactly the agent's paths and methods."""
+"""Tests that docs/openapi.yaml lists exactly the paths and methods that the agent serves."""
 
 from collections.abc import Iterator, Mapping
 from pathlib import Path

@@ -1,4 +1,5 @@
-"""A member's problems reach the status, the metrics, the web page and the commands."""
+"""Tests that a member's problems appear in the status, the metrics, the web page and the output of
+commands."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""POST /restart and /reinitialize: Patroni's codes and texts."""
+"""Tests that POST /restart and /reinitialize respond with Patroni's status codes and texts."""
 
 import asyncio
 import contextlib

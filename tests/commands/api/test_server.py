@@ -1,4 +1,5 @@
-"""Methods, paths, and clients that do not behave, against the real server on loopback."""
+"""Tests how the agent's real HTTP server, on the loopback interface, handles methods, paths and
+misbehaving clients."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,5 @@
-"""Signed configuration requests: authentication, validation, and concurrent changes."""
+"""Tests how the REST API authenticates and validates signed requests to change the configuration,
+and how it handles concurrent changes."""
 
 import contextlib
 import json

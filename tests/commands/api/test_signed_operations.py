@@ -1,4 +1,5 @@
-"""Signed operations: authentication, rejections, and invalid bodies."""
+"""Tests that the REST API passes signed requests for operations to the core, and rejects those that
+are replayed or have an invalid signature or body."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Signed schedule requests cannot be replayed."""
+"""Tests that a signed request to schedule an operation cannot be replayed to the REST API."""
 
 import json
 from typing import Any

@@ -1,4 +1,4 @@
-"""POST /switchover and /failover: Patroni's codes and texts."""
+"""Tests that POST /switchover and /failover respond with Patroni's status codes and texts."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,7 @@
-"""PGREGENT_TIMEOUT_FACTOR makes commands wait longer. */test_dcs*.py test the DCS."""
+"""Tests that PGREGENT_TIMEOUT_FACTOR makes commands wait longer for a slow agent.
+
+The files */test_dcs*.py test its effect on requests to the DCS.
+"""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""TLS on the agent's port, for REST and for the channel between agents."""
+"""Tests TLS on the agent's port, both for the REST API and for the channel between agents."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,5 @@
-"""The status, `why`, `doctor`, the page and the metrics agree on the cluster's condition."""
+"""Tests that the status, `pgregent why`, `pgregent doctor`, the web page and the metrics agree on
+the cluster's condition."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Fetching WAL from the agent of a member whose PostgreSQL is stopped."""
+"""Tests fetching WAL over the REST API from the agent of a member whose PostgreSQL is stopped."""
 
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,6 +1,7 @@
-"""A peer as a process of its own: prints its port, and sends heartbeats until it is killed.
+"""Runs a peer for the TLS tests in a separate process. It prints its port, and sends heartbeats
+until it is killed.
 
-Arguments: its name, the port of n1, certificate, key, CA file.
+The arguments are its name, the port of n1, and the files of the certificate, the key and the CA.
 """
 
 import asyncio

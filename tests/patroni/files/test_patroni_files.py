@@ -1,4 +1,4 @@
-"""The result of loading the configuration files of Patroni's users.
+"""Loads configuration files of Patroni's users, and compares the results with a stored table.
 
 `python -m tests.patroni.files.test_patroni_files` regenerates the table.
 """

@@ -1,4 +1,4 @@
-"""The configuration files of Patroni's users start the clusters that they describe.
+"""Tests that configuration files of Patroni's users start the real clusters that they describe.
 
 Two members run with each file. Only addresses, ports, directories and the DCS's address are
 replaced, and the programs that the file names do nothing.

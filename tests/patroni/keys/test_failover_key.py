@@ -1,4 +1,4 @@
-"""Switchover requests in Patroni's key `failover`, on each real DCS."""
+"""Tests on each real DCS how an agent handles switchover requests in Patroni's key `failover`."""
 
 import asyncio
 import json

@@ -1,4 +1,5 @@
-"""Patroni's keys on real ZooKeeper, etcd and Consul: ownership, replacement and expiry."""
+"""Tests who owns Patroni's keys, who may replace them and when they expire, on real ZooKeeper, etcd
+and Consul."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable

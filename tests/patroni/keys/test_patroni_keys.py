@@ -1,4 +1,4 @@
-"""Patroni's keys as an agent keeps them, on real ZooKeeper and etcd."""
+"""Tests how an agent writes and removes the keys that Patroni's tools read, on real DCS servers."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""What Patroni's keys say, as Patroni 4.1 and older ones write them."""
+"""Tests the parsing of the DCS keys that Patroni 4.1 and older versions write."""
 
 from typing import Any
 

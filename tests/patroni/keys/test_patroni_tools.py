@@ -1,5 +1,5 @@
-"""Patroni's own tools on our clusters, on ZooKeeper and on etcd: patronictl, vip-manager,
-check_patroni. The configuration that they are given is a member's own file."""
+"""Tests that patronictl, vip-manager and check_patroni work with real pgregent clusters, on
+ZooKeeper and on etcd. The configuration that they are given is a member's own file."""
 
 import json
 import sys

@@ -1,4 +1,5 @@
-"""A Patroni cluster is adopted, fails over, and is released, without recloning."""
+"""Tests that a real Patroni cluster can be adopted, fail over, and be released to Patroni again,
+without cloning any member again."""
 
 import time
 from collections.abc import Iterator

@@ -1,4 +1,5 @@
-"""An asynchronous Patroni cluster (Patroni's default) is adopted and released."""
+"""Tests adopting and releasing a real Patroni cluster that replicates asynchronously, which is
+Patroni's default."""
 
 import os
 import signal

@@ -1,4 +1,5 @@
-"""A Patroni cluster on Consul is adopted, fails over, and is released, with the manual's ACLs."""
+"""Tests that a real Patroni cluster on Consul can be adopted, fail over, and be released, with the
+ACLs that the manual gives."""
 
 from pathlib import Path
 

@@ -1,5 +1,5 @@
-"""Five members with tags and slots are adopted behind HAProxy, fail over, and are released.
-Tools that read the agents' documents find what they found under Patroni."""
+"""Tests that five Patroni members with tags and slots, behind HAProxy, can be adopted, fail over,
+and be released. Tools must find the same facts in the agents' REST documents as in Patroni's."""
 
 import shutil
 import subprocess

@@ -1,5 +1,5 @@
-"""`pgregent adopt` and `release` when run concurrently, after an interruption, and with leftovers
-from an agent."""
+"""Tests `pgregent adopt` and `pgregent release` when two run at once, when an earlier run was
+interrupted, and when an agent has left files or processes behind."""
 
 import json
 import subprocess

@@ -1,5 +1,5 @@
-"""`pgregent adopt` and `release` on one host, with a manually started PostgreSQL and Patroni's keys
-in etcd. tests/patroni/migration/test_adopt.py uses a real Patroni."""
+"""Tests `pgregent adopt` and `pgregent release` on one host, with a manually started PostgreSQL and
+Patroni's keys in etcd. test_adopt.py tests them with a real Patroni."""
 
 import asyncio
 import json

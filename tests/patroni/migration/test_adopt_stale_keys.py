@@ -1,4 +1,4 @@
-"""`pgregent adopt` when the DCS still has the keys of stopped Patroni processes."""
+"""Tests `pgregent adopt` when the DCS still has the keys of stopped Patroni processes."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""A Patroni standby cluster is adopted and released, with its data."""
+"""Tests that a real Patroni standby cluster keeps its data when it is adopted and released."""
 
 import json
 from pathlib import Path

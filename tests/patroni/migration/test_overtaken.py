@@ -1,4 +1,5 @@
-"""Patroni is started on a cluster that is pgregent's still, and makes another host the primary."""
+"""Tests what happens if Patroni is started on a cluster that pgregent has not released, and makes
+another host the primary. The commits that were acknowledged under Patroni must be kept."""
 
 from collections.abc import Iterator
 from pathlib import Path
