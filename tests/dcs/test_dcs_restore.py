@@ -88,7 +88,7 @@ def agents(monkeypatch: pytest.MonkeyPatch) -> Agents:
     monkeypatch.setattr("pgregent.client.follow.time", found)
     monkeypatch.setattr(lost_register, "time", found)
     monkeypatch.setattr(lost_register, "poll_agents", found.poll)
-    monkeypatch.setattr(lost_register, "call_agent", found.call)
+    monkeypatch.setattr(lost_register, "ask_agent", found.call)
     return found
 
 
@@ -172,7 +172,7 @@ def test_a_better_candidate_is_promoted_instead(agents: Agents, monkeypatch: pyt
         agents.statuses["n2"] = status(N2, ALONE, given_up="n3", given_up_code="better_candidate")
         agents.statuses["n3"] = status(N3, ALONE, lsn="1/0")
 
-    monkeypatch.setattr(lost_register, "call_agent", vote)
+    monkeypatch.setattr(lost_register, "ask_agent", vote)
     agents.failure(status(N2, ALONE), status(N3, ALONE))
     assert agents.asked == ["n2", "n3"]
 
@@ -182,7 +182,7 @@ def test_a_request_without_answer_is_not_repeated(agents: Agents, monkeypatch: p
         agents.asked.append(name)
         raise NoAnswer(name, "timed out")
 
-    monkeypatch.setattr(lost_register, "call_agent", lose)
+    monkeypatch.setattr(lost_register, "ask_agent", lose)
     agents.failure(status(N2, ALONE))
     assert agents.asked == ["n2"]
 

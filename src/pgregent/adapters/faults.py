@@ -5,12 +5,13 @@ import signal
 import sqlite3
 import subprocess
 import time
-from collections.abc import Generator, Iterable, Mapping
+from collections.abc import Generator, Iterable
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from pgregent.adapters.processes import descendants
 from pgregent.core.errors import Unavailable
+from pgregent.messages.status import ProcessIds
 from pgregent.ports.time_limits import time_limit
 
 FREEZE_S = 5.0
@@ -22,11 +23,14 @@ _HEAL = 'read -r _; kill -CONT "$@"'
 _FREEZE = 'kill -STOP "$@"; sleep "$0"; kill -CONT "$@"'
 
 
-def victims(what: str, processes: Mapping[str, int | None]) -> list[int]:
-    """Return the pids that a fault affects, parents first. `what` is "agent", "postgres" or "node".
-    `processes` has the pids of "agent", "guard" and "postmaster", or None for each."""
-    roots = {"agent": ["agent"], "postgres": ["postmaster"]}.get(what, list(processes))
-    living = [pid for root in roots if (pid := processes[root]) is not None]
+def victims(what: str, processes: ProcessIds) -> list[int]:
+    """Return the pids that a fault affects, parents first. `what` is "agent", "postgres" or
+    "node"."""
+    agent = processes["agent"]
+    postmaster = processes["postmaster"]
+    whole_node = [agent, processes["guard"], postmaster]
+    roots = {"agent": [agent], "postgres": [postmaster]}.get(what, whole_node)
+    living = [pid for pid in roots if pid is not None]
     below = [] if what == "agent" else [pid for root in living for pid in descendants(root)]
     return list(dict.fromkeys([*living, *below]))
 

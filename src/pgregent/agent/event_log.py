@@ -4,14 +4,15 @@ import json
 import logging
 import os
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, cast
+from typing import cast
 
 from pgregent.adapters.postgres.datadir import diverged_wal
 from pgregent.agent.downtime import DowntimeTimer
 from pgregent.core.effects import Announce
 from pgregent.core.state import State
+from pgregent.messages.events import Event, LoggedEvent, SetAsideEvent
 
 log = logging.getLogger("pgregent")
 
@@ -42,14 +43,14 @@ class EventLog:
     def announce(self, effect: Announce) -> None:
         """Log and append an event of the core."""
         log.info("%s: %s (term %d): %s", self._member, effect.event, effect.term, effect.why)
-        fields: dict[str, Any] = {"why": effect.why, "term": effect.term}
+        event: Event = {**self._common_fields(effect.event, effect.why), "term": effect.term}
         if effect.how:
-            fields["how"] = effect.how
+            event["how"] = effect.how
         if effect.event == "primary":
-            fields["outage_ms"] = round(effect.outage * 1000)
+            event["outage_ms"] = round(effect.outage * 1000)
             if phases := self._downtime.phases(effect.outage):
-                fields["parts_ms"] = phases
-        self._append(effect.event, fields)
+                event["parts_ms"] = phases
+        self._append(event)
 
     def set_aside(self, path: Path, size: int) -> None:
         """Record that a replaced data directory, or WAL removed by a rewind, was preserved."""
@@ -57,20 +58,24 @@ class EventLog:
         why = f"moved the old data directory to {path}"
         if diverged_wal.DIR_INFIX in path.name:
             why = f"saved WAL that only this member had in {path}; inspect it with pg_waldump"
-        self._append("set_aside", {"why": why, "path": str(path), "bytes": size})
+        self._append(
+            SetAsideEvent(**self._common_fields("set_aside", why), path=str(path), bytes=size)
+        )
 
-    def recent(self) -> Sequence[Mapping[str, Any]]:
+    def recent(self) -> Sequence[LoggedEvent]:
         """Return the recent events, oldest first."""
         return tuple(self._recent)
 
-    def _append(self, event: str, fields: dict[str, Any]) -> None:
-        line = {
+    def _common_fields(self, event: str, why: str) -> LoggedEvent:
+        return {
             "v": VERSION,
             "ts": round(self._epoch(), 3),
             "event": event,
             "member": self._member,
-            **fields,
+            "why": why,
         }
+
+    def _append(self, line: LoggedEvent) -> None:
         self._recent.append(line)
         try:
             if self._path.exists() and self._path.stat().st_size > ROTATE_BYTES:
@@ -82,7 +87,7 @@ class EventLog:
             return
 
 
-def _tail(path: Path) -> Iterator[Mapping[str, Any]]:
+def _tail(path: Path) -> Iterator[LoggedEvent]:
     """Yield the events at the end of the file."""
     try:
         with path.open("rb") as file:
@@ -97,4 +102,4 @@ def _tail(path: Path) -> Iterator[Mapping[str, Any]]:
         except ValueError:
             continue  # The first line is truncated, and a power cut may have truncated the last.
         if isinstance(event, dict):
-            yield cast(dict[str, Any], event)
+            yield cast(LoggedEvent, event)

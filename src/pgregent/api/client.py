@@ -9,11 +9,12 @@ import re
 import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, cast
+from typing import cast
 
 from pgregent.adapters import dns
+from pgregent.messages.events import Event
 from pgregent.messages.older_agents import is_forecast
-from pgregent.messages.status import MemberStatus, Status, VerdictStatus
+from pgregent.messages.status import MemberStatus, ProblemStatus, Status, VerdictStatus
 from pgregent.ports.time_limits import time_limit
 
 TIMEOUT_S = 1.0
@@ -24,7 +25,6 @@ FORECAST_S = 6.0
 _BYTES_MAX = 4 << 20
 _CODE_HEADER = re.compile(rb"\r\nPgregent-Code: *(\w+)", re.IGNORECASE)
 _LENGTH_HEADER = re.compile(rb"\r\nContent-Length: *(\d+)", re.IGNORECASE)
-Event = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ class Statuses:
         return self.best.get("standby_leader") if self.best else None
 
     @property
-    def problems(self) -> dict[str, list[dict[str, str]]]:
+    def problems(self) -> dict[str, list[ProblemStatus]]:
         """Each member's problems, with `kind` and `text`. A member's own answer wins: the agent
         with the newest register may not reach it, or may be too old to pass problems on."""
         found = {name: m.get("problems", []) for name, m in _members(self.best).items()}
@@ -89,8 +89,8 @@ def _members(status: Status | None) -> dict[str, MemberStatus]:
 
 
 def _recency(status: Status) -> tuple[int, int, int, bool, bool]:
-    register: Mapping[str, Any] = status.get("register") or {}
-    numbers = (register.get(key) or 0 for key in ("seq", "round", "term"))
+    register = status.get("register") or {}
+    numbers = (register.get("seq"), register.get("round"), register.get("term"))
     version, round_, term = (n if isinstance(n, int) else 0 for n in numbers)
     return version, round_, term, _is_serving(status), _condition(status) == "no_primary"
 
@@ -109,7 +109,7 @@ def _is_serving(status: Status) -> bool:
 def _with_verdict(status: Status) -> Status:
     """Return the status with the verdict that follows from the fields of older releases."""
     states = {name: member.get("state") for name, member in _members(status).items()}
-    register: Mapping[str, Any] = status.get("register") or {}
+    register = status.get("register") or {}
     condition = "writable"
     why = status.get("why")
     reason = ""
@@ -173,7 +173,7 @@ async def _fetch_status(
 
 async def _get_json(
     host: str, port: int, path: str, tls: ssl.SSLContext | None, seconds: float = TIMEOUT_S
-) -> Mapping[str, Any]:
+) -> Mapping[str, object]:
     """Return an agent's JSON response to GET `path`; empty on any failure."""
     await dns.resolve_first([host])
     try:
@@ -182,7 +182,7 @@ async def _get_json(
         found = json.loads(body) if code == 200 else None
     except (OSError, TimeoutError, ValueError, asyncio.IncompleteReadError):
         return {}
-    return cast(Mapping[str, Any], found) if isinstance(found, dict) else {}
+    return cast(Mapping[str, object], found) if isinstance(found, dict) else {}
 
 
 async def fetch_events(
@@ -204,9 +204,14 @@ def parse_events(member: str, answer: Mapping[str, object]) -> list[Event]:
 def _valid_event(value: object) -> Event | None:
     if not isinstance(value, dict):
         return None
-    event = cast(dict[str, object], value)
-    expected = {"ts": int | float, "event": str, "why": str, "term": int}
-    return event if all(isinstance(event.get(k), kind) for k, kind in expected.items()) else None
+    event = cast(Event, value)
+    expected = (
+        (event.get("ts"), int | float),
+        (event.get("event"), str),
+        (event.get("why"), str),
+        (event.get("term"), int),
+    )
+    return event if all(isinstance(found, kind) for found, kind in expected) else None
 
 
 async def request(

@@ -2,8 +2,7 @@
 restart, so this agent queries the others."""
 
 import ssl
-from collections.abc import Mapping
-from typing import Any
+from typing import cast
 
 from aiohttp import web
 
@@ -11,8 +10,7 @@ from pgregent.api import patroni_documents
 from pgregent.api.node import Node
 from pgregent.api.query_peers import query_peers
 from pgregent.api.server import read_routes
-
-_KEYS = ("tags", "pending_restart", "pending_restart_reason", "scheduled_restart")
+from pgregent.messages.patroni import MemberDocument, ReportedFields
 
 
 def routes(node: Node, tls: ssl.SSLContext | None) -> list[web.RouteDef]:
@@ -20,16 +18,25 @@ def routes(node: Node, tls: ssl.SSLContext | None) -> list[web.RouteDef]:
 
     async def get(request: web.Request) -> web.Response:
         documents = await query_peers(node, tls)
-        reported = {name: _member_fields(document) for name, document in documents.items()}
+        reported = {
+            name: _reported_fields(cast(MemberDocument, document))
+            for name, document in documents.items()
+        }
         return web.json_response(patroni_documents.cluster(node, reported))
 
     return read_routes("/cluster", get)
 
 
-def _member_fields(document: Mapping[str, Any]) -> Mapping[str, Any]:
+def _reported_fields(document: MemberDocument) -> ReportedFields:
     if not document:
         return {}
-    fields = {key: document[key] for key in _KEYS if key in document}
+    fields: ReportedFields = {"tags": document.get("tags", {})}
+    if "pending_restart" in document:
+        fields["pending_restart"] = document["pending_restart"]
+    if "pending_restart_reason" in document:
+        fields["pending_restart_reason"] = document["pending_restart_reason"]
+    if "scheduled_restart" in document:
+        fields["scheduled_restart"] = document["scheduled_restart"]
     if version := patroni_documents.version_of(document):
         fields["pgregent_version"] = version
-    return {"tags": {}, **fields}
+    return fields

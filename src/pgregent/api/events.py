@@ -3,19 +3,21 @@ page."""
 
 import ssl
 from collections.abc import Callable, Sequence
+from typing import cast
 
 from aiohttp import web
 
-from pgregent.api.client import EVENTS_PATH, Event, parse_events
+from pgregent.api.client import EVENTS_PATH, parse_events
 from pgregent.api.node import Node
 from pgregent.api.query_peers import query_peers
 from pgregent.api.server import read_routes
+from pgregent.messages.events import Event, EventsDocument, LoggedEvent
 
 VERSION = 1
 _PRIVATE_EVENT = "set_aside"
 """This event is not served, because it names directories on the host."""
 
-RecentEvents = Callable[[], Sequence[Event]]
+RecentEvents = Callable[[], Sequence[LoggedEvent]]
 """Returns this member's recent events, oldest first."""
 
 
@@ -30,7 +32,7 @@ class Events:
 
     def routes(self) -> list[web.RouteDef]:
         return read_routes(
-            EVENTS_PATH, lambda _: web.json_response({"v": VERSION, "events": self._own()})
+            EVENTS_PATH, lambda _: web.json_response(EventsDocument(v=VERSION, events=self._own()))
         )
 
     async def refresh(self) -> None:
@@ -46,4 +48,6 @@ class Events:
         return sorted([*self._own(), *others], key=lambda event: event["ts"], reverse=True)
 
     def _own(self) -> list[Event]:
-        return [event for event in self._newest() if event.get("event") != _PRIVATE_EVENT]
+        return [
+            cast(Event, event) for event in self._newest() if event.get("event") != _PRIVATE_EVENT
+        ]

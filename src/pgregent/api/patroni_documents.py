@@ -2,34 +2,49 @@
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Any
 
 from pgregent import __version__
 from pgregent.api.node import Node, format_lsn, is_silent, patroni_state
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
+from pgregent.messages.patroni import (
+    ClusterDocument,
+    ClusterMember,
+    Lag,
+    LagFields,
+    MemberDocument,
+    PgregentFields,
+    ReplicationRow,
+    ReportedFields,
+    RestartFields,
+    RunningFields,
+    WalLocations,
+)
 
 COMPATIBLE_VERSION = "4.1.4"
 """The Patroni version that this API emulates. Tools read it to know what to expect."""
 
 
-def member_for_client(client: str, node: Node) -> dict[str, Any]:
+def member_for_client(client: str, node: Node) -> MemberDocument:
     """Return the body of GET /patroni for this User-Agent.
 
     A Patroni that was left running in this cluster polls the members before it promotes its server.
     It is always shown a primary, so that it does not promote.
     """
-    return member(node) | ({"role": "primary"} if client.startswith("Patroni/") else {})
+    document = member(node)
+    if client.startswith("Patroni/"):
+        document["role"] = "primary"
+    return document
 
 
-def member(node: Node) -> dict[str, Any]:
+def member(node: Node) -> MemberDocument:
     """Return the body of a health check. Unknown fields are omitted."""
     state = node.state
-    document: dict[str, Any] = {"state": node.pg_state, "role": node.role}
+    document: MemberDocument = {"state": node.pg_state, "role": node.role}
     if node.pg_state == "running":
-        document |= _running_fields(node)
+        document = {**document, **_running_fields(node)}
     if node.is_synchronous:
-        document[f"{_sync_kind(node)}_standby"] = True
+        document["sync_standby" if _sync_kind(node) == "sync" else "quorum_standby"] = True
     if node.has_no_primary:
         document["cluster_unlocked"] = True
     if node.is_in_failsafe_mode:
@@ -41,7 +56,7 @@ def member(node: Node) -> dict[str, Any]:
         document["tags"] = node.visible_tags
     if state.settings.site:
         document["site"] = state.settings.site
-    document |= _restart_fields(node)
+    document = {**document, **_restart_fields(node)}
     system_id = state.postgres.system_id or (state.register.system_id if state.register else "")
     if system_id:
         document["database_system_identifier"] = system_id
@@ -54,7 +69,7 @@ def member(node: Node) -> dict[str, Any]:
     return document
 
 
-def version_of(document: Mapping[str, Any]) -> str | None:
+def version_of(document: Mapping[str, object]) -> str | None:
     """Return the pgregent version in another agent's GET /patroni, or None if it has none."""
     match document:
         case {"pgregent": {"version": str(version)}}:
@@ -63,10 +78,10 @@ def version_of(document: Mapping[str, Any]) -> str | None:
             return None
 
 
-def _running_fields(node: Node) -> dict[str, Any]:
+def _running_fields(node: Node) -> RunningFields:
     postgres = node.state.postgres
     position = postgres.position
-    fields: dict[str, Any] = {}
+    fields: RunningFields = {}
     if postgres.started_at:
         fields["postmaster_start_time"] = _format_time(postgres.started_at)
     if (version := node.server_version()) is not None:
@@ -74,7 +89,7 @@ def _running_fields(node: Node) -> dict[str, Any]:
     if postgres.state is PgState.PRIMARY:
         fields["xlog"] = {"location": position.lsn if position else 0}
     else:
-        xlog: dict[str, Any] = {
+        xlog: WalLocations = {
             "received_location": position.lsn if position else 0,
             "replayed_location": postgres.replay_lsn,
             "paused": postgres.replay_paused,
@@ -96,17 +111,17 @@ def _format_time(seconds: float) -> str:
     return str(datetime.fromtimestamp(seconds, UTC))
 
 
-def _replication(node: Node) -> list[dict[str, Any]]:
+def _replication(node: Node) -> list[ReplicationRow]:
     sync_set = node.sync_set
     synchronous = sync_set.members if sync_set is not None and sync_set.k else ()
     labels = {member.label.lower() for member in synchronous}
     members = (record.incarnation for record in node.peer_records)
     names = {member.label.lower(): member.name for member in members}
-    rows: list[dict[str, Any]] = []
+    rows: list[ReplicationRow] = []
     for walsender in node.state.postgres.walsenders:
         is_sync = node.state.is_primary and walsender.application_name.lower() in labels
         label = walsender.application_name
-        row: dict[str, Any] = {"application_name": names.get(label.lower(), label)}
+        row: ReplicationRow = {"application_name": names.get(label.lower(), label)}
         if walsender.user:
             # A client without an address is connected through a Unix socket.
             row |= {"usename": walsender.user, "client_addr": walsender.client_addr or None}
@@ -118,9 +133,9 @@ def _replication(node: Node) -> list[dict[str, Any]]:
     return rows
 
 
-def _restart_fields(node: Node) -> dict[str, Any]:
+def _restart_fields(node: Node) -> RestartFields:
     """Return the fields about a pending and a scheduled restart."""
-    fields: dict[str, Any] = {}
+    fields: RestartFields = {}
     if node.current_pending_restart:
         fields["pending_restart"] = True
         fields["pending_restart_reason"] = {
@@ -132,7 +147,7 @@ def _restart_fields(node: Node) -> dict[str, Any]:
     return fields
 
 
-def _pgregent_fields(node: Node) -> dict[str, Any]:
+def _pgregent_fields(node: Node) -> PgregentFields:
     register = node.state.register
     return {
         "version": __version__,
@@ -149,30 +164,27 @@ def _sync_kind(node: Node) -> str:
     return "sync" if node.synchronous_mode == "on" else "quorum"
 
 
-def cluster(node: Node, reported: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
+def cluster(node: Node, reported: Mapping[str, ReportedFields]) -> ClusterDocument:
     """Return the body of GET /cluster: all members by name, except those expired after `ttl`.
     `reported` has the fields that only each member's own agent knows, by member name."""
-    fields: dict[str, Any] = {}
+    members = [
+        _member(node, record, reported.get(name, {}))
+        for name, record in sorted(node.records.items())
+        if not node.is_expired(name)
+    ]
+    document: ClusterDocument = {"members": members, "scope": node.scope}
     if node.state.settings.paused:
-        fields["pause"] = True
+        document["pause"] = True
     if node.scheduled_switchover is not None:
-        fields["scheduled_switchover"] = node.scheduled_switchover.document
-    return {
-        "members": [
-            _member(node, record, reported.get(name, {}))
-            for name, record in sorted(node.records.items())
-            if not node.is_expired(name)
-        ],
-        "scope": node.scope,
-        **fields,
-    }
+        document["scheduled_switchover"] = node.scheduled_switchover.document
+    return document
 
 
-def _member(node: Node, record: Record, reported: Mapping[str, Any]) -> dict[str, Any]:
+def _member(node: Node, record: Record, reported: ReportedFields) -> ClusterMember:
     leader = _is_leader(node, record)
     register = node.state.register
     title = "standby_leader" if register is not None and register.is_standby_cluster else "leader"
-    fields: dict[str, Any] = {
+    fields: ClusterMember = {
         "name": record.incarnation.name,
         "role": title if leader else _standby_role(node, record),
         "state": _state(node, record),
@@ -186,10 +198,10 @@ def _member(node: Node, record: Record, reported: Mapping[str, Any]) -> dict[str
         fields["timeline"] = record.position.timeline
     if record.incarnation == node.state.me:
         reported = {**_restart_fields(node), "pgregent_version": __version__}
-    fields |= {"tags": _tags(node, record), **reported}
-    if not fields["tags"]:
+    fields = {**fields, "tags": _tags(node, record), **reported}
+    if not fields.get("tags"):
         del fields["tags"]
-    return fields if leader else fields | _lags(node, record)
+    return fields if leader else {**fields, **_lags(node, record)}
 
 
 def _is_leader(node: Node, record: Record) -> bool:
@@ -226,19 +238,22 @@ def _tags(node: Node, record: Record) -> dict[str, object]:
     return {tag: True for tag, on in flags.items() if on}
 
 
-def _lags(node: Node, record: Record) -> dict[str, Any]:
+def _lags(node: Node, record: Record) -> LagFields:
     end = node.primary_lsn
     received = record.position.lsn if record.position is not None else None
     replayed = record.replay_lsn if received is not None else None
-    fields: dict[str, Any] = {}
-    for lsn_key, lag_key, lsn in (
-        ("receive_lsn", "receive_lag", received),
-        ("replay_lsn", "replay_lag", replayed),
-        ("lsn", "lag", received),
-    ):
-        fields[lsn_key] = format_lsn(lsn) or "unknown"
-        fields[lag_key] = "unknown" if lsn is None or end is None else max(0, end - lsn)
-    return fields
+    return {
+        "receive_lsn": format_lsn(received) or "unknown",
+        "receive_lag": _lag(received, end),
+        "replay_lsn": format_lsn(replayed) or "unknown",
+        "replay_lag": _lag(replayed, end),
+        "lsn": format_lsn(received) or "unknown",
+        "lag": _lag(received, end),
+    }
+
+
+def _lag(lsn: int | None, end: int | None) -> Lag:
+    return "unknown" if lsn is None or end is None else max(0, end - lsn)
 
 
 def failsafe(node: Node) -> dict[str, str]:
@@ -250,7 +265,7 @@ def failsafe(node: Node) -> dict[str, str]:
     }
 
 
-def history(node: Node) -> list[list[Any]]:
+def history(node: Node) -> list[list[int | str]]:
     """Return the body of GET /history: each ended timeline, its LSN, reason, time and next
     primary."""
     register = node.state.register

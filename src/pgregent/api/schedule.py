@@ -3,9 +3,10 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 from pgregent.api.responses import Rejected
+from pgregent.messages.patroni import ScheduledRestartDocument, ScheduledSwitchoverDocument
 
 MAX_OVERDUE_S = 15.0
 """Seconds that a scheduled operation may be overdue and still start. Patroni uses 1.5 times
@@ -22,9 +23,9 @@ class ScheduledRestart:
     server_started_at: float
 
     @property
-    def document(self) -> dict[str, Any]:
+    def document(self) -> ScheduledRestartDocument:
         """Patroni's JSON."""
-        return {**self.body, "schedule": self.at.isoformat()}
+        return {**cast(ScheduledRestartDocument, self.body), "schedule": self.at.isoformat()}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,15 +38,16 @@ class ScheduledSwitchover:
     site: str = ""
 
     @property
-    def document(self) -> dict[str, str]:
+    def document(self) -> ScheduledSwitchoverDocument:
         """Patroni's JSON."""
-        found = {
-            "at": self.at.isoformat(),
-            "from": self.leader,
-            "to": self.candidate,
-            "site": self.site,
-        }
-        return {key: value for key, value in found.items() if value}
+        document: ScheduledSwitchoverDocument = {"at": self.at.isoformat()}
+        if self.leader:
+            document["from"] = self.leader
+        if self.candidate:
+            document["to"] = self.candidate
+        if self.site:
+            document["site"] = self.site
+        return document
 
 
 class SwitchoverSchedule(Protocol):

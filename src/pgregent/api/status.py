@@ -4,8 +4,7 @@ GET /pgregent/forecast returns the same, after asking the DCS's servers which of
 """
 
 import time
-from collections.abc import Callable, Mapping
-from dataclasses import asdict
+from collections.abc import Callable
 
 from aiohttp import web
 
@@ -33,7 +32,7 @@ from pgregent.core.operations.accepted_loss import (
 )
 from pgregent.core.reasons import code_of
 from pgregent.core.reports import explain
-from pgregent.core.reports.forecast import forecasts
+from pgregent.core.reports.forecast import Loss, forecasts
 from pgregent.core.reports.tolerance import explain_tolerance
 from pgregent.core.reports.verdict import Condition, Verdict, verdict
 from pgregent.core.state import State
@@ -43,9 +42,11 @@ from pgregent.core.types.record import Record
 from pgregent.core.types.register import CANCELLED, Position, Register
 from pgregent.core.wal.damaged_wal import is_beyond_repair, replayable_end
 from pgregent.messages.status import (
+    LossForecast,
     LossStatus,
     MemberStatus,
     MissingMember,
+    ProcessIds,
     Status,
     UpgradeStatus,
     VerdictFields,
@@ -55,7 +56,7 @@ from pgregent.messages.status import (
 
 VERSION = 1
 
-Processes = Callable[[], Mapping[str, int | None]]
+Processes = Callable[[], ProcessIds]
 _HEADLINES = {
     Condition.NO_PRIMARY: "no primary",
     Condition.UNKNOWN: "no primary is reachable from {name}",
@@ -149,7 +150,7 @@ def status(node: Node, processes: Processes) -> Status:
             "failure_code": code_of(state.operations.restore_work.failure),
         },
         "work": _work(state),
-        "processes": dict(processes()),
+        "processes": processes(),
     }
 
 
@@ -343,8 +344,19 @@ def verdict_fields(node: Node, own: Record) -> VerdictFields:
         "candidates": explain.failover_candidates(state, own),
         "succession": succession,
         "if_dies": if_dies,
-        "hosts": {name: asdict(loss) for name, loss in hosts.items()},
-        "sites": {site: asdict(loss) for site, loss in sites.items()},
+        "hosts": {name: _forecast(loss) for name, loss in hosts.items()},
+        "sites": {site: _forecast(loss) for site, loss in sites.items()},
+    }
+
+
+def _forecast(loss: Loss) -> LossForecast:
+    return {
+        "members": loss.members,
+        "loses_commits": loss.loses_commits,
+        "stops_writes": loss.stops_writes,
+        "text": loss.text,
+        "stops_dcs": loss.stops_dcs,
+        "may_stop_dcs": loss.may_stop_dcs,
     }
 
 

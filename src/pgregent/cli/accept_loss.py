@@ -7,7 +7,7 @@ import click
 from pgregent.cli.options import confirm
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import Operation, require_commits
-from pgregent.client.members import require_member, state_message
+from pgregent.client.members import require_member, require_register, state_message
 from pgregent.client.succession import longest_lease
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
@@ -43,7 +43,7 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
         f"Will {names} stay stopped or isolated until {candidate} is primary? Accept the loss?"
     )
     confirm(question, force)
-    request = PromoteWithLoss(seq=status["register"]["seq"], missing=tuple(missing))
+    request = PromoteWithLoss(seq=require_register(status)["seq"], missing=tuple(missing))
     ask_agent(target, candidate, request)
     click.echo(f"{candidate}: promotion requested")
     promotion = Operation(target, candidate, _TIMEOUT_S + longest_lease(status))

@@ -1,6 +1,6 @@
 """`pgregent dcs`: recover from the loss of the DCS's data, or of most of its servers."""
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -8,7 +8,7 @@ from pgregent.api.client import Statuses
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.client.lost_register import PrimarySearch, describe_refusals, recreate_register
-from pgregent.client.members import require_member
+from pgregent.client.members import require_member, require_register
 from pgregent.client.output import Steps
 from pgregent.client.succession import Succession, longest_lease
 from pgregent.client.target import Target, poll_agents_or_fail
@@ -104,7 +104,7 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
     chosen = member or statuses.best_name or ""
     require_member("--member", chosen, statuses)
     status = statuses.by_node[chosen]
-    register: dict[str, Any] | None = status.get("register") if status else None
+    register = status.get("register") if status else None
     if status is None or register is None:
         raise Refused(f"{chosen} has no saved cluster state; choose another member with --member")
     if not status["dcs"].get("lost"):
@@ -134,7 +134,7 @@ def restore(target: Target, member: str | None, accept_loss: bool) -> None:
 def _unreachable_members(status: Status, statuses: Statuses) -> list[str]:
     """Return the members that do not answer, including those named only in this copy of the
     register, whose addresses were lost with the DCS."""
-    register = status["register"]
+    register = require_register(status)
     named = {register["primary"]["name"], *(m["name"] for m in status.get("members") or ())}
     for rule in register["rules"]:
         named |= {m["name"] for m in (rule["writer"], *rule["members"])}
@@ -145,7 +145,7 @@ def _unreachable_members(status: Status, statuses: Statuses) -> list[str]:
 def _print_possible_loss(
     chosen: str, status: Status, cluster: Succession, unreachable: list[str]
 ) -> None:
-    register = status["register"]
+    register = require_register(status)
     primary = register["primary"]["name"]
     click.echo(f"cluster state saved on {chosen}: term {register['term']}, primary {primary}")
     click.echo(f"the agents have not restored it automatically: {status['dcs']['lost']}")

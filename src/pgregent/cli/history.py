@@ -1,13 +1,13 @@
 """`pgregent history`: which member became the primary, when, and why."""
 
 import time
-from typing import Any
 
 import click
 
 from pgregent.cli.options import FORMATS, format_option, print_rows, print_table
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.target import Target, poll_agents_or_fail
+from pgregent.messages.status import HistoryEntry
 
 COLUMNS = ("TL", "LSN", "Reason", "Timestamp", "New Leader", "Term")
 
@@ -29,7 +29,7 @@ def command(target: Target, form: str) -> None:
         print_rows(form, COLUMNS, rows)
 
 
-def _row(entry: dict[str, Any]) -> dict[str, Any]:
+def _row(entry: HistoryEntry) -> dict[str, object]:
     at = entry.get("at")
     when = time.strftime("%Y-%m-%dT%H:%M:%S%z", time.localtime(at)) if at else ""
     return {

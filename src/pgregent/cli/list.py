@@ -11,6 +11,7 @@ from pgregent.cli.options import FORMATS, format_option, print_rows, print_table
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.client.members import age_note, find_member, verdict_lines, warnings
 from pgregent.client.target import Target, check_dcs, poll_agents
+from pgregent.messages.patroni import ScheduledRestartDocument, ScheduledSwitchoverDocument
 from pgregent.messages.status import MemberStatus
 from pgregent.up.cluster_dir import HOST
 
@@ -88,9 +89,7 @@ def _print(target: Target, statuses: Statuses, form: str, extended: bool) -> Non
     if best.get("paused"):
         click.echo("Maintenance mode: on")
     if switchover := best.get("scheduled_switchover"):
-        click.echo(f"Switchover scheduled at: {switchover.pop('at')}")
-        for key, name in switchover.items():
-            click.echo(f"{key:>24}: {name}")
+        click.echo(format_scheduled_switchover(switchover))
     for line in verdict_lines(check_dcs(target, statuses, TIMEOUT_S)):
         click.echo(line)
 
@@ -147,7 +146,7 @@ def _row(target: Target, statuses: Statuses, name: str, member: MemberStatus) ->
         "Replay Lag": _megabytes(member.get("replay_lag")),
         "Pending restart": "*" if pending else "",
         "Pending restart reason": "\n".join(f"{k}: {v[0]}->{v[1]}" for k, v in pending.items()),
-        "Scheduled restart": format_scheduled_restart(own.get("scheduled_restart") or {}),
+        "Scheduled restart": format_scheduled_restart(own.get("scheduled_restart")),
         "Tags": own.get("tags") or "",
         "Why": why,
         "Version": own.get("version", _UNREPORTED_VERSION) if own else "",
@@ -155,7 +154,14 @@ def _row(target: Target, statuses: Statuses, name: str, member: MemberStatus) ->
     }
 
 
-def format_scheduled_restart(restart: dict[str, Any]) -> str:
+def format_scheduled_switchover(switchover: ScheduledSwitchoverDocument) -> str:
+    details = (f"{key:>24}: {name}" for key, name in switchover.items() if key != "at")
+    return "\n".join((f"Switchover scheduled at: {switchover['at']}", *details))
+
+
+def format_scheduled_restart(restart: ScheduledRestartDocument | None) -> str:
+    if restart is None:
+        return ""
     below = restart.get("postgres_version")
     return f"{restart.get('schedule', '')}{f' if version < {below}' if below else ''}"
 

@@ -100,7 +100,7 @@ def _wait_for_role(target: Target, role: Literal["primary", "standby_leader"]) -
         why = str(best.get("why") or "")
         runs = find_member(best, name or "").get("state") in ("running", "streaming")
         if name and runs and (best.get("serving") or role != "primary"):
-            register: dict[str, Any] = best.get("register") or {}
+            register = best.get("register") or {}
             click.echo(register.get("why", ""))
             click.echo(f"{name} is the {role.replace('_', ' ')} of {target.scope}")
             return

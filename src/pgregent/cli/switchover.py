@@ -1,7 +1,5 @@
 """`pgregent switchover` and `failover`: change the primary, and print each step."""
 
-from typing import Any
-
 import click
 
 from pgregent.cli.options import confirm, force_option
@@ -123,7 +121,7 @@ def failover(target: Target, candidate: str | None, *, accept_loss: bool, force:
             return
     status = statuses.judged
     primary = status.get("primary") or status.get("standby_leader")
-    register: dict[str, Any] = status.get("register") or {}
+    register = status.get("register") or {}
     is_stuck = not status.get("serving") and status["verdict"]["remedy"]
     if primary is None or register.get("electing") or is_stuck:
         why = f"{status.get('why')}; {status.get('succession')}"

@@ -4,7 +4,6 @@ import asyncio
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import Any
 
 import click
 from rich import box
@@ -13,11 +12,12 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from pgregent.api.client import Event, Statuses, fetch_events
+from pgregent.api.client import Statuses, fetch_events
 from pgregent.cli.list import member_rows
 from pgregent.cli.target import target_options
 from pgregent.client.members import is_outage, verdict_lines
 from pgregent.client.target import Target, poll_agents
+from pgregent.messages.events import Event
 
 _EVERY_S = 0.5
 _DOWNTIMES_SHOWN = 3
@@ -36,7 +36,6 @@ def command(target: Target) -> None:
 
     Press Ctrl-C to quit. If the output is a pipe or a file, the view is printed once.
     """
-
     console = Console(highlight=False, markup=False)
     if not console.is_terminal:
         console.print(_page(target))
@@ -51,7 +50,6 @@ def command(target: Target) -> None:
 
 
 def _page(target: Target) -> Group:
-
     statuses = poll_agents(target)
     events = asyncio.run(fetch_events(target.agents, target.tls))
     return Group(
@@ -64,7 +62,6 @@ def _page(target: Target) -> Group:
 
 def _head(target: Target, statuses: Statuses) -> Iterator[Text]:
     """Yield the header: which member accepts writes, and what commits wait for."""
-
     best = statuses.best
     if best is None:
         yield Text(f"{target.scope}: {target.no_answer_message}", style="bold red")
@@ -77,7 +74,6 @@ def _head(target: Target, statuses: Statuses) -> Iterator[Text]:
 
 
 def _members(target: Target, statuses: Statuses) -> Table:
-
     table = Table(box=box.SIMPLE_HEAD, expand=True)
     for column in _MEMBERS:
         table.add_column(column, no_wrap=column != "Why", ratio=1 if column == "Why" else None)
@@ -107,29 +103,28 @@ def _without_duplicates(events: Sequence[Event]) -> Sequence[Event]:
 
 def _downtime_bar(downtime: Event) -> Iterator[Text]:
     """Yield a write downtime as a bar with one colour per phase, and a legend in milliseconds."""
-
-    total = downtime["outage_ms"]
-    parts: dict[str, int] = downtime.get("parts_ms") or {}
+    total = downtime.get("outage_ms", 0)
+    parts = downtime.get("parts_ms") or {}
     head = f"{_clock(downtime)}  write downtime {total} ms; {downtime['member']} became the primary"
     yield Text(head, style="bold")
     bar = Text("          ")
     legend = Text("          ")
     done = 0
     for (name, took), colour in zip(parts.items(), _COLOURS, strict=False):
-        done, before = done + took, done
+        before = done
+        done += took
         bar.append("█" * (done * _BAR // total - before * _BAR // total), style=colour)
         legend.append(f"{_printable(name)} {took}  ", style=colour)
     yield from (bar, legend, Text()) if parts else (Text(),)
 
 
 def _event(event: Event) -> Text:
-
     kind = _printable(event["event"]).replace("_", " ")
     text = Text(f"{_clock(event)}  {event['member']:<8}  ", no_wrap=True, overflow="ellipsis")
     return text.append(f"{kind:<16}", style="cyan").append(_printable(event["why"]))
 
 
-def _clock(event: Any) -> str:
+def _clock(event: Event) -> str:
     return time.strftime("%H:%M:%S", time.localtime(event["ts"]))
 
 

@@ -1,7 +1,5 @@
 """`pgregent why`: the cluster's state, what it waits for, and what a failure would cause."""
 
-from typing import Any
-
 import click
 
 from pgregent.api.client import Statuses
@@ -28,51 +26,66 @@ def command(target: Target, form: str) -> None:
         click.echo(line)
 
 
-def _summary(statuses: Statuses) -> dict[str, Any]:
+def _summary(statuses: Statuses) -> dict[str, object]:
     best = statuses.judged
-    keys = ("primary", "serving", "term", "why", "succession", "tolerance", "if_dies", "dcs")
     problems = statuses.problems
-    primary = statuses.by_node.get(statuses.primary or "") or {}
     members = {
         m["name"]: {
             "state": m.get("state"),
             "why": m.get("why"),
-            "code": (statuses.by_node.get(m["name"]) or {}).get("state_code", ""),
+            "code": _state_code(statuses, m["name"]),
             "problems": problems[m["name"]],
         }
         for m in best.get("members") or ()
     }
     return {
         "v": 1,
-        **{key: best.get(key) for key in keys},
+        "primary": best.get("primary"),
+        "serving": best.get("serving"),
+        "term": best.get("term"),
+        "why": best.get("why"),
+        "succession": best.get("succession"),
+        "tolerance": best.get("tolerance"),
+        "if_dies": best.get("if_dies"),
+        "dcs": best.get("dcs"),
         "verdict": best.get("verdict"),
         "hosts": best.get("hosts") or {},
         "sites": best.get("sites") or {},
-        "failback": primary.get("failback") or "",
+        "failback": _failback(statuses),
         "members": members,
         "silent": statuses.unreachable,
     }
 
 
+def _state_code(statuses: Statuses, name: str) -> str:
+    return (statuses.by_node.get(name) or {}).get("state_code", "")
+
+
+def _failback(statuses: Statuses) -> str:
+    return (statuses.by_node.get(statuses.primary or "") or {}).get("failback") or ""
+
+
 def _lines(statuses: Statuses) -> list[str]:
-    summary = _summary(statuses)
+    best = statuses.judged
+    members = {member["name"]: member for member in best.get("members") or ()}
     lines = verdict_lines(statuses) or ["the agents have not reported a cluster state yet"]
     if not is_outage(statuses):
-        lines += filter(None, (summary["tolerance"], summary["failback"]))
+        lines += filter(None, (best.get("tolerance"), _failback(statuses)))
     lines.append("")
-    for name, member in summary["members"].items():
-        parts = (member["state"], member["why"])
-        code = f" [{member['code']}]" if member["code"] else age_note(statuses, name)
-        lines.append(f"{name}: {': '.join(str(part) for part in parts if part)}{code}")
-    shown = {name for name, m in summary["members"].items() if m["state"] == "not answering"}
-    lines += [f"{n}: its agent does not answer" for n in summary["silent"] if n not in shown]
-    dcs: dict[str, Any] = summary["dcs"] or {}
+    for name, member in members.items():
+        parts = (member.get("state"), member.get("why"))
+        code = _state_code(statuses, name)
+        note = f" [{code}]" if code else age_note(statuses, name)
+        lines.append(f"{name}: {': '.join(str(part) for part in parts if part)}{note}")
+    shown = {name for name, m in members.items() if m.get("state") == "not answering"}
+    lines += [f"{n}: its agent does not answer" for n in statuses.unreachable if n not in shown]
+    dcs = best.get("dcs") or {}
     lines.append(f"DCS: {dcs.get('why') or ('reachable' if dcs.get('ok') else 'unknown')}")
     lines += warnings(statuses)
     if is_outage(statuses):
         return lines
-    if_dies: dict[str, str] = summary["if_dies"] or {}
+    if_dies = best.get("if_dies") or {}
     lines += ["", *(f"if {name} failed now: {sentence}" for name, sentence in if_dies.items())]
-    for site, loss in summary["sites"].items():
+    for site, loss in (best.get("sites") or {}).items():
         lines.append(f"if site {site} ({', '.join(loss['members'])}) failed now: {loss['text']}")
     return lines

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from pgregent.api.client import Status, Statuses
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import IdleClock, Operation, leads_or_may_lead
-from pgregent.client.members import state_message
+from pgregent.client.members import require_register, state_message
 from pgregent.client.output import Steps
 from pgregent.client.rest import NoAnswer
 from pgregent.client.succession import Succession, longest_lease
@@ -50,7 +50,7 @@ def recreate_register(target: Target, name: str, seq: int, steps: Steps) -> None
         if not status["dcs"]["lost"]:
             steps.show("the DCS keys are restored")
             return
-        if status["register"]["seq"] != seq:
+        if require_register(status)["seq"] != seq:
             why = "its copy of the register has changed; check what could be lost"
             break
         why = f"{status['dcs']['why'] or 'the DCS does not store them'}; check the DCS"
@@ -198,7 +198,7 @@ class PrimarySearch:
         if cluster.refusals[name]:
             cause = f"{name} cannot be promoted yet ({describe_refusals(cluster)})"
             return _Wait(cause=cause, remedy=f"correct that, then run {command}")
-        request = PromoteWithLoss(seq=status["register"]["seq"], missing=tuple(missing))
+        request = PromoteWithLoss(seq=require_register(status)["seq"], missing=tuple(missing))
         try:
             ask_agent(self._target, name, request)
         except NoAnswer:

@@ -6,6 +6,7 @@ from typing import cast
 from pgregent.api.client import Statuses
 from pgregent.client.target import Target
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.messages.register import RegisterDocument
 from pgregent.messages.status import MemberStatus, Status
 
 
@@ -53,6 +54,14 @@ def require_status(name: str, status: Status | None) -> Status:
     if status is None:
         raise Unavailable(f"agent {name}", "no answer; check that this agent is running")
     return status
+
+
+def require_register(status: Status) -> RegisterDocument:
+    """Return the register in a status. Raises Unavailable if the agent has none."""
+    register = status["register"]
+    if register is None:
+        raise Unavailable(f"agent {status['name']}", "has not joined a cluster; see `pgregent why`")
+    return register
 
 
 def has_role(name: str, primary: str | None, role: str, standby_leader: str | None = None) -> bool:

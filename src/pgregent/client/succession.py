@@ -3,11 +3,10 @@
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
 
 from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.api.client import Status, Statuses
-from pgregent.client.members import find_member, state_message
+from pgregent.client.members import find_member, require_register, state_message
 from pgregent.core.codec import VERSION, decode
 from pgregent.core.quorum import WalEnds, can_elect
 from pgregent.core.types.observation import PgState
@@ -18,7 +17,7 @@ from pgregent.messages.status import LossStatus, MemberStatus
 
 def longest_lease(status: Status) -> float:
     """Return the seconds for which an election may wait for an asynchronous primary's lease."""
-    register: Mapping[str, Any] = status.get("register") or {}
+    register = status.get("register") or {}
     return max((rule.get("lease", 0.0) for rule in register.get("rules", ())), default=0.0)
 
 
@@ -33,7 +32,7 @@ class Succession:
     @classmethod
     def of(cls, statuses: Statuses, status: Status) -> "Succession":
         """Judge by the register in `status`. Raises Refused if it cannot be read."""
-        document = json.dumps({**status["register"], "v": VERSION}).encode()
+        document = json.dumps({**require_register(status), "v": VERSION}).encode()
         register = decode(Register, document, f"the register of {status['name']}")
         answers = {n: s for n, s in sorted(statuses.by_node.items()) if s is not None}
         return cls(register, answers, statuses.condition)

@@ -3,7 +3,7 @@
 from pgregent.api.client import Statuses
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import IdleClock, leads_or_may_lead, polls, require_commits
-from pgregent.client.members import find_member, state_message
+from pgregent.client.members import find_member, require_register, state_message
 from pgregent.client.output import Steps, say
 from pgregent.client.succession import Succession, longest_lease
 from pgregent.client.target import Target
@@ -19,7 +19,7 @@ _POLL_S = 0.05
 
 def is_asynchronous_election(statuses: Statuses) -> bool:
     status = statuses.judged
-    return longest_lease(status) > 0 and bool(status["register"].get("electing"))
+    return longest_lease(status) > 0 and bool(require_register(status).get("electing"))
 
 
 def wait_for_election(target: Target, before: Statuses, steps: Steps) -> Statuses:

@@ -6,7 +6,7 @@ import logging
 import os
 import signal
 import ssl
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from functools import partial
 
@@ -66,6 +66,7 @@ from pgregent.daemon import routes as app
 from pgregent.daemon.apply_config import RunningMember
 from pgregent.daemon.start_checks import check_scope_unused
 from pgregent.doctor.probes.start import find_obstacle
+from pgregent.messages.status import ProcessIds
 from pgregent.ports import dcs as port
 from pgregent.ports.peers import Introduction
 from pgregent.upgrade.service import SignedUpgrade, fetch_bundle
@@ -220,7 +221,7 @@ async def serve(
         await agent.close()
 
 
-def _processes(server: LocalServer) -> Mapping[str, int | None]:
+def _processes(server: LocalServer) -> ProcessIds:
     guard, postmaster = server.processes()
     return {"agent": os.getpid(), "guard": guard, "postmaster": postmaster}
 

@@ -2,10 +2,10 @@
 DCS is a file, and into a staging cluster through each member's own agent."""
 
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import asdict
 
 from pgregent.adapters.faults import frozen, kill_at_once, locked, victims
 from pgregent.client.agent_requests import ask_agent
+from pgregent.client.members import require_status
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.messages.operations import (
@@ -13,6 +13,7 @@ from pgregent.messages.operations import (
     InjectFault,
     StartSwitchover,
 )
+from pgregent.messages.status import ProcessIds
 from pgregent.up import processes
 
 
@@ -57,16 +58,17 @@ def inject(target: Target, what: str, member: str) -> AbstractContextManager[obj
         what = "freeze"
         hit = next((names for names in sites if member in names), hit)
     if what == "switchover":
-        term = (statuses.best or {}).get("term")
+        term = require_status(member, statuses.best)["term"]
         ask_agent(target, member, StartSwitchover(term=term, candidate=""))
     elif target.directory is None:
         for name in sorted(hit, key=lambda name: name == member):
-            started_at = (statuses.by_node[name] or {}).get("started_at")
+            started_at = require_status(name, statuses.by_node[name])["started_at"]
             ask_agent(target, name, InjectFault(fault=what, started_at=started_at))
     elif what == "dcs":
         return locked(target.directory.dcs_file)
     else:
-        nodes = [asdict(processes.member_processes(target.directory, name)) for name in hit]
+        members = (processes.member_processes(target.directory, name) for name in hit)
+        nodes = [ProcessIds(agent=m.agent, guard=m.guard, postmaster=m.postmaster) for m in members]
         if what == "freeze":
             return frozen([pid for pids in nodes for pid in victims("node", pids)])
         kill_at_once(victims(what, nodes[0]))

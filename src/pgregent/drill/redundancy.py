@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from pgregent.api.client import Status, Statuses
+from pgregent.client.members import require_register
 from pgregent.core.types.problem_kinds import SITE_UNPROTECTED
 
 Tags = Mapping[str, Any]
@@ -27,7 +28,7 @@ def why_not_redundant(statuses: Statuses) -> str:
             return f"{member['name']} is {member['state']}, not {expected}: {member['why']}"
     if len({member["timeline"] for member in members}) != 1:
         return "the members are on different timelines"
-    register = best["register"]
+    register = require_register(best)
     if len(register["rules"]) != 1 or register["electing"]:
         return "the primary or the synchronous standby set is changing"
     standbys = {m["name"]: tags.get(m["name"], {}) for m in members if m["name"] != best["primary"]}

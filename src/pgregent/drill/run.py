@@ -4,7 +4,8 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from pgregent.client.target import Target, poll_agents
+from pgregent.client.members import require_register
+from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.drill.history import Attempt
 from pgregent.drill.rounds import Round, RoundRunner
@@ -55,7 +56,7 @@ def run(
     runner = RoundRunner(target, writers, progress)
     runner.wait_until_redundant(_INITIAL_TIMEOUT_S)
     table = Table(conninfo)
-    register = (poll_agents(target).best or {})["register"]
+    register = require_register(poll_agents_or_fail(target).judged)
     table.check(register["system_id"])
     table.create()
     began = time.time()

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, Self
+from typing import Self
 
 from pgregent.core.errors import Refused
 from pgregent.hosts import etcd_join, other_hosts, systemd
@@ -21,6 +21,7 @@ from pgregent.hosts.merge import Update, read_text
 from pgregent.hosts.other_hosts import AGENT, ETCD, ZOOKEEPER, Server, ask
 from pgregent.hosts.services import ETC, MANIFEST, SERVICES, Manifest
 from pgregent.hosts.step import Step
+from pgregent.messages.status import Status
 from pgregent.utilities.atomic_files import file_errors, write_file
 from pgregent.utilities.attempts import attempts
 
@@ -205,7 +206,7 @@ def _role(server: Server) -> str:
     return other_hosts.dcs_role(server, ETC)
 
 
-def _status(agent: Server) -> dict[str, Any]:
+def _status(agent: Server) -> Status:
     return other_hosts.agent_status(agent, ETC)
 
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Generator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import yaml
 
@@ -19,6 +19,7 @@ from pgregent.adapters.tls_reload import new_context
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.hosts.merge import read_text
 from pgregent.hosts.services import CA, HOST_PEM, MEMBERS, SERVICES, Manifest
+from pgregent.messages.status import Status
 from pgregent.utilities.attempts import attempts
 
 AGENT = "agent"
@@ -127,8 +128,9 @@ def _poll(server: Server, folder: Path, path: str) -> dict[str, Any]:
     return {}
 
 
-def agent_status(server: Server, folder: Path) -> dict[str, Any]:
-    return _poll(server, folder, "/pgregent/status")
+def agent_status(server: Server, folder: Path) -> Status:
+    """Return the agent's status, which is empty if the agent does not answer."""
+    return cast(Status, _poll(server, folder, "/pgregent/status"))
 
 
 def dcs_role(server: Server, folder: Path) -> str:

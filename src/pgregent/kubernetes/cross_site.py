@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from pgregent.api.client import Status
-from pgregent.client.members import find_member
+from pgregent.client.members import find_member, require_register
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.settings import CrossSite
 
@@ -29,13 +29,15 @@ def keep_site_settings(wanted: Mapping[str, Any], stored: Mapping[str, Any]) -> 
 def expected_synchronous(status: Status, standbys: Sequence[str]) -> Sequence[str]:
     """Return the standbys that a healthy cluster has in its sync sets. `status` is the primary's.
     The other standbys only stream, but can take over as well."""
-    sites: list[list[str]] = [site["members"] for site in status.get("sites", {}).values()]
+    sites = [site["members"] for site in status.get("sites", {}).values()]
     own = next((names for names in sites if status["name"] in names), None)
     if own is None:
         return standbys
     local = [name for name in standbys if name in own]
     remote = [name for name in standbys if name not in own and any(name in s for s in sites)]
-    present = {m["name"] for sync_set in status["register"]["rules"] for m in sync_set["members"]}
+    present = {
+        m["name"] for sync_set in require_register(status)["rules"] for m in sync_set["members"]
+    }
     return {
         CrossSite.ANY: standbys,
         CrossSite.PREFER_REMOTE: remote or standbys,
@@ -54,7 +56,7 @@ def require_in_force(wanted: Mapping[str, Any], names: Sequence[str], status: St
         return
     if status.get(_MODE) != mode:
         raise Unavailable("primary", f"has not applied {_MODE}: {mode} yet")
-    sites: Mapping[str, Any] = status["sites"]
+    sites = status["sites"]
     for name in names:
         if not any(name in site["members"] for site in sites.values()):
             site = find_member(status, name).get("site")

@@ -12,7 +12,7 @@ import ssl
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import closing
 from functools import partial
-from typing import Any
+from typing import cast
 
 import uvloop
 
@@ -25,6 +25,7 @@ from pgregent.api.query_peers import TIMEOUT_S, get_json
 from pgregent.core.codec import api_address
 from pgregent.core.routing.routes import Address
 from pgregent.kubernetes.credentials import AGENT_PORT, Credentials
+from pgregent.messages.status import Status
 from pgregent.ports.keyring import Keyring
 from pgregent.watchers.subscriber import Subscriber, UnreachableAgents, configure_log
 
@@ -93,17 +94,19 @@ async def _follow_members(
             if missing:
                 asked += (address for name, address in known.items() if name not in missing)
             urls = (f"https://{host}:{port}/pgregent/status" for host, port in asked)
-            answers = await asyncio.gather(*(get_json(session, url) for url in urls))
+            documents = await asyncio.gather(*(get_json(session, url) for url in urls))
+            answers = cast(list[Status], documents)
             if statuses := [answer for answer in answers if answer.get("scope") == release]:
                 known = merge_addresses(known, channel.reasons(), statuses)
                 channel.set_peers(known)
-                if isinstance(seconds := statuses[0].get("hold_timeout"), int | float):
+                seconds = cast(object, statuses[0].get("hold_timeout"))
+                if isinstance(seconds, int | float):
                     gate.suggest_hold_timeout(seconds)
             await asyncio.sleep(_ASK_EVERY_S / 2 if missing else _ASK_EVERY_S)
 
 
 def merge_addresses(
-    known: Mapping[str, Address], missing: Collection[str], statuses: Iterable[Mapping[str, Any]]
+    known: Mapping[str, Address], missing: Collection[str], statuses: Iterable[Status]
 ) -> dict[str, Address]:
     """Return the agents' addresses. A connected agent keeps its address. Each `missing` or new one
     gets that of its latest heartbeat in `statuses`, and is dropped if they do not list it."""

@@ -17,7 +17,7 @@ from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.dynamic_config import difference, read_stored, store_config
 from pgregent.client.follow import require_commits
-from pgregent.client.members import find_member, state_message
+from pgregent.client.members import find_member, require_register, state_message
 from pgregent.client.output import say
 from pgregent.client.restart import restart_member
 from pgregent.client.switchover import switch_over
@@ -248,7 +248,7 @@ def _replace_next_pod(release: Release, goal: Goal, members: Members) -> bool:
 def _require_healthy(names: Sequence[str], members: Members) -> None:
     """Raise Unavailable unless these members are ready, and each standby could take over."""
     status = members.leader_status()
-    sync_sets = status["register"]["rules"]
+    sync_sets = require_register(status)["rules"]
     standbys = [name for name in members.pods if name != members.leader]
     synchronous = cross_site.expected_synchronous(status, standbys)
     _require_no_site_failure({name: pod for name, pod in members.pods.items() if name in names})

@@ -7,6 +7,9 @@ a program decides by the code beside them (see messages/older_agents.py).
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, TypedDict
 
+from pgregent.messages.patroni import ScheduledRestartDocument, ScheduledSwitchoverDocument
+from pgregent.messages.register import RegisterDocument
+
 
 class VerdictStatus(TypedDict):
     condition: Literal["writable", "commits_blocked", "no_primary", "unknown", "standby_cluster"]
@@ -16,6 +19,11 @@ class VerdictStatus(TypedDict):
     code: str
     needed: list[str]
     remedy: str
+
+
+class ProblemStatus(TypedDict):
+    kind: str
+    text: str
 
 
 class MemberStatus(TypedDict):
@@ -36,7 +44,7 @@ class MemberStatus(TypedDict):
     replay_lag: int | None
     serving: bool
     why: str
-    problems: list[dict[str, str]]
+    problems: list[ProblemStatus]
     heard_ms_ago: int | None
 
 
@@ -100,6 +108,34 @@ class WorkStatus(TypedDict):
     replayed: int
 
 
+class HistoryEntry(TypedDict):
+    """The start of a term, with the point at which the previous timeline ended."""
+
+    term: int
+    member: str
+    at: float
+    why: str
+    ended_timeline: int
+    ended_lsn: int
+
+
+class ProcessIds(TypedDict):
+    agent: int | None
+    guard: int | None
+    postmaster: int | None
+
+
+class LossForecast(TypedDict):
+    """What would happen if the hosts of `members` failed. See core.reports.forecast.Loss."""
+
+    members: Sequence[str]
+    loses_commits: bool
+    stops_writes: bool
+    text: str
+    stops_dcs: bool
+    may_stop_dcs: bool
+
+
 class VerdictFields(TypedDict):
     verdict: VerdictStatus
     serving: bool
@@ -109,8 +145,8 @@ class VerdictFields(TypedDict):
     candidates: Sequence[str]
     succession: str
     if_dies: dict[str, str]
-    hosts: dict[str, dict[str, Any]]
-    sites: dict[str, dict[str, Any]]
+    hosts: dict[str, LossForecast]
+    sites: dict[str, LossForecast]
 
 
 class Status(VerdictFields):
@@ -118,8 +154,8 @@ class Status(VerdictFields):
     version: str
     scope: str
     name: str
-    register: Any
-    """The `Register` as the DCS stores it; None if there is no cluster yet."""
+    register: RegisterDocument | None
+    """None if there is no cluster yet."""
     primary: str | None
     standby_leader: str | None
     term: int
@@ -129,7 +165,7 @@ class Status(VerdictFields):
     forgotten: dict[str, str]
     members: list[MemberStatus]
     dcs: DcsStatus
-    history: list[dict[str, Any]]
+    history: list[HistoryEntry]
     hold_timeout: float
     trusted_cas: Sequence[str]
     switchover: bool
@@ -152,13 +188,14 @@ class Status(VerdictFields):
     state: str
     server_version: int | None
     tags: Mapping[str, Any]
+    """The tags from the member's configuration file, where users may add their own."""
     drill: bool
     pending_restart: Mapping[str, Sequence[str]]
-    scheduled_restart: dict[str, Any] | None
-    scheduled_switchover: dict[str, Any] | None
+    scheduled_restart: ScheduledRestartDocument | None
+    scheduled_switchover: ScheduledSwitchoverDocument | None
     schedules: int
     upgrade: UpgradeStatus | None
     rollback: OperationStatus
     restore: OperationStatus
     work: WorkStatus
-    processes: dict[str, int | None]
+    processes: ProcessIds

@@ -11,6 +11,7 @@ from pgregent.adapters import http
 from pgregent.adapters.entry.gate import Gate
 from pgregent.adapters.peers.auth import derive_key
 from pgregent.config.lockfile import hold_lock
+from pgregent.messages.status import Status
 from pgregent.ports.keyring import Keyring
 from pgregent.up.cluster_dir import HOST, ClusterDir
 from pgregent.watchers.subscriber import Subscriber
@@ -49,4 +50,5 @@ async def _follow_hold_timeout(cluster: ClusterDir, gate: Gate) -> None:
             await asyncio.sleep(_ASK_EVERY_S)
             with suppress(aiohttp.ClientError, OSError, ValueError, KeyError):
                 async with session.get(f"http://{host}:{port}/pgregent/status") as response:
-                    gate.suggest_hold_timeout((await response.json())["hold_timeout"])
+                    status: Status = await response.json()
+                    gate.suggest_hold_timeout(status["hold_timeout"])

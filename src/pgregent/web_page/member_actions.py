@@ -1,5 +1,7 @@
 """Forwards the web page's restart and reinitialize requests to the member's agent."""
 
+from typing import cast
+
 from aiohttp import web
 
 from pgregent.api.body import read_object
@@ -14,6 +16,7 @@ from pgregent.messages.operations import (
     RestartServer,
 )
 from pgregent.messages.request import Started
+from pgregent.messages.status import Status
 
 
 def routes(node: Node, client: SignedClient) -> list[web.RouteDef]:
@@ -52,4 +55,4 @@ async def _run_id(node: Node, client: SignedClient, name: str) -> str:
     if name == node.state.me.name:
         return run_id(node.state)
     statuses = await query_peers(node, client.tls, "/pgregent/status")
-    return str(statuses.get(name, {}).get("started_at", ""))
+    return str(cast(Status, statuses.get(name, {})).get("started_at", ""))

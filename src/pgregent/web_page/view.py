@@ -5,11 +5,11 @@ from typing import Any
 
 from yarl import URL
 
-from pgregent.api.client import Event
 from pgregent.api.node import Node, format_lsn
 from pgregent.api.status import status
 from pgregent.core.types.register import NOBODY, Register, SyncSet, Term
-from pgregent.messages.status import MemberStatus
+from pgregent.messages.events import Event
+from pgregent.messages.status import MemberStatus, ProcessIds
 
 MAX_EVENTS = 60
 MAX_DOWNTIMES = 20
@@ -18,7 +18,7 @@ MAX_DOWNTIMES = 20
 def view(node: Node, events: Sequence[Event], versions: Mapping[str, str]) -> dict[str, Any]:
     """Return the data for the page, except for its charts. It is constant while nothing happens."""
     register = node.state.register
-    document = status(node, dict)
+    document = status(node, lambda: ProcessIds(agent=None, guard=None, postmaster=None))
     primary = document["primary"]
     return {
         **{key: document[key] for key in ("scope", "name", "primary", "term", "why", "succession")},
@@ -93,19 +93,19 @@ def downtimes(register: Register | None, events: Iterable[Event]) -> list[dict[s
         ]
         own.sort(key=lambda event: event["ts"])
         if before is not None:
-            periods.append(_failover(before, term, own.pop(0) if own else {}))
+            periods.append(_failover(before, term, own.pop(0) if own else None))
         periods += [_restart(term, event) for event in own]
     return sorted(periods, key=lambda outage: outage["at"], reverse=True)
 
 
-def _failover(before: Term, term: Term, event: Event) -> dict[str, Any]:
+def _failover(before: Term, term: Term, event: Event | None) -> dict[str, Any]:
     return {
-        "at": event.get("ts", term.at),
+        "at": event["ts"] if event else term.at,
         "from": before.primary.name,
         "to": term.primary.name,
         "why": term.why,
-        "ms": event.get("outage_ms"),
-        "parts": event.get("parts_ms", {}),
+        "ms": event.get("outage_ms") if event else None,
+        "parts": event.get("parts_ms", {}) if event else {},
         "term": term.term,
         "start": format_lsn(term.start),
         "ended": term.parent,
@@ -119,7 +119,7 @@ def _restart(term: Term, event: Event) -> dict[str, Any]:
         "from": term.primary.name,
         "to": term.primary.name,
         "why": event["why"],
-        "ms": event["outage_ms"],
+        "ms": event.get("outage_ms"),
         "parts": event.get("parts_ms", {}),
         "term": term.term,
     }

@@ -42,7 +42,7 @@ def member(node: Node) -> Document:
         **({"proxy_url": f"postgres://{node.proxy}/postgres"} if node.proxy else {}),
         "api_url": settings.api_url,
         "version": patroni_documents.COMPATIBLE_VERSION,
-        **{key: document[key] for key in _SHARED if key in document},
+        **{key: document.get(key) for key in _SHARED if key in document},
         **{key: lsn for key, lsn in positions.items() if lsn},
         _PGREGENT_KEY: __version__,
     }

@@ -1,18 +1,18 @@
 """`patronictl list`: exactly Patroni's columns and roles, because scripts search this output."""
 
 import time
-from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, cast
 
 import click
 import yaml
 
 from pgregent.api.client import Statuses
-from pgregent.cli.list import format_scheduled_restart, patroni_columns
+from pgregent.cli.list import format_scheduled_restart, format_scheduled_switchover, patroni_columns
 from pgregent.cli.options import FORMATS, format_option, watch_options
 from pgregent.cli.patroni_names.output import print_documents, print_separated, print_table
 from pgregent.client.rest import call_rest
 from pgregent.client.target import Source, Target, poll_agents, target_from
+from pgregent.messages.patroni import ClusterDocument, ClusterMember
 
 _RIGHT = ("TL", "Receive LSN", "Replay LSN", "Lag")
 _PORT = 5432
@@ -55,8 +55,10 @@ def command(
 def print_members(target: Target, statuses: Statuses, form: str, extended: bool = False) -> None:
     """Print the members as the best informed agent sees them; none if no agent answers."""
     agent = statuses.best_name
-    cluster = call_rest(target, agent, "GET", "/cluster").document if agent else {}
-    members: Sequence[Mapping[str, Any]] = cluster.get("members", ())
+    cluster = ClusterDocument(members=[], scope=target.scope)
+    if agent:
+        cluster = cast(ClusterDocument, call_rest(target, agent, "GET", "/cluster").document)
+    members = cluster.get("members", ())
     hosts = {member["host"] for member in members}
     with_port = len(hosts) < len(members) or any(member["port"] != _PORT for member in members)
     rows = [_row(target.scope, member, with_port) for member in members]
@@ -70,7 +72,7 @@ def print_members(target: Target, statuses: Statuses, form: str, extended: bool 
     if form == "tsv":
         print_separated(columns, [[row[c] for c in columns] for row in rows])
         return
-    register: Mapping[str, Any] = (statuses.best or {}).get("register") or {}
+    register = (statuses.best or {}).get("register") or {}
     state = register.get("system_id") or ("uninitialized" if agent or not target.agents else "?")
     headers = ["Lag" if column.endswith(" Lag") else column for column in columns[1:]]
     cells = [[row[c] for c in columns[1:]] for row in rows]
@@ -78,12 +80,10 @@ def print_members(target: Target, statuses: Statuses, form: str, extended: bool 
     if cluster.get("pause"):
         click.echo(" Maintenance mode: on")
     if switchover := cluster.get("scheduled_switchover"):
-        click.echo(f" Switchover scheduled at: {switchover.pop('at')}")
-        for key, name in switchover.items():
-            click.echo(f"{key:>24}: {name}")
+        click.echo(f" {format_scheduled_switchover(switchover)}")
 
 
-def _row(scope: str, member: Mapping[str, Any], with_port: bool) -> dict[str, Any]:
+def _row(scope: str, member: ClusterMember, with_port: bool) -> dict[str, Any]:
     reasons = member.get("pending_restart_reason", {}).items()
     return {
         "Cluster": scope,
@@ -100,7 +100,7 @@ def _row(scope: str, member: Mapping[str, Any], with_port: bool) -> dict[str, An
         "Pending restart reason": "\n".join(
             f"{name}: {values['old_value']}->{values['new_value']}" for name, values in reasons
         ),
-        "Scheduled restart": format_scheduled_restart(member.get("scheduled_restart", {})),
+        "Scheduled restart": format_scheduled_restart(member.get("scheduled_restart")),
         "Tags": member.get("tags", ""),
     }
 

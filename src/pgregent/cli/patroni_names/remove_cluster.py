@@ -71,7 +71,7 @@ def check_recreatable(statuses: Statuses) -> None:
     for name, status in statuses.by_node.items():
         if status and (
             status.get("switchover")
-            or (status.get("register") or dict[str, object]()).get("electing")
+            or (status.get("register") or {}).get("electing")
             or (status.get("upgrade") or {}).get("pending")
         ):
             raise Refused(

@@ -1,5 +1,7 @@
 """`patronictl version`, and the line of `patroni --version`."""
 
+from typing import cast
+
 import click
 
 from pgregent import __version__
@@ -7,6 +9,7 @@ from pgregent.api.patroni_documents import COMPATIBLE_VERSION
 from pgregent.client.rest import call_rest
 from pgregent.client.target import Source, target_from
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.messages.patroni import MemberDocument
 
 
 def print_version(label: str) -> None:
@@ -28,7 +31,8 @@ def command(source: Source, cluster: str | None, members: tuple[str, ...]) -> No
     target = target_from(source, cluster)
     for name in sorted(n for n in target.agents if not members or n in members):
         try:
-            member = call_rest(target, name, "GET", "/patroni", limit=5.0).document
+            reply = call_rest(target, name, "GET", "/patroni", limit=5.0)
+            member = cast(MemberDocument, reply.document)
         except (Refused, Unavailable) as error:
             click.echo(f"{name}: failed to get version: {error}")
             continue
