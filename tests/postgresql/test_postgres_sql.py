@@ -18,15 +18,14 @@ from pgregent.adapters.postgres.queries import roles as role_queries
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal.timelines import (
-    fork_point,
     history_files,
-    parse_history,
     remove_trailing_stubs,
     wal_timeline_at,
     write_stubs,
 )
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.utilities.atomic_files import remove_file
+from pgregent.utilities.timeline_history import fork_point, parse_history
 from tests.rigs.postgresql.pg import (
     ADMIN,
     SUPERUSER,

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.backups.restore import foreign_timelines, local_copy, workspace
 from pgregent.backups.restore.request import RestoreRequest
+from pgregent.utilities.wal_names import parse_lsn
 from tests.restore.restores import ROWS
 from tests.restore.test_restore_preparation import Cluster, cluster
 from tests.rigs.refusals import refused

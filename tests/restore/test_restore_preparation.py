@@ -14,13 +14,13 @@ import pytest
 from pgregent.adapters.postgres import conf_format, sql
 from pgregent.adapters.postgres.datadir import recovery
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.timelines import STUB
 from pgregent.backups.restore import plan, prepare, workspace
 from pgregent.backups.restore.request import RestoreRequest, parse_time
 from pgregent.backups.restore.workspace import Prepared
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod
 from pgregent.utilities.atomic_files import write_file
+from pgregent.utilities.timeline_history import STUB
 from tests.restore.archive.test_wal_archive import write_program
 from tests.restore.restores import ROWS, Site
 from tests.rigs.postgresql import pg

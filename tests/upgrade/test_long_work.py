@@ -9,7 +9,7 @@ from typing import BinaryIO
 
 import pytest
 
-from pgregent.adapters.postgres.wal.timelines import STUB
+from pgregent.utilities.timeline_history import STUB
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.plain import as_servers_user, own
 from tests.rigs.cluster.processes import belonging_to, command_line

@@ -10,12 +10,12 @@ from pgregent.adapters.postgres.own_thread import program_niceness
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import server_environment
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.backups.messages import BackupTest
 from pgregent.backups.repositories.stanza import read_own_stanza
 from pgregent.backups.restore import local_copy
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.core.errors import Refused
+from pgregent.utilities.wal_names import format_lsn
 
 _LOWEST_PRIORITY = 19
 _SESSION = (

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.api.client import Status, Statuses
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import Operation, leads_or_may_lead, remaining_problem, require_commits
@@ -16,6 +15,7 @@ from pgregent.messages.configuration import (
 from pgregent.messages.operations import (
     RestartServer,
 )
+from pgregent.utilities.wal_names import parse_lsn
 
 _APPLY_TIMEOUT_S = 30.0
 """Seconds to wait for an agent that is still applying a changed configuration."""

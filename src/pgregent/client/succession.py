@@ -4,7 +4,6 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.api.client import Status, Statuses
 from pgregent.client.members import find_member, require_register, state_message
 from pgregent.core.codec import VERSION, decode
@@ -13,6 +12,7 @@ from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import Incarnation, Position, Register
 from pgregent.messages.older_agents import is_loss_needed, loss_refusal_code
 from pgregent.messages.status import LossStatus, MemberStatus
+from pgregent.utilities.wal_names import parse_lsn
 
 
 def longest_lease(status: Status) -> float:

@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.dynamic_config import difference, read_stored, store_config
 from pgregent.client.follow import require_commits
@@ -34,6 +33,7 @@ from pgregent.messages.configuration import (
 from pgregent.messages.operations import (
     RemoveMember,
 )
+from pgregent.utilities.wal_names import parse_lsn
 
 _SET_BY_COMMANDS = ("pause", "standby_cluster")
 _AGENT_S = 30.0

@@ -12,8 +12,9 @@ from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.unmanaged import foreign_postmaster, session
-from pgregent.adapters.postgres.wal.timelines import parse_history, read_history
+from pgregent.adapters.postgres.wal.timelines import read_history
 from pgregent.migration.decisions.adoption import DataDir, EndedTimeline
+from pgregent.utilities.timeline_history import parse_history
 
 _STANDBYS = (
     "SELECT pid FROM pg_stat_replication WHERE state = 'streaming' AND replay_lsn IS NOT NULL"

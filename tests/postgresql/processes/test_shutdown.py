@@ -14,11 +14,11 @@ from pgregent.adapters.postgres.postmaster import children_titled
 from pgregent.adapters.postgres.queries import slots as slot_queries
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.wal.control_file import controldata
-from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.observation import PgState
 from pgregent.utilities.asyncio_tasks import now
 from pgregent.utilities.capture import tool_environment
+from pgregent.utilities.wal_names import format_lsn
 from tests.postgresql.storage.test_clone import (
     NOBODY,
     configure,

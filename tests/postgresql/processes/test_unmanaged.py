@@ -11,11 +11,11 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.unmanaged import foreign_postmaster
 from pgregent.adapters.postgres.wal.control_file import controldata
-from pgregent.adapters.postgres.wal.timelines import STUB, history_name
 from pgregent.core.types.observation import PgState
 from pgregent.migration import inspection, patroni_files
 from pgregent.migration.decisions.adoption import DataDir, EndedTimeline
 from pgregent.utilities.atomic_files import write_file
+from pgregent.utilities.timeline_history import STUB, history_name
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.members import NOBODY
 from tests.rigs.postgresql.trio import end

@@ -8,10 +8,11 @@ import pytest
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
-from pgregent.adapters.postgres.wal.timelines import HistoryEntry, history_files, parse_history
+from pgregent.adapters.postgres.wal.timelines import history_files
 from pgregent.core.errors import Unavailable
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.observation import PgState
+from pgregent.utilities.timeline_history import HistoryEntry, parse_history
 from tests.rigs.postgresql.trio import label, real_standbys, real_trio
 
 NOBODY = placeholder_names()

@@ -2,8 +2,9 @@
 
 from pathlib import Path
 
-from pgregent.adapters.postgres.wal.timelines import HistoryEntry, history_files, parse_history
+from pgregent.adapters.postgres.wal.timelines import history_files
 from pgregent.core.synchronous.sync_sets import placeholder_names
+from pgregent.utilities.timeline_history import HistoryEntry, parse_history
 from tests.rigs.postgresql.trio import label, real_standbys, real_trio
 
 NOBODY = placeholder_names()

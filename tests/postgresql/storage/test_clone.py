@@ -15,9 +15,9 @@ from pgregent.adapters.postgres.datadir import clone
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.utilities.atomic_files import write_file
+from pgregent.utilities.wal_names import format_lsn, parse_lsn
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.trio import RealTrio, label
 from tests.rigs.refusals import refused

@@ -12,11 +12,11 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.wal import kept_segment
 from pgregent.adapters.postgres.wal.layout import PAGE, record_start
 from pgregent.adapters.postgres.wal.segment_files import install_segment
-from pgregent.adapters.postgres.wal.segments import format_lsn, segment_name
 from pgregent.core.errors import Refused
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT
+from pgregent.utilities.wal_names import format_lsn, segment_name
 from tests.rigs.postgresql.segments import SEGMENT_SIZE
 from tests.rigs.postgresql.trio import Trio, any_of, real_standbys, real_trio
 

@@ -12,7 +12,7 @@ from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import controldata
-from pgregent.adapters.postgres.wal.segments import segment_name
+from pgregent.utilities.wal_names import segment_name
 from tests.rigs.postgresql import pg as fixture
 from tests.rigs.postgresql.pg import Pg, Servers, eventually
 from tests.rigs.postgresql.segments import SEGMENT_SIZE

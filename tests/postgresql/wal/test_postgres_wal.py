@@ -8,21 +8,23 @@ import pytest
 
 from pgregent.adapters.postgres.wal.control_file import parse_controldata
 from pgregent.adapters.postgres.wal.first_segment import complete_first_segments
-from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
 from pgregent.adapters.postgres.wal.timelines import (
-    STUB,
-    HistoryEntry,
-    fork_point,
     history_files,
-    is_stub,
     newest_segments,
-    parse_history,
     remove_trailing_stubs,
     wal_timeline_at,
     write_history_chain,
     write_stubs,
 )
 from pgregent.core.errors import Bug, Refused
+from pgregent.utilities.timeline_history import (
+    STUB,
+    HistoryEntry,
+    fork_point,
+    is_stub,
+    parse_history,
+)
+from pgregent.utilities.wal_names import format_lsn, parse_lsn
 from tests.rigs.postgresql.segments import SEGMENT_SIZE, fake_data_dir
 from tests.rigs.refusals import refused
 

@@ -22,23 +22,17 @@ from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.first_segment import complete_first_segments
 from pgregent.adapters.postgres.wal.layout import LONG_HEADER, PAGE, SHORT_HEADER
 from pgregent.adapters.postgres.wal.segment_files import MAX_PART, NewSegment
-from pgregent.adapters.postgres.wal.segments import (
-    format_lsn,
-    parse_lsn,
-    segment_name,
-    segment_number,
-    segment_size,
-)
+from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.adapters.postgres.wal.timelines import (
-    HistoryEntry,
     forks,
-    history_name,
     newest_segments,
     segment_in_history,
     wal_timeline_at,
 )
 from pgregent.core.errors import Refused
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING, ARCHIVE_GAP
+from pgregent.utilities.timeline_history import HistoryEntry, history_name
+from pgregent.utilities.wal_names import format_lsn, parse_lsn, segment_name, segment_number
 from tests.postgresql.storage.test_clone import (
     NOBODY,
     configure,

@@ -11,7 +11,7 @@ from pgregent.adapters.faults import frozen
 from pgregent.adapters.postgres.archive.saved_state import read
 from pgregent.adapters.postgres.segment_filling import Wal, useful_padding
 from pgregent.adapters.postgres.server import LocalServer
-from pgregent.adapters.postgres.wal.segments import segment_name
+from pgregent.utilities.wal_names import segment_name
 from tests.postgresql.storage.test_clone import NOBODY, configure, directory, member
 from tests.restore.archive.test_archiving import COPY, observe_until, promote
 from tests.rigs.postgresql.members import shown

@@ -17,11 +17,11 @@ from pgregent.adapters.postgres.wal import torn_record
 from pgregent.adapters.postgres.wal.control_file import controldata
 from pgregent.adapters.postgres.wal.layout import PAGE
 from pgregent.adapters.postgres.wal.records import WalFiles
-from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.adapters.postgres.wal.timelines import newest_segments
 from pgregent.core.errors import Unavailable
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.core.types.observation import PgState
+from pgregent.utilities.wal_names import parse_lsn
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.segments import SEGMENT_SIZE
 from tests.rigs.postgresql.trio import Trio, any_of, label, real_standbys, real_trio

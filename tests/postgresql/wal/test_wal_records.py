@@ -13,9 +13,9 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal import records
 from pgregent.adapters.postgres.wal.layout import PAGE
-from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
 from pgregent.core.synchronous.sync_sets import placeholder_names
 from pgregent.ports.postgres import Upstream
+from pgregent.utilities.wal_names import format_lsn, parse_lsn
 from tests.postgresql.wal.test_wal_holes import cable
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.segments import SEGMENT_SIZE

@@ -21,11 +21,11 @@ from pgregent.adapters.postgres.archive import (
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT
 from pgregent.adapters.postgres.wal.control_file import controldata
-from pgregent.adapters.postgres.wal.segments import format_lsn, segment_name, segment_number
-from pgregent.adapters.postgres.wal.timelines import STUB, history_name
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
+from pgregent.utilities.timeline_history import STUB, history_name
+from pgregent.utilities.wal_names import format_lsn, segment_name, segment_number
 from tests.postgresql.storage.test_clone import NOBODY, configure, directory, follow, member
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg

@@ -19,8 +19,9 @@ from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.wal.control_file import controldata
-from pgregent.adapters.postgres.wal.timelines import STUB, history_name, write_stubs
+from pgregent.adapters.postgres.wal.timelines import write_stubs
 from pgregent.utilities.atomic_files import write_file
+from pgregent.utilities.timeline_history import STUB, history_name
 from tests.rigs.postgresql.pg import Pg, Servers, copy_tree, eventually, servers_of, streams
 from tests.rigs.postgresql.segments import SEGMENT_SIZE
 from tests.rigs.waiting import LIMIT_S

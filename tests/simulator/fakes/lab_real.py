@@ -17,15 +17,11 @@ from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
-from pgregent.adapters.postgres.wal.segments import parse_lsn
-from pgregent.adapters.postgres.wal.timelines import (
-    STUB,
-    history_name,
-    remove_trailing_stubs,
-    wal_timeline_at,
-)
+from pgregent.adapters.postgres.wal.timelines import remove_trailing_stubs, wal_timeline_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.utilities.atomic_files import write_file
+from pgregent.utilities.timeline_history import STUB, history_name
+from pgregent.utilities.wal_names import parse_lsn
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.pg import Pg, Servers
 from tests.rigs.waiting import LIMIT_S

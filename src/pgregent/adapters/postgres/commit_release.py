@@ -31,11 +31,11 @@ from pgregent.adapters.postgres.conf.conf_files import RoleSettings
 from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.own_thread import start_thread
 from pgregent.adapters.postgres.queries.status import STAND_IN
-from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Postgres
 from pgregent.ports.time_limits import time_limit
 from pgregent.utilities.asyncio_tasks import FileRunner, Job
+from pgregent.utilities.wal_names import format_lsn
 
 STAND_IN_NAMES = f'ANY 1 ("{STAND_IN}")'
 CHECK_EVERY = 0.25

@@ -20,9 +20,10 @@ from pgregent.adapters.postgres.queries import promotion as promotion_queries
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import timelines
-from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Unavailable
 from pgregent.utilities.asyncio_tasks import POLL_INTERVAL, Poll
+from pgregent.utilities.timeline_history import is_stub
+from pgregent.utilities.wal_names import format_lsn
 
 CHECKPOINT_IDLE_TIMEOUT = 300.0
 PROMOTE_TIMEOUT = 15.0
@@ -42,7 +43,7 @@ def fill_history_below(config: ServerConfig, term: int) -> int:
 
 def correct_history(config: ServerConfig, timeline: int) -> None:
     """Apply `correct_fork` to a primary that may just have been promoted. Raises Refused."""
-    if not timelines.is_stub(timelines.read_history(config.data_dir, timeline)):
+    if not is_stub(timelines.read_history(config.data_dir, timeline)):
         timelines.correct_fork(config.data_dir, timeline, config.owner)
 
 

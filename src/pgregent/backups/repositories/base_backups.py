@@ -15,12 +15,7 @@ from pathlib import Path
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import layout
 from pgregent.adapters.postgres.wal.control_file import read_system_id
-from pgregent.adapters.postgres.wal.segments import (
-    SEGMENT_NAME,
-    file_names,
-    parse_lsn,
-    segment_name,
-)
+from pgregent.adapters.postgres.wal.segments import file_names
 from pgregent.backups.repositories.repository import (
     READ_TIMEOUT_S,
     Backup,
@@ -31,6 +26,7 @@ from pgregent.backups.repositories.repository import (
 )
 from pgregent.backups.restore import workspace
 from pgregent.core.errors import Refused
+from pgregent.utilities.wal_names import SEGMENT_NAME, parse_lsn, segment_name
 
 MANIFEST = "backup_manifest"
 _FILE = re.compile(r'Path": "(?:pg_tblspc/(\d+)/)?.*"Size": (\d+), "Last-Modified": "(.{19}) GMT"')

@@ -16,7 +16,6 @@ from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.intact_records import crc32c
 from pgregent.adapters.postgres.wal.layout import SEGMENT_SIZES
-from pgregent.adapters.postgres.wal.segments import parse_lsn, segment_name
 from pgregent.backups.repositories.repository import (
     READ_TIMEOUT_S,
     Backup,
@@ -26,6 +25,7 @@ from pgregent.backups.repositories.repository import (
 )
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import set_owner, write_file
+from pgregent.utilities.wal_names import parse_lsn, segment_name
 
 _SHARED_OPTION = re.compile(r"--(no-)?(stanza|config|repo\d*-|log-path|log-level-file)")
 """The options that all commands accept."""

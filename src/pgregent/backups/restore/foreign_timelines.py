@@ -4,13 +4,14 @@ import asyncio
 from datetime import timedelta
 
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal import takeovers, timelines
-from pgregent.adapters.postgres.wal.segments import SEGMENT_NAME, segment_number
+from pgregent.adapters.postgres.wal import timelines
 from pgregent.backups.restore import own_files
 from pgregent.backups.restore.request import format_time
 from pgregent.backups.restore.route import Archive
 from pgregent.backups.restore.wal_search import WalSearch
 from pgregent.core.errors import Refused
+from pgregent.utilities.timeline_history import fork_point, parse_history, takeover_time
+from pgregent.utilities.wal_names import SEGMENT_NAME, segment_number
 
 _HANDOVER = timedelta(seconds=2)
 """For how long a replaced primary may seem to commit: it has to stop, and has another clock."""
@@ -23,19 +24,19 @@ async def check(
     if the archive does not tell a copy from a restore of the cluster itself."""
     if own_files.system_id_of(config.data_dir) == archive.sample.system_id:
         own, history = timelines.newest_timeline(config.data_dir)
-        if timeline == own or timelines.fork_point(history, timeline) is not None:
+        if timeline == own or fork_point(history, timeline) is not None:
             return []
         if timeline > own:
             raise _refusal(f"{config.name} has never been on timeline {timeline}", own, timeline)
     history = archive.histories.get(timeline, b"")
     warnings = list[str]()
-    forks = {entry.timeline: entry.switch_lsn for entry in timelines.parse_history(history)}
+    forks = {entry.timeline: entry.switch_lsn for entry in parse_history(history)}
     names = sorted(name for name in archive.names if SEGMENT_NAME.fullmatch(name))
     ends = {int(name[:8], 16): name for name in names}
     for other in sorted((number for number in ends if number < timeline), reverse=True):
         end = (segment_number(ends[other], archive.segment_size) + 1) * archive.segment_size
         successor = min(number for number in (*forks, timeline) if number > other)
-        began = takeovers.takeover_time(history, successor)
+        began = takeover_time(history, successor)
         if began is None and end <= forks.get(other, 0):
             continue  # An ordinary failover.
         last = await search.last_commit(await asyncio.to_thread(archive.segments, other), end)

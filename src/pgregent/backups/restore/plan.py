@@ -11,8 +11,6 @@ from pgregent.adapters.postgres.datadir.recovery import Progress
 from pgregent.adapters.postgres.datadir.swap import check_replaceable
 from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal import takeovers, timelines
-from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
 from pgregent.backups.repositories import sources
 from pgregent.backups.repositories.repository import (
     Backup,
@@ -27,6 +25,8 @@ from pgregent.backups.restore.request import RestoreRequest, format_time, parse_
 from pgregent.backups.restore.route import Archive, Route
 from pgregent.backups.restore.wal_search import WalSearch
 from pgregent.core.errors import Refused
+from pgregent.utilities.timeline_history import is_stub, live_timeline
+from pgregent.utilities.wal_names import format_lsn, parse_lsn
 
 _ARCHIVE_NEWEST = "if the primary runs, `SELECT pg_switch_wal()` archives its newest WAL"
 
@@ -214,13 +214,13 @@ class _Planner:
 
     def _live(self, at: datetime | None) -> int:
         first = max(b.timeline for b in self.backups if at is None or b.time <= at)
-        return takeovers.live_timeline(self.archive.histories, at, first)
+        return live_timeline(self.archive.histories, at, first)
 
     async def _find_restore_point(self, live: int) -> tuple[int, int]:
         """Return the timeline and LSN of the newest such point. Abandoned timelines come last."""
         archive = self.archive
         name = self.request.name
-        real = [n for n, history in archive.histories.items() if not timelines.is_stub(history)]
+        real = [n for n, history in archive.histories.items() if not is_stub(history)]
         known = sorted({*real, *(backup.timeline for backup in self.backups)}, reverse=True)
         oldest = min(backup.start_lsn for backup in self.backups) // archive.segment_size
         searched: set[object] = set()

@@ -18,7 +18,6 @@ from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.postgres.preflight import check_data_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import takeovers, timelines
-from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
 from pgregent.backups.repositories import sources
 from pgregent.backups.repositories.repository import (
     Backup,
@@ -43,6 +42,8 @@ from pgregent.backups.restore.wal_search import WalSearch
 from pgregent.backups.restore.workspace import Prepared, discard, prepared
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import file_errors, fsync_dir, remove_file, write_file
+from pgregent.utilities.timeline_history import live_timeline
+from pgregent.utilities.wal_names import format_lsn, parse_lsn
 
 TIMELINE_MARGIN = 10
 """How many timelines the running cluster may use for failovers until the cut-over."""
@@ -275,7 +276,7 @@ def _route(archive: Archive, backup: Backup, plan: RestorePlan) -> tuple[int, Ro
     request = plan.request
     timeline = plan.timeline
     if not (request.time or request.lsn or request.name or request.timeline):
-        live = takeovers.live_timeline(archive.histories, None, timeline)
+        live = live_timeline(archive.histories, None, timeline)
         timeline = live if archive.leads_to(backup, live) else timeline
     route = archive.route(backup, timeline)
     if not plan.target and request.lsn:

@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timezone
 from typing import Any, cast
 from zoneinfo import ZoneInfo, available_timezones
 
-from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn
 from pgregent.core.errors import Refused
+from pgregent.utilities.wal_names import format_lsn, parse_lsn
 
 # Stricter than `fromisoformat`, which reads 07.49 as a fraction of a second after 07:00.
 _TIME = re.compile(

@@ -7,15 +7,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.adapters.postgres.wal import timelines
-from pgregent.adapters.postgres.wal.segments import (
-    SEGMENT_NAME,
-    format_lsn,
-    segment_name,
-    segment_number,
-)
 from pgregent.backups.repositories.repository import Backup, Repository
 from pgregent.core.errors import Refused
+from pgregent.utilities.timeline_history import (
+    HISTORY_NAME,
+    HistoryEntry,
+    fork_point,
+    parse_history,
+)
+from pgregent.utilities.wal_names import SEGMENT_NAME, format_lsn, segment_name, segment_number
 
 _CONCURRENT_FETCHES = 4
 
@@ -63,7 +63,7 @@ class Archive:
     async def read(repository: Repository, sample: Backup, scratch: Path) -> "Archive":
         names = await repository.archived(sample)
         # Not `filter`, which would hold the GIL until it has seen the whole archive.
-        wanted = sorted(name for name in names if timelines.HISTORY_NAME.fullmatch(name))
+        wanted = sorted(name for name in names if HISTORY_NAME.fullmatch(name))
         histories: dict[int, bytes] = {}
         for at in range(0, len(wanted), _CONCURRENT_FETCHES):
             batch = wanted[at : at + _CONCURRENT_FETCHES]
@@ -85,7 +85,7 @@ class Archive:
 
     def leads_to(self, backup: Backup, timeline: int) -> bool:
         """True if the backup ended in the history of `timeline`."""
-        fork = timelines.fork_point(self.histories.get(timeline, b""), backup.timeline)
+        fork = fork_point(self.histories.get(timeline, b""), backup.timeline)
         return backup.timeline == timeline or (fork is not None and backup.end_lsn <= fork)
 
     def segments(self, timeline: int, first: int = 0) -> list[Segment]:
@@ -137,16 +137,14 @@ class Archive:
                 file.truncate(self.segment_size)
 
     def _lineage(self, timeline: int) -> "_Lineage":
-        entries = timelines.parse_history(self.histories.get(timeline, b""))
+        entries = parse_history(self.histories.get(timeline, b""))
         return _Lineage(timeline=timeline, entries=entries, size=self.segment_size)
 
 
 class _Lineage:
     """`timelines.segment_in_history` for many segments."""
 
-    def __init__(
-        self, *, timeline: int, entries: Sequence[timelines.HistoryEntry], size: int
-    ) -> None:
+    def __init__(self, *, timeline: int, entries: Sequence[HistoryEntry], size: int) -> None:
         self._entries = entries
         self._size = size
         self._timelines = [*(entry.timeline for entry in entries), timeline]
@@ -155,7 +153,7 @@ class _Lineage:
     def name(self, number: int) -> str:
         return segment_name(self._timelines[bisect_right(self._forks, number)], number, self._size)
 
-    def forks_in(self, number: int) -> list[timelines.HistoryEntry]:
+    def forks_in(self, number: int) -> list[HistoryEntry]:
         first = bisect_right(self._forks, number - 1)
         last = bisect_right(self._forks, number)
         return [entry for entry in self._entries[first:last] if entry.switch_lsn % self._size]

@@ -21,7 +21,6 @@ from pgregent.adapters.postgres.datadir.swap import check_replaceable
 from pgregent.adapters.postgres.own_thread import in_own_loop
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.api.body import Body, invalid_value, is_set
 from pgregent.api.node import Node
 from pgregent.api.signed.route import require_fields, untyped_route
@@ -40,6 +39,7 @@ from pgregent.core.types.register import Restore
 from pgregent.messages import signing
 from pgregent.ports.keyring import Key
 from pgregent.utilities.atomic_files import file_errors
+from pgregent.utilities.wal_names import format_lsn
 
 _POLL_S = 0.5
 """Seconds for which a request waits for the end of the work."""

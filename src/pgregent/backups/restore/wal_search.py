@@ -11,10 +11,10 @@ from pgregent.adapters.postgres.datadir.recovery import Progress
 from pgregent.adapters.postgres.process.tools import CommandFailed
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import layout
-from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn, segment_name
 from pgregent.backups.repositories.repository import READ_TIMEOUT_S, run
 from pgregent.backups.restore.route import Archive, Segment
 from pgregent.core.errors import Refused
+from pgregent.utilities.wal_names import format_lsn, parse_lsn, segment_name
 
 _OVERLAP = 1 << 20
 """How far a record other than a commit may continue in the next segment, and still be found."""

@@ -1,6 +1,5 @@
 """A minor update: a rolling restart of the standbys, and one switchover."""
 
-from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.api.client import Statuses
 from pgregent.client.agent_requests import call_agent
 from pgregent.client.follow import Operation, require_commits
@@ -14,6 +13,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.messages.signing import BIN_DIR
 from pgregent.messages.status import MemberStatus, Status
 from pgregent.upgrade.client.checks import Plan
+from pgregent.utilities.wal_names import parse_lsn
 
 _TIMEOUT_S = 86400.0
 _REJOIN_S = 600.0

@@ -8,10 +8,10 @@ from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import ControlData
-from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Upgrade
 from pgregent.upgrade.steps import facts
+from pgregent.utilities.wal_names import format_lsn
 
 REPLAY_IDLE_S = 2.0
 """Seconds without replay after which a standby gives up, unless replay is merely slow."""

@@ -18,8 +18,6 @@ from pgregent.adapters.postgres.process.progress import CHECKPOINTER, POLL_EVERY
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.tablespaces import real_data_dir
 from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
-from pgregent.adapters.postgres.wal.segments import format_lsn, segment_name, segment_number
-from pgregent.adapters.postgres.wal.timelines import history_name
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Upgraded
 from pgregent.core.types.register import Upgrade
@@ -42,6 +40,8 @@ from pgregent.utilities.atomic_files import (
     has_group_access,
     write_file,
 )
+from pgregent.utilities.timeline_history import history_name
+from pgregent.utilities.wal_names import format_lsn, segment_name, segment_number
 
 WORK_DIR = "upgrade-work"
 BUNDLE = "upgrade.bundle"

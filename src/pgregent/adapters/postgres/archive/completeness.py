@@ -24,7 +24,6 @@ from pgregent.adapters.postgres.queries import archive as archive_queries
 from pgregent.adapters.postgres.queries.archive import Status
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.segment_files import extra_time
-from pgregent.adapters.postgres.wal.segments import segment_name, segment_number
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
@@ -33,6 +32,7 @@ from pgregent.core.wal.divergence import diverged_at
 from pgregent.ports.postgres import FOLLOWED, ArchiveIncomplete, Upstream
 from pgregent.utilities.asyncio_tasks import FileRunner, Job
 from pgregent.utilities.repeated_work import Attempts
+from pgregent.utilities.wal_names import segment_name, segment_number
 
 PASS_EVERY = 1.0
 BUSY_PASS_EVERY = 0.05

@@ -110,7 +110,7 @@ def _is_real_history(path: str) -> bool:
 
 
 def _is_stub(file: BinaryIO) -> bool:
-    from pgregent.adapters.postgres.wal.timelines import is_stub
+    from pgregent.utilities.timeline_history import is_stub
 
     file.seek(0)
     try:
@@ -256,8 +256,8 @@ def _fork_within(path: str, name: _Name, source: BinaryIO, common: int) -> str:
     first `common` bytes; otherwise ""."""
     from pathlib import Path
 
-    from pgregent.adapters.postgres.wal.segments import format_lsn
-    from pgregent.adapters.postgres.wal.timelines import fork_point
+    from pgregent.utilities.timeline_history import fork_point
+    from pgregent.utilities.wal_names import format_lsn
 
     here = Path(os.path.dirname(path))
     contents = (here.joinpath(history.text).read_bytes() for history in _histories(str(here)))

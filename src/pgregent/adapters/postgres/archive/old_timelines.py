@@ -18,14 +18,14 @@ from pgregent.adapters.postgres.queries.archive import Status
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import timelines
 from pgregent.adapters.postgres.wal.layout import check_segment
-from pgregent.adapters.postgres.wal.segments import segment_number
-from pgregent.adapters.postgres.wal.timelines import STUB, history_name, is_stub
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING, ARCHIVE_GAP
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.repeated_work import Attempts
+from pgregent.utilities.timeline_history import STUB, history_name, is_stub, parse_history
+from pgregent.utilities.wal_names import segment_number
 
 MAX_REJECTIONS = 2
 """A file counts as archived after this many failures, each followed by a success with another."""
@@ -155,7 +155,7 @@ class OldTimelineArchiver:
         history = (config.data_dir / "pg_wal" / history_name(self.timeline)).read_bytes()
         size = status.segment_size
         system_id = status.system_id
-        ends = [entry.switch_lsn // size for entry in timelines.parse_history(history)]
+        ends = [entry.switch_lsn // size for entry in parse_history(history)]
         here = list[str]()
         gone = list[str]()
         for number in range(watermark, ends[-1] if ends else 0):
@@ -181,7 +181,7 @@ class OldTimelineArchiver:
             return False
         history = await asyncio.to_thread((config.data_dir / "pg_wal" / own).read_bytes)
         # Timelines up to the first ancestor belong to the cluster before a major upgrade.
-        root = next((entry.timeline for entry in timelines.parse_history(history)), 1)
+        root = next((entry.timeline for entry in parse_history(history)), 1)
         numbers = range(max(root, done if done < self.timeline else 0) + 1, self.timeline)
         if numbers and (status.failing_on or not status.archived_recently):
             # A probe cannot tell a missing file from an archive that is down.

@@ -26,9 +26,10 @@ from pgregent.adapters.postgres.wal.segment_files import (
     extra_time,
     install_segment,
 )
-from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Upstream
+from pgregent.utilities.timeline_history import fork_point, is_stub
+from pgregent.utilities.wal_names import format_lsn
 
 COMMAND_S = 300.0
 NO_RESTART_POINT = "0" * 24
@@ -139,7 +140,7 @@ def _prepare_backup(config: ServerConfig, data_dir: Path, primary: Primary) -> i
     """Write the primary's history files into the backup, and return the backup's first segment.
     Raises Refused if the backup is not on the primary's timeline history."""
     start, timeline = check_backup(config, data_dir, primary.system_id)
-    fork = timelines.fork_point(primary.history, timeline)
+    fork = fork_point(primary.history, timeline)
     if timeline != primary.timeline and (fork is None or start > fork):
         raise Refused(
             f"the backup starts at {format_lsn(start)} on timeline {timeline}, which is not in the "
@@ -151,7 +152,7 @@ def _prepare_backup(config: ServerConfig, data_dir: Path, primary: Primary) -> i
 
 def write_history(config: ServerConfig, data_dir: Path, lineage: Lineage) -> None:
     """Write the history files that recovery needs to find the timeline. Raises Refused."""
-    if not timelines.is_stub(lineage.history):
+    if not is_stub(lineage.history):
         timelines.write_history_chain(data_dir, lineage.timeline, lineage.history, config.owner)
 
 

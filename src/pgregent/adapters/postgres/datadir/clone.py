@@ -22,12 +22,12 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import upstream_host
 from pgregent.adapters.postgres.wal.layout import written_until
 from pgregent.adapters.postgres.wal.listing import list_wal
-from pgregent.adapters.postgres.wal.segments import segment_number
-from pgregent.adapters.postgres.wal.timelines import fork_point
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.postgres import Donor, ReplicaMethod, Upstream
 from pgregent.utilities import state_files
 from pgregent.utilities.atomic_files import fsync_dir, make_dir, remove_file, write_file
+from pgregent.utilities.timeline_history import fork_point
+from pgregent.utilities.wal_names import segment_number
 
 INFO_FILE = "copy.json"
 STARTED_FILE = "copy.begun"

@@ -25,6 +25,14 @@ from pgregent.adapters.postgres.wal.control_file import backup_start
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import BackupBootstrap
 from pgregent.utilities.atomic_files import list_dir
+from pgregent.utilities.timeline_history import (
+    fork_point,
+    history_name,
+    is_stub,
+    live_timeline,
+    parse_history,
+)
+from pgregent.utilities.wal_names import format_lsn
 
 OUTPUT_FILE = "bootstrap.log"
 """The file in the state directory with the last output of a failed command or recovery."""
@@ -92,17 +100,17 @@ async def plan_recovery(
     archive = await _Archive.open(config, work_dir, command)
     first = await asyncio.to_thread(_backup_timeline, config, work_dir)
     found = await archive.histories(first)
-    real = {n: text for n, text in found.items() if not timelines.is_stub(text)}
+    real = {n: text for n, text in found.items() if not is_stub(text)}
     histories = {**found, **await asyncio.to_thread(timelines.history_files, work_dir), **real}
     match settings.get("recovery_target_timeline", "latest"):
         case "latest":
             at = _zoned_time(settings.get("recovery_target_time", ""))
-            timeline = takeovers.live_timeline(histories, at, first)
+            timeline = live_timeline(histories, at, first)
         case "current":
             timeline = first
         case number:
             timeline = int(number, 0) if re.fullmatch(r"[1-9]\d*|0x[\da-fA-F]+", number) else 0
-    if timeline != first and timelines.fork_point(histories.get(timeline, b""), first) is None:
+    if timeline != first and fork_point(histories.get(timeline, b""), first) is None:
         raise Refused(
             f"the archive has no timeline {timeline} that continues the backup's timeline {first}: "
             "choose another backup or timeline"
@@ -132,7 +140,7 @@ async def recover(
     size = segments.segment_size(work_dir)
     history = wanted.histories.get(wanted.timeline, b"")
     last = done.end_lsn // size if done.missed is None else done.missed
-    forks = (entry.switch_lsn // size for entry in timelines.parse_history(history))
+    forks = (entry.switch_lsn // size for entry in parse_history(history))
 
     async def is_archived(number: int) -> bool:
         name = timelines.segment_in_history(history, wanted.timeline, number, size)
@@ -146,7 +154,7 @@ async def recover(
             break  # A running cluster has archived these since.
         name = timelines.segment_in_history(history, wanted.timeline, last, size)
         raise Refused(
-            f"recovery ended at {segments.format_lsn(done.end_lsn)}, before the end of the "
+            f"recovery ended at {format_lsn(done.end_lsn)}, before the end of the "
             f"archive, because {name} is {'damaged' if done.missed is None else 'missing'}: put "
             "that file back, use a later backup, or set a target before that position"
         )
@@ -196,7 +204,7 @@ class _Archive:
         """Learn a script's exit code for a missing file, by asking for one that cannot exist."""
         archive = _Archive(config, place, command)
         try:
-            await archive.read(timelines.history_name((1 << 32) - 1))
+            await archive.read(history_name((1 << 32) - 1))
         except tools.CommandFailed as error:
             if _KNOWN_TOOL.search(command) or not 0 < error.exit_code <= 125:
                 raise
@@ -207,7 +215,7 @@ class _Archive:
         found: dict[int, bytes] = {}
         number = max(first, 2)
         while number <= max((first, *found)) + LOOK_AHEAD:
-            if text := await self.read(timelines.history_name(number)):
+            if text := await self.read(history_name(number)):
                 found[number] = text
             number += 1
         return found

@@ -21,6 +21,8 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import segments, timelines
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import file_errors, remove_file, write_file
+from pgregent.utilities.timeline_history import STUB, history_name, is_stub
+from pgregent.utilities.wal_names import format_lsn, segment_name, segment_number
 
 NO_TIMEOUT_S = 365 * 86400.0
 """For work that grows with the database. It reports its progress, and can be cancelled."""
@@ -158,7 +160,7 @@ async def unusable_databases(
     size = segments.segment_size(place)
     control = await asyncio.to_thread(restored.control_data)
     for number in range(done.end_lsn // size, control.redo_lsn // size):
-        name = segments.segment_name(done.timeline, number, size)
+        name = segment_name(done.timeline, number, size)
         write_file(place / "pg_wal" / "archive_status" / f"{name}.ready", "", config.owner)
     return errors
 
@@ -220,30 +222,30 @@ class _Replay:
             return ""
         size = segments.segment_size(place)
         newest = self._present[-1]
-        number = segments.segment_number(newest, size)
+        number = segment_number(newest, size)
         # The end of recovery reads prepared transactions from pg_wal.
         if not self._restored.control_data().standby_minimums["max_prepared_transactions"]:
-            oldest = segments.segment_name(0, max(0, number - KEPT_SEGMENTS), size)[8:]
+            oldest = segment_name(0, max(0, number - KEPT_SEGMENTS), size)[8:]
             for name in (name for name in self._present if name[8:] < oldest):
                 (place / "pg_wal" / name).unlink(missing_ok=True)
                 (place / "pg_wal" / "archive_status" / f"{name}.done").unlink(missing_ok=True)
             self._present = [name for name in self._present if name[8:] >= oldest]
-        return f"replaying WAL at {segments.format_lsn(number * size)}, segment {newest}"
+        return f"replaying WAL at {format_lsn(number * size)}, segment {newest}"
 
 
 def _write_histories(restored: ServerConfig, recovery: Recovery) -> int:
     """Put a history file for every used timeline into pg_wal. Return the first unused one."""
     place = restored.data_dir
     own = timelines.history_files(restored.data_dir)
-    real = {n: text for n, text in recovery.histories.items() if not timelines.is_stub(text)}
+    real = {n: text for n, text in recovery.histories.items() if not is_stub(text)}
     known = {**own, **real}
     ancestors = timelines.ancestor_histories(known.get(recovery.timeline, b""))
     newest = max((recovery.above, recovery.timeline, *own, *recovery.histories))
     for number in range(2, newest + 1):
-        text = known.get(number, timelines.STUB)
-        text = ancestors.get(number, text) if timelines.is_stub(text) else text
+        text = known.get(number, STUB)
+        text = ancestors.get(number, text) if is_stub(text) else text
         if text != own.get(number):
-            write_file(place / "pg_wal" / timelines.history_name(number), text, restored.owner)
+            write_file(place / "pg_wal" / history_name(number), text, restored.owner)
     return newest + 1
 
 
@@ -295,7 +297,7 @@ def _first_missed(place: Path, end_lsn: int) -> int | None:
     def numbers(file: Path) -> set[int]:
         names = file.read_text().split()
         remove_file(file)
-        return {segments.segment_number(name, size) for name in names}
+        return {segment_number(name, size) for name in names}
 
     missed = numbers(place / _MISSED) - numbers(place / _FETCHED)
     return min((number for number in missed if number >= end_lsn // size), default=None)

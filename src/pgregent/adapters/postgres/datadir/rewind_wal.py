@@ -18,10 +18,12 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.control_file import backup_start
 from pgregent.adapters.postgres.wal.listing import list_wal
 from pgregent.adapters.postgres.wal.segment_files import NewSegment
-from pgregent.adapters.postgres.wal.segments import segment_number, segment_size
-from pgregent.adapters.postgres.wal.timelines import parse_history, read_history, segment_in_history
+from pgregent.adapters.postgres.wal.segments import segment_size
+from pgregent.adapters.postgres.wal.timelines import read_history, segment_in_history
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import file_errors, list_dir, remove_file, write_file
+from pgregent.utilities.timeline_history import parse_history
+from pgregent.utilities.wal_names import segment_number
 
 _STATES = ("ready", "done")
 

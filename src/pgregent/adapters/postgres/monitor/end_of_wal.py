@@ -20,13 +20,14 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import torn_record
 from pgregent.adapters.postgres.wal.control_file import ControlData
 from pgregent.adapters.postgres.wal.records import end_for_recovery
-from pgregent.adapters.postgres.wal.segments import segment_name, segment_number, segment_size
+from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.adapters.postgres.wal.timelines import wal_timeline_at
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import Position
 from pgregent.utilities.atomic_files import file_errors
 from pgregent.utilities.repeated_work import Attempts
+from pgregent.utilities.wal_names import segment_name, segment_number
 
 log = logging.getLogger("pgregent")
 

@@ -17,7 +17,6 @@ from pgregent.adapters.postgres.process import liveness
 from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.wal.intact_records import intact_record
 from pgregent.adapters.postgres.wal.records import WalFiles, has_complete_record
-from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.adapters.postgres.wal.timelines import wal_timeline_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.timing import BUSY_LIMIT
@@ -26,6 +25,7 @@ from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.types.problem_kinds import MEMBER_UNFIT, STANDBY_STUCK
 from pgregent.core.wal.damaged_wal import damage_problem
 from pgregent.utilities.asyncio_tasks import Job, now
+from pgregent.utilities.wal_names import format_lsn
 
 CHECK_EVERY = 0.25
 DAMAGED_AFTER = 1.0

@@ -26,10 +26,10 @@ from pgregent.adapters.postgres.process.environment import (
 from pgregent.adapters.postgres.process.installation import kill, postgres_version, spawn
 from pgregent.adapters.postgres.process.progress import POLL_EVERY, activity_counters
 from pgregent.adapters.postgres.sql import libpq_options
-from pgregent.adapters.postgres.wal.segments import format_lsn, parse_lsn, segment_name
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.utilities.atomic_files import Owner, write_file
 from pgregent.utilities.threads import start_thread
+from pgregent.utilities.wal_names import format_lsn, parse_lsn, segment_name
 
 _PROGRESS = re.compile(r"\d+/\d+ kB ")
 _LAST_RECORD = re.compile(r"error in WAL record at ([0-9A-F]+/[0-9A-F]+): ")

@@ -7,7 +7,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries.status import lsn_of
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, ServerConfig
 from pgregent.adapters.postgres.wal.segment_files import extra_time
-from pgregent.adapters.postgres.wal.segments import segment_number
+from pgregent.utilities.wal_names import segment_number
 
 TIMEOUT = 5.0
 

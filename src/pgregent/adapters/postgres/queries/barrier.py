@@ -8,8 +8,8 @@ from psycopg import errors
 from psycopg.rows import DictRow
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.core.errors import Unavailable
+from pgregent.utilities.wal_names import parse_lsn
 
 BARRIER_NAME = "pgregent barrier"
 

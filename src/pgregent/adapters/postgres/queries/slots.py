@@ -10,7 +10,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.queries.status import lsn_of, observe
 from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.adapters.postgres.wal.segment_files import extra_time
-from pgregent.adapters.postgres.wal.segments import format_lsn
+from pgregent.utilities.wal_names import format_lsn
 
 log = logging.getLogger("pgregent")
 

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from typing import Any, LiteralString
 
 from pgregent.adapters.postgres.sql import Connection, fetch, value
-from pgregent.adapters.postgres.wal.segments import parse_lsn
 from pgregent.core.errors import Refused
 from pgregent.core.types.observation import Walsender
+from pgregent.utilities.wal_names import parse_lsn
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,8 +2,8 @@
 
 from pgregent.adapters.postgres.queries.status import observe
 from pgregent.adapters.postgres.sql import Connection, fetch, value
-from pgregent.adapters.postgres.wal.segments import segment_name
-from pgregent.adapters.postgres.wal.timelines import history_name
+from pgregent.utilities.timeline_history import history_name
+from pgregent.utilities.wal_names import segment_name
 
 
 async def history(conn: Connection, timeline: int) -> bytes:

@@ -15,13 +15,13 @@ from pgregent.adapters.postgres.queries.slots import LogicalSlot
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.slot_files import FAILOVER_SINCE
 from pgregent.adapters.postgres.wal import timelines
-from pgregent.adapters.postgres.wal.segments import format_lsn
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import SLOT_LOST, SLOT_UNPROTECTED
 from pgregent.ports.time_limits import timeout_factor
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.atomic_files import remove_file
+from pgregent.utilities.wal_names import format_lsn
 
 _TABLE_SYNC_SLOT = re.compile(r"pg_\d+_sync_\d+_\d+")
 """The short-lived slots that a subscription uses for the initial copy of its tables."""

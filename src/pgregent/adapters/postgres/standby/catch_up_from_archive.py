@@ -20,14 +20,15 @@ from pgregent.adapters.postgres.queries import status as status_queries
 from pgregent.adapters.postgres.queries import wal as wal_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import divergence, upstream_archive, upstream_host
-from pgregent.adapters.postgres.wal.segments import format_lsn, segment_number
-from pgregent.adapters.postgres.wal.timelines import fork_point, read_history, wal_timeline_at
+from pgregent.adapters.postgres.wal.timelines import read_history, wal_timeline_at
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
 from pgregent.utilities.asyncio_tasks import FileRunner, Poll, now
+from pgregent.utilities.timeline_history import fork_point
+from pgregent.utilities.wal_names import format_lsn, segment_number
 
 RETRY_S = 1.0
 REPLAY_TIMEOUT = 15.0

@@ -9,11 +9,12 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.segment_files import MAX_PART, NewSegment, extend_segment
-from pgregent.adapters.postgres.wal.segments import segment_name, segment_size
+from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.adapters.postgres.wal.timelines import newest_segments
 from pgregent.core.errors import Refused
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.atomic_files import file_errors
+from pgregent.utilities.wal_names import segment_name
 
 Fetch = Callable[[int, int, int], Awaitable[tuple[int, bytes]]]
 """Takes a segment number and start and end offsets; returns the segment's timeline and that part of

@@ -18,11 +18,12 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby import upstream_host
 from pgregent.adapters.postgres.wal.layout import CHECKPOINT_REDO, PAGE, written_until
 from pgregent.adapters.postgres.wal.segments import segment_size
-from pgregent.adapters.postgres.wal.timelines import parse_history, read_history, segment_in_history
+from pgregent.adapters.postgres.wal.timelines import read_history, segment_in_history
 from pgregent.core.errors import Refused
 from pgregent.core.types.observation import NEEDS_CLONE
 from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
+from pgregent.utilities.timeline_history import parse_history
 
 CHECKS = 5
 AWAITED_CHECK_INTERVAL = 0.1

@@ -8,13 +8,15 @@ from pgregent.adapters.postgres.archive import restore_command
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.standby.divergence import divergence_point
 from pgregent.adapters.postgres.wal import timelines
-from pgregent.adapters.postgres.wal.segments import format_lsn, segment_size
+from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import STANDBY_STUCK
 from pgregent.core.types.register import Position
 from pgregent.utilities.atomic_files import remove_file, write_file
 from pgregent.utilities.failure_log import warn_once
+from pgregent.utilities.timeline_history import history_name, is_stub
+from pgregent.utilities.wal_names import format_lsn
 
 COMMAND_FILE = "standby_cluster.restore_command"
 """The file in the state directory that saves the command for the promotion, which starts when the
@@ -84,7 +86,7 @@ class ArchivedTimelines:
             number: history
             for files in (self._found, local)
             for number, history in files.items()
-            if number > end.timeline and not timelines.is_stub(history)
+            if number > end.timeline and not is_stub(history)
         }
         for number in sorted(real, reverse=True):
             if not divergence_point(end, ours, number, real[number]):
@@ -102,7 +104,7 @@ class ArchivedTimelines:
         while number <= max(known, above, self.newest) + gap:
             number += 1
             try:
-                name = timelines.history_name(number)
+                name = history_name(number)
                 config = self.config
                 path = await restore_command.fetch(
                     config, config.data_dir, name, timeout=self._timeout

@@ -16,13 +16,14 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.intact_records import Read, repairs
 from pgregent.adapters.postgres.wal.layout import CHUNK, PAGE
 from pgregent.adapters.postgres.wal.records import WalFiles
-from pgregent.adapters.postgres.wal.segments import format_lsn, segment_size
+from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.adapters.postgres.wal.timelines import newest_segments, segment_in_history
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Position
 from pgregent.ports.postgres import Upstream
 from pgregent.utilities.asyncio_tasks import FileRunner
 from pgregent.utilities.atomic_files import file_errors
+from pgregent.utilities.wal_names import format_lsn
 
 MAX_REPAIR_BYTES = 32 << 20
 """How much WAL one repair compares."""

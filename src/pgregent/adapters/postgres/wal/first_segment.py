@@ -4,9 +4,10 @@ import os
 from pathlib import Path
 
 from pgregent.adapters.postgres.wal.layout import CHUNK, PAGE, page_header
-from pgregent.adapters.postgres.wal.segments import segment_name, segment_size
+from pgregent.adapters.postgres.wal.segments import segment_size
 from pgregent.adapters.postgres.wal.timelines import forks
 from pgregent.utilities.atomic_files import file_errors
+from pgregent.utilities.wal_names import segment_name
 
 _SECTOR = 512
 

@@ -9,8 +9,9 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.wal.segment_files import NewSegment, keep_intact_records
 from pgregent.adapters.postgres.wal.segments import segment_size
-from pgregent.adapters.postgres.wal.timelines import fork_point, newest_segments, read_history
+from pgregent.adapters.postgres.wal.timelines import newest_segments, read_history
 from pgregent.utilities.atomic_files import Owner, file_errors
+from pgregent.utilities.timeline_history import fork_point
 
 _SUFFIX = ".kept"
 

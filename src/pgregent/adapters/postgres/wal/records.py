@@ -6,7 +6,8 @@ from typing import BinaryIO
 
 from pgregent.adapters.postgres.wal import layout
 from pgregent.adapters.postgres.wal.layout import PAGE, RECORD_HEADER, record_end, record_start
-from pgregent.adapters.postgres.wal.segments import segment_name, segment_size
+from pgregent.adapters.postgres.wal.segments import segment_size
+from pgregent.utilities.wal_names import segment_name
 
 _LAST_PAGES = 64
 

@@ -10,7 +10,6 @@ from typing import BinaryIO
 from pgregent.adapters.postgres.wal.intact_records import repairs
 from pgregent.adapters.postgres.wal.layout import CHUNK, check_segment, page_header
 from pgregent.adapters.postgres.wal.records import WalFiles
-from pgregent.adapters.postgres.wal.segments import segment_number
 from pgregent.utilities.atomic_files import (
     Owner,
     create_file,
@@ -19,6 +18,7 @@ from pgregent.utilities.atomic_files import (
     temporary_path,
     write_file,
 )
+from pgregent.utilities.wal_names import segment_number
 
 MAX_PART = 16 << 20
 """The most bytes of a segment to request from another server or agent at once."""

@@ -1,13 +1,11 @@
 """Reads and writes the timeline history files in pg_wal."""
 
-import re
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 from pgregent.adapters.postgres.wal import segments
 from pgregent.adapters.postgres.wal.listing import list_wal
-from pgregent.core.errors import Bug, Refused
+from pgregent.core.errors import Bug
 from pgregent.utilities.atomic_files import (
     Owner,
     file_errors,
@@ -15,11 +13,15 @@ from pgregent.utilities.atomic_files import (
     remove_file,
     write_file,
 )
-
-# Every member writes the same bytes: archives compare files, and members copy them from each other.
-STUB = b"# pgregent: nobody was promoted to this timeline\n"
-HISTORY_NAME = re.compile(r"([0-9A-F]{8})\.history")
-_ENTRY = re.compile(r"\s*(\d+)\s+([0-9A-Fa-f]{1,8}/[0-9A-Fa-f]{1,8})(?:\s+(.*))?")
+from pgregent.utilities.timeline_history import (
+    HISTORY_NAME,
+    STUB,
+    HistoryEntry,
+    history_name,
+    is_stub,
+    parse_history,
+)
+from pgregent.utilities.wal_names import format_lsn, segment_name, segment_number
 
 
 def wal_timeline_at(data_dir: Path, lsn: int) -> int | None:
@@ -32,7 +34,7 @@ def wal_timeline_at(data_dir: Path, lsn: int) -> int | None:
     if lsn <= 0:
         raise Bug(f"no WAL ends at {lsn}")
     size = segments.segment_size(data_dir)
-    wanted = segments.segment_name(0, (lsn - 1) // size, size)[8:]
+    wanted = segment_name(0, (lsn - 1) // size, size)[8:]
     timelines = {int(name[:8], 16) for name in list_wal(data_dir).segments if name[8:] == wanted}
     if not timelines:
         return None
@@ -56,47 +58,6 @@ def _with_history(timelines: set[int], data_dir: Path) -> set[int]:
         if lineage := parse_history(read_history(data_dir, timeline)):
             known.update((timeline, *(entry.timeline for entry in lineage)))
     return timelines & known or timelines
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class HistoryEntry:
-    """One line of a history file: the next timeline forked from `timeline` at `switch_lsn`."""
-
-    timeline: int
-    switch_lsn: int
-
-
-def parse_history(content: bytes) -> tuple[HistoryEntry, ...]:
-    """Return the ancestors in a history file, oldest first; none for a stub. Raises Refused."""
-    entries: list[HistoryEntry] = []
-    for line in content.decode("utf-8", "replace").splitlines():
-        if not line.strip() or line.lstrip().startswith("#"):
-            continue
-        found = _ENTRY.fullmatch(line)
-        if found is None or (entries and int(found[1]) <= entries[-1].timeline):
-            raise Refused(
-                f"corrupt timeline history line {line!r}; copy the file from a member",
-                "bad_history",
-            )
-        entries.append(
-            HistoryEntry(timeline=int(found[1]), switch_lsn=segments.parse_lsn(found[2]))
-        )
-    return tuple(entries)
-
-
-def is_stub(content: bytes) -> bool:
-    """True if a history file names no ancestor: no server was promoted to that timeline."""
-    return not parse_history(content)
-
-
-def fork_point(history: bytes, timeline: int) -> int | None:
-    """Return the LSN at which `history` forks from `timeline`; None if that is no ancestor."""
-    return next((e.switch_lsn for e in parse_history(history) if e.timeline == timeline), None)
-
-
-def history_name(timeline: int) -> str:
-    """Return the name of the history file of `timeline` (>= 2)."""
-    return f"{timeline:08X}.history"
 
 
 def _history_numbers(data_dir: Path) -> list[int]:
@@ -154,7 +115,7 @@ def segment_in_history(history: bytes, timeline: int, number: int, size: int) ->
     lineage = parse_history(history)
     timelines = [*(entry.timeline for entry in lineage), timeline]
     begun = (entry.switch_lsn // size <= number for entry in lineage)
-    return segments.segment_name(timelines[sum(begun)], number, size)
+    return segment_name(timelines[sum(begun)], number, size)
 
 
 def write_stubs(data_dir: Path, below: int, owner: Owner | None = None) -> None:
@@ -204,7 +165,7 @@ def correct_fork(data_dir: Path, timeline: int, owner: Owner | None = None) -> H
         return lineage[real]
     fork = HistoryEntry(timeline=lineage[real].timeline, switch_lsn=end)
     entries = (*lineage[:real], fork)
-    lines = [f"{e.timeline}\t{segments.format_lsn(e.switch_lsn)}\tpgregent" for e in entries]
+    lines = [f"{e.timeline}\t{format_lsn(e.switch_lsn)}\tpgregent" for e in entries]
     write_file(path, "\n".join(lines) + "\n", owner)
     return fork
 
@@ -240,7 +201,7 @@ def newest_segments(data_dir: Path) -> dict[int, tuple[int, Path]]:
     known = _with_history(set(timelines.values()), data_dir)
     size = segments.segment_size(data_dir)
     return {
-        segments.segment_number(name, size): (timeline, data_dir / "pg_wal" / name)
+        segment_number(name, size): (timeline, data_dir / "pg_wal" / name)
         for name, timeline in timelines.items()
         if timeline in known
     }
