@@ -53,10 +53,10 @@ def announced() -> Iterator[str]:
     for file in (ROOT / "src").rglob("*.py"):
         for call in ast.walk(ast.parse(file.read_text())):
             match call:
-                case ast.Call(func=ast.Name(id=name) | ast.Attribute(attr=name), args=[first, *_]):
-                    if name in ANNOUNCING:
-                        found = (part for part in ast.walk(first) if isinstance(part, ast.Constant))
-                        yield from (str(constant.value) for constant in found)
+                case ast.Call(ast.Name(id=name) | ast.Attribute(attr=name)) if name in ANNOUNCING:
+                    first, *_ = (*call.args, *call.keywords)
+                    found = (part for part in ast.walk(first) if isinstance(part, ast.Constant))
+                    yield from (str(constant.value) for constant in found)
 
 
 def test_the_page_has_the_events_that_are_announced() -> None:

@@ -138,7 +138,8 @@ async def test_a_request_with_another_key_is_rejected(there: Agent, path: str) -
 )
 async def test_a_body_that_is_not_understood(there: Agent, asked: Any) -> None:
     code, answer = await there.ask(EDIT_CONFIG, asked)
-    assert code == 400 and "config" in answer["error"] and "version" in answer["error"]
+    is_config_valid = isinstance(asked, dict) and asked["config"] == CHANGED
+    assert code == 400 and (" version:" if is_config_valid else " config:") in answer["error"]
     assert await there.stored() == INITIAL
 
 

@@ -213,7 +213,7 @@ async def test_a_body_that_is_not_understood(path: str, asked: object) -> None:
     async with agent(with_lost_register(primary())) as there:
         code, error = await there.ask(path, asked)
         assert (code, there.events) == (400, [])
-        assert "JSON" in error
+        assert path in error
 
 
 @pytest.mark.parametrize(

@@ -25,7 +25,7 @@ from pgregent.core.state import State
 from pgregent.core.state.operations import SwitchingOver
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import SyncSet
-from pgregent.messages.signing import RESET_DAMPING
+from pgregent.messages.operations import EndDamping
 from tests.rigs.api.members import (
     LOOPBACK,
     N1,
@@ -367,7 +367,7 @@ async def test_a_forwarded_refusal_keeps_its_code() -> None:
 
         async def forward(api_url: str, asked: Switchover) -> None:
             url = f"http://{LOOPBACK}:{port}/patroni"
-            await SignedClient(KEY, None).start(url, RESET_DAMPING, {"term": 2})
+            await SignedClient(KEY, None).start(url, EndDamping(term=2))
 
         async with agent(standby(), ask=forward) as asked:
             status, _ = await asked.ask("/switchover", {"leader": "n1"})

@@ -1,0 +1,139 @@
+"""Tests typed requests between the commands' client and a real web server, also when the two sides
+know different options, and when the answer is cut short or the agent has a bug."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+from aiohttp import web
+
+from pgregent.api import status
+from pgregent.api.signed.route import Served, signed_route
+from pgregent.client.agent_requests import ask_agent
+from pgregent.client.rest import NoAnswer, call_rest
+from pgregent.client.target import Target
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.messages.operations import (
+    PlannedSwitchover,
+    RestartServer,
+    ScheduleSwitchover,
+    StartSwitchover,
+)
+from pgregent.messages.request import Request, Started
+from tests.rigs.api.members import LOOPBACK, node, primary, served
+
+
+@dataclass(frozen=True, kw_only=True)
+class FutureRestart(RestartServer):
+    """A later release's request, with one more option."""
+
+    gently: bool = False
+
+
+def target(port: int = 0) -> Target:
+    return Target(scope="test", origin="test", agents={"n1": (LOOPBACK, port)}, secret=lambda: "s")
+
+
+async def ask(port: int, request: Request[object]) -> object:
+    return await asyncio.to_thread(ask_agent, target(port), "n1", request)
+
+
+@contextlib.asynccontextmanager
+async def old_agent(release: str, received: list[Any]) -> AsyncIterator[int]:
+    """Accept every field of every request, as the releases up to 0.4.0 do."""
+
+    async def show_status(_: web.Request) -> web.Response:
+        return web.json_response({"name": "n1", "version": release})
+
+    async def accept(request: web.Request) -> web.Response:
+        received.append(await request.json())
+        return web.json_response({"begun": True, "unknown": 1}, status=202)
+
+    routes = [web.get("/pgregent/status", show_status), web.post("/pgregent/{any}", accept)]
+    async with served(node(primary()), routes) as port:
+        yield port
+
+
+async def test_an_agent_refuses_an_unknown_option_only_if_it_is_used() -> None:
+    received: list[RestartServer] = []
+
+    async def restart(request: RestartServer) -> Started:
+        received.append(request)
+        return Started()
+
+    member = node(primary())
+    route = signed_route(target().key(), Served(RestartServer, restart))
+    async with served(member, [route, *status.routes(member, dict)]) as port:
+        with pytest.raises(Refused, match="gently") as refused:
+            await ask(port, FutureRestart(started_at="1", gently=True))
+        assert await ask(port, FutureRestart(started_at="2", trial=True)) == Started()
+    assert refused.value.code == "unknown_option"
+    assert received == [RestartServer(started_at="2", trial=True)]
+
+
+@pytest.mark.parametrize(
+    ("release", "asked"),
+    [
+        ("0.4.0", FutureRestart(started_at="1", gently=True)),
+        ("0.2.0", StartSwitchover(term=3, candidate="", site="b")),
+        (
+            "0.2.0",
+            ScheduleSwitchover(started_at="1", schedules=0, asked=PlannedSwitchover(site="b")),
+        ),
+    ],
+)
+async def test_no_option_is_sent_to_an_agent_that_would_ignore_it(
+    release: str, asked: Request[object]
+) -> None:
+    received: list[Any] = []
+    async with old_agent(release, received) as port:
+        with pytest.raises(Refused) as refused:
+            await ask(port, asked)
+    assert refused.value.code == "unknown_option"
+    assert not received
+
+
+async def test_an_older_agent_gets_the_options_that_it_knows() -> None:
+    received: list[Any] = []
+    async with old_agent("0.2.0", received) as port:
+        await ask(port, RestartServer(started_at="1", terminate=True, trial=True))
+    assert received == [{"started_at": "1", "terminate": True}]
+
+
+async def test_an_agents_bug_is_not_reported_as_a_refusal(caplog: pytest.LogCaptureFixture) -> None:
+    async def restart(_: RestartServer) -> Started:
+        raise KeyError("a password")
+
+    route = signed_route(target().key(), Served(RestartServer, restart))
+    async with served(node(primary()), [route]) as port:
+        with pytest.raises(Unavailable) as failed:
+            await ask(port, RestartServer(started_at="1"))
+    assert failed.value.code == "internal_error"
+    assert "a password" not in str(failed.value)
+    assert any(record.exc_info for record in caplog.records)
+
+
+@contextlib.asynccontextmanager
+async def responding(response: bytes) -> AsyncIterator[int]:
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"}")
+        writer.write(b"HTTP/1.0 202 Accepted\r\n" + response)
+        writer.close()
+
+    async with await asyncio.start_server(respond, LOOPBACK, 0) as server:
+        yield server.sockets[0].getsockname()[1]
+
+
+async def test_an_incomplete_json_answer_is_an_error() -> None:
+    async with responding(b'\r\n{"begun": tr') as port:
+        with pytest.raises(NoAnswer):
+            await ask(port, RestartServer(started_at="1"))
+
+
+async def test_a_response_that_is_shorter_than_announced_is_an_error() -> None:
+    async with responding(b"Content-Length: 22\r\n\r\nrestarted") as port:
+        with pytest.raises(NoAnswer):
+            await asyncio.to_thread(call_rest, target(port), "n1", "POST", "/restart", {})
