@@ -1,4 +1,4 @@
-"""A real Kubernetes with one node, or its API server alone.
+"""Runs a real Kubernetes with one node, or only its API server.
 
 The cluster runs in Kubernetes' rootless mode, as an unprivileged user, so kubelet cannot change the
 machine's kernel settings. It has its own namespaces, no route out, and cgroups below the caller's.
@@ -29,7 +29,7 @@ NODE_NEEDS = (*API_NEEDS, "kubernetes-node", "pgbackrest", "postgresql-15")
 SLOW_S = 150.0
 """The time limit for starting the cluster, and for replacing pods."""
 _ROOT_UID = 2_000_000
-"""The machine's id of the cluster's root."""
+"""The uid on this machine to which the cluster's root user is mapped."""
 _CGROUPS = Path("/sys/fs/cgroup")
 _CLONE_NEWNET = 0x40000000
 _CONFINE = """
@@ -52,7 +52,8 @@ class Cluster:
     pid: int
 
     def get(self, path: str) -> Any:
-        """Return an object of the API. A kubectl for each look would load the machine."""
+        """Fetch an object from the API directly, because polling with kubectl would load the
+        machine."""
         tls = ssl.create_default_context(cafile=self.directory / "api.crt")
         token = (self.directory / "tokens.csv").read_text().partition(",")[0]
         with closing(HTTPSConnection(files.NODE, 6443, timeout=30, context=tls)) as connection:
@@ -74,7 +75,7 @@ class Cluster:
         )
 
     def output(self, *argv: str | Path, text: str = "") -> str:
-        """Like `run`, for a command that has to succeed."""
+        """Run a command as `run` does, assert that it succeeds, and return its output."""
         done = self.run(*argv, text=text)
         assert done.returncode == 0, f"{argv}:\n{done.stdout}{done.stderr}"
         return done.stdout

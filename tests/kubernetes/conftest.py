@@ -1,4 +1,4 @@
-"""Where the kernel cannot run a node, its tests are left out, and pytest's summary names them."""
+"""Leaves out the tests of a node if the kernel cannot run one. pytest's summary counts them."""
 
 import pytest
 

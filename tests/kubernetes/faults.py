@@ -1,4 +1,4 @@
-"""What can happen to a release under writes. Each function returns when its fault is over."""
+"""Disturbs a Helm release while clients write. Each function returns when its fault is over."""
 
 import asyncio
 import time
@@ -29,7 +29,7 @@ def freeze(release: Release, writers: Writers) -> None:
 
 
 def drain(release: Release, writers: Writers) -> None:
-    """Drain the node of the primary's pod only. The budget must then keep the other members."""
+    """Evict only the primary's pod. The disruption budget must then protect the other members."""
     primary = release.healthy()["name"]
     command = ("kubectl", "drain", "node", "--delete-emptydir-data", "--pod-selector")
     label = "statefulset.kubernetes.io/pod-name"
@@ -64,7 +64,8 @@ def scale(release: Release, writers: Writers) -> None:
 
 
 def stop_api_server(release: Release, writers: Writers) -> None:
-    """Stop it until all agents have noticed, and for longer than the primary's lease."""
+    """Suspend the API server until all agents have noticed, and for longer than the primary's
+    lease."""
     agents, lease = release.agents(), release.values.get("agent", {}).get("lease", 5)
 
     def noticed() -> bool:

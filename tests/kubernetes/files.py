@@ -1,4 +1,4 @@
-"""The configuration files of the servers that servers.sh starts."""
+"""Writes the configuration files of the servers that servers.sh starts."""
 
 import json
 import secrets
@@ -56,7 +56,7 @@ def _kubeconfig(directory: Path, token: str) -> object:
 
 
 def _oom_score() -> int:
-    """Return this process's adjustment: without privileges, it cannot be lowered."""
+    """Return this process's `oom_score_adj`, which the unprivileged servers cannot lower."""
     return int(Path("/proc/self/oom_score_adj").read_text())
 
 
@@ -118,7 +118,8 @@ cni = {{bin_dir = "/usr/lib/cni", conf_dir = "{directory}/cni"}}
 
 
 def _corefile(directory: Path) -> str:
-    """As in many clusters, the name of a replaced pod keeps its old address for 30 s."""
+    """Return CoreDNS's configuration. As in many clusters, the name of a replaced pod keeps its old
+    address for 30 s."""
     return f"""\
 . {{
     bind {NODE}

@@ -1,5 +1,5 @@
-"""An image like that of deploy/compose/Dockerfile, made in seconds: of the working tree, and of
-this machine's Python, PostgreSQL and pgBackRest."""
+"""Builds an image like that of deploy/compose/Dockerfile in seconds, from the working tree and this
+machine's Python, PostgreSQL and pgBackRest."""
 
 import compileall
 import hashlib
@@ -63,7 +63,8 @@ def write_archive(file: Path) -> None:
 
 
 def _stop_signal() -> str:
-    """Return that of the real image. Its base has SIGINT, which causes no switchover."""
+    """Return the real image's stop signal. Its base image has SIGINT, which causes no
+    switchover."""
     found = re.search(r"^STOPSIGNAL (\w+)", _DOCKERFILE.read_text(), re.MULTILINE)
     return found[1] if found else "SIGINT"
 
@@ -103,7 +104,8 @@ def _machine_files(python: Path) -> Iterator[Path]:
 
 
 def _dependencies(name: str, extras: frozenset[str] = frozenset()) -> Iterator[tuple[Path, Path]]:
-    """Yield the files of the packages that this one requires: in the image, and here."""
+    """Yield the path in the image and the local path of each file of this package's
+    dependencies."""
     for needed in map(Requirement, metadata.requires(name) or ()):
         if not needed.marker or any(needed.marker.evaluate({"extra": e}) for e in {"", *extras}):
             for file in metadata.files(needed.name) or ():

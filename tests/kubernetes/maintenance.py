@@ -1,4 +1,4 @@
-"""An operator's jobs, as docs/kubernetes.md describes them, and the checks that follow each."""
+"""Runs an operator's maintenance jobs from docs/kubernetes.md, and checks the result of each."""
 
 import json
 import secrets
@@ -21,7 +21,8 @@ _NEW_CA = """
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 30 \
     -subj "/CN=pgregent CA of pg" -keyout tls.key -out tls.crt
 """
-"""It has the name of the generated CA, which makes the two harder to tell apart."""
+"""Creates a CA with the same name as the generated one, which makes the two harder to tell
+apart."""
 _EXPIRE = "openssl x509 -in tls.crt -signkey tls.key -days -1 -out old.crt; mv old.crt tls.crt"
 _READ_ARCHIVE = """
 pgbackrest --stanza="$1" --pg1-path=/tmp/copy restore
@@ -56,7 +57,8 @@ def replace_member(pg: Release) -> None:
 
 
 def renew_ca(pg: Release) -> None:
-    """Change to a CA of one's own. The Secret's name replaces all pods, with one switchover."""
+    """Change to the operator's own CA. Naming a new Secret replaces all pods, with one
+    switchover."""
     # Here the StatefulSet's own update would take two.
     if pg.healthy()["name"] != "pg-2":
         pg.pgregent("switchover", "--candidate", "pg-2", "--force")
@@ -72,7 +74,8 @@ def renew_ca(pg: Release) -> None:
 
 
 def renew_expired_ca(pg: Release) -> None:
-    """Let the CA of `renew_ca` expire. A replaced Secret must change nothing before the upgrade."""
+    """Let the CA of `renew_ca` expire, and renew it. Replacing the Secret must change nothing until
+    `helm upgrade` runs."""
     present = {key: pg.secret("ca", key) for key in ("tls.crt", "tls.key")}
     expired, pods = _make_ca(_EXPIRE, present), pg.uids()
     pg.write_secret("own-ca", expired)
@@ -93,7 +96,7 @@ def renew_expired_ca(pg: Release) -> None:
 
 
 def change_passwords(pg: Release) -> None:
-    """All four, without a switchover."""
+    """Change all four passwords, and check that this causes no switchover."""
     before, old, new = (pg.healthy()["term"], pg.uids()), pg.conninfo(), new_passwords()
     pg.write_secret(pg.values["passwords"]["existingSecret"], new)
     pg.upgrade()
@@ -131,7 +134,8 @@ def lose_dcs(pg: Release) -> None:
 
 
 def restore_twice(pg: Release) -> None:
-    """The second target is after the first, on the timeline that the first restore abandons."""
+    """Restore to two points in time. The second is later, on the timeline that the first
+    abandons."""
     targets: list[tuple[str, list[int]]] = []
     for key in (-10, -20):
         pg.query(f"INSERT INTO {TABLE} VALUES ({key}, 'before a target')")

@@ -45,7 +45,7 @@ def _require(done: subprocess.CompletedProcess[str]) -> None:
 
 
 def install(pg: Release, **values: Any) -> None:
-    """The node already has its image, so this leaves out Docker's commands."""
+    """Install the chart. Docker's commands are left out, because the node already has the image."""
     pg.values |= values
     commands = re.sub(r"(?m)^docker .*", "", _named(pg, recipe(PAGE, "Install", "helm install")))
     _require(_run(pg, re.sub("'image: .*'", lambda _: shlex.quote(_values_file(pg)), commands)))
@@ -81,6 +81,6 @@ def restore(pg: Release, time: str, *options: str) -> None:
 
 
 def delete_all(pg: Release) -> None:
-    """Leave only the backups."""
+    """Uninstall the release, and delete all its data except the backups."""
     _require(_run(pg, _named(pg, recipe(PAGE, "Uninstall"))))
     assert not (pg.pods() or pg.pods("gate"))

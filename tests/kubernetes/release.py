@@ -1,4 +1,4 @@
-"""An installation of the chart, and the clients that write to it."""
+"""Installs and operates a release of the Helm chart, and runs clients that write to it."""
 
 import asyncio
 import base64
@@ -42,8 +42,8 @@ DROP ROLE IF EXISTS app; CREATE ROLE app LOGIN PASSWORD 'app'; ALTER TABLE {TABL
 
 @dataclass(slots=True)
 class Release:
-    """`values` are those of the last installation or upgrade. Clients trust the CA that
-    these name, and `other_roots`."""
+    """One Helm release. `values` are those of its last installation or upgrade. Clients trust the
+    CA that these values name, and the certificates in `other_roots`."""
 
     cluster: Cluster
     namespace: str
@@ -72,7 +72,7 @@ class Release:
         assert done.returncode == 0, done.stderr
 
     def wait_for_job(self, component: str) -> None:
-        """Wait until only one such Job is left, and has succeeded."""
+        """Wait until only one Job of this component is left, and it has succeeded."""
 
         def look() -> bool:
             path = f"/apis/batch/v1/namespaces/{self.namespace}/jobs?{self._selector(component)}"
@@ -110,14 +110,14 @@ class Release:
         return {name: pod["metadata"]["uid"] for name, pod in self.pods(component).items()}
 
     def delete_pods(self, *names: str) -> None:
-        """Delete members' pods, and wait until they are gone. kubectl 1.34 can wait forever: for
-        the new pod of the same name."""
+        """Delete members' pods, and wait until they are gone. kubectl 1.34 cannot do the waiting,
+        because it may wait forever for the new pod of the same name."""
         old = {uid for name, uid in self.uids().items() if name in names}
         self.kubectl("delete", "pod", "--wait=false", *names)
         until("the pods are gone", lambda: old.isdisjoint(self.uids().values()), timeout=SLOW_S)
 
     def secret(self, name: str, key: str) -> str:
-        """Return a key of the Secret with the "passwords" or the "ca"."""
+        """Return a value from one of the release's Secrets. `name` is "passwords" or "ca"."""
         given = self.values.get("tls" if name == "ca" else name, {}).get("existingSecret")
         data = self.get(f"secrets/{given or f'{self.name}-{name}'}")["data"]
         return base64.b64decode(data[key]).decode()
@@ -143,7 +143,7 @@ class Release:
         return {name: (address, 8008) for name, address in addresses.items() if address}, tls
 
     def post(self, path: str, user: str, password: str) -> list[int]:
-        """Return each agent's status code."""
+        """Send a POST request with this login to every agent, and return the status codes."""
         (agents, tls), codes = self.agents(), list[int]()
         login = base64.b64encode(f"{user}:{password}".encode()).decode()
         for host, port in agents.values():
@@ -173,7 +173,8 @@ class Release:
         return until("the cluster is healthy", look, timeout=SLOW_S, every=0.4)
 
     def conninfo(self, service: str = "rw") -> str:
-        """Return how an application connects: through the Service, with a verified certificate."""
+        """Return a connection string that goes through the Service, and verifies the
+        certificate."""
         ca = self.cluster.directory / f"{self.namespace}-{self.name}.crt"
         ca.write_text(self.secret("ca", "ca.crt") + self.other_roots)
         return make_conninfo(
@@ -188,7 +189,8 @@ class Release:
         )
 
     def query(self, sql: str, service: str = "rw") -> list[Any]:
-        """Return the first column of the result. A new Service may not have its rules yet."""
+        """Run a statement, and return the first column. A refused connection is retried, because
+        kube-proxy may not route to a new Service yet."""
         conninfo = self.conninfo(service)
 
         def connect() -> psycopg.Connection | None:

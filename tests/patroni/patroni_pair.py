@@ -1,4 +1,4 @@
-"""The cluster of tests/rigs/lab_report as Patroni creates it. Our agents then get the same
+"""Has Patroni create the cluster of tests/rigs/lab_report. pgregent's agents later use its
 files."""
 
 from pathlib import Path
@@ -11,7 +11,7 @@ from tests.rigs.waiting import until
 
 
 class PatroniPair(Pair):
-    """Clients know both servers, and no proxy."""
+    """Two members that start under Patroni. Clients list both servers instead of using a proxy."""
 
     def __init__(self, bin_dir: Path, *, dcs: Dcs = "zookeeper") -> None:
         super().__init__(bin_dir, dcs=dcs)
@@ -48,7 +48,7 @@ class PatroniPair(Pair):
         until("Patroni's keys go", lambda: not any(map(self.patroni_key, keys)))
 
     def patronictl(self, *arguments: str) -> str:
-        """What patronictl prints; AssertionError unless it succeeds."""
+        """Run patronictl, assert that it succeeds, and return its output."""
         file = str(self.file(self.names[0]))
         done = run_command(*preloaded.PATRONICTL, "-c", file, *arguments)
         assert done.code == 0, done.message

@@ -1,5 +1,8 @@
-"""Runs one story under Patroni or pgregent, from the same files and environment, and notes all that
-an operator's files and programs see of it."""
+"""Runs the same operations under Patroni or pgregent, with the same files and environment.
+
+It records everything that an operator's scripts and tools could observe, so that a test can compare
+the two.
+"""
 
 import http.client
 import json
@@ -23,7 +26,7 @@ from tests.rigs.dcs.etcd_servers import EtcdServer
 from tests.rigs.waiting import LIMIT_S, until
 
 Seen = dict[tuple[str, str], dict[str, object]]
-"""(kind, name), to what was found at each occasion."""
+"""The observations of a run. For each (kind, name), it has the value found at each step."""
 
 MEMBERS: tuple[str, ...] = ("n1", "n2")
 ACTIONS = ("on_start", "on_stop", "on_restart", "on_reload", "on_role_change")
@@ -51,7 +54,8 @@ esac
 
 
 class Story:
-    """`command` starts the manager; `ports` has PostgreSQL's and the REST port of each member."""
+    """One run of the operations. `command` starts Patroni or an agent. `ports` has the two members'
+    PostgreSQL ports, followed by their REST ports."""
 
     def __init__(
         self, base: Path, bin_dir: Path, ports: Sequence[int], command: Sequence[str]
@@ -65,7 +69,7 @@ class Story:
         self._etcd = EtcdServer(base / "etcd")
 
     def run(self) -> Seen:
-        """Tell the story; nothing is left of it afterwards."""
+        """Run all operations, remove the cluster, and return the observations."""
         try:
             self._etcd.start()
             self._etcd.wait_ready()
@@ -89,7 +93,8 @@ class Story:
     # --- the story ---------------------------------------------------------------------------
 
     def _fail_to_restore(self) -> None:
-        """In a cluster of its own, which is never created."""
+        """Record how a custom bootstrap method is called. It fails, so its separate cluster never
+        exists."""
         content = self._content("n1")
         content["scope"] = "restored"
         method = {"command": f"{self._base}/n1/script bootstrap.method", "colour": "green"}

@@ -1,4 +1,5 @@
-"""What exporters read from the members' REST ports, and templates such as confd's from the DCS."""
+"""Collects what exporters read from the REST API, and what tools such as confd read from the
+DCS."""
 
 import asyncio
 import json
@@ -16,11 +17,12 @@ from tests.rigs.waiting import LIMIT_S, until
 
 View = dict[str, object]
 MOVING = ("lsn", "lag", "location", "time", "timestamp", "last_seen", "version")
-"""Of values whose names end like this, only the presence is compared."""
+"""Values whose names have these endings keep changing, so only their presence is compared."""
 
 
 def settled(cluster: ConfiguredCluster) -> View:
-    """The view, once the members' keys show that all standbys stream."""
+    """Wait until the members' keys show that all standbys stream, and return what tools see
+    then."""
 
     def all_stream() -> bool:
         members = cluster.get(cluster.names[0], "/cluster")[1].get("members", [])
@@ -31,7 +33,7 @@ def settled(cluster: ConfiguredCluster) -> View:
 
 
 def wait_for_the_same(cluster: ConfiguredCluster, expected: View) -> None:
-    """Wait until the view has all that `expected` has."""
+    """Wait until tools see every value in `expected`. Further values are allowed."""
     differences: View = {}
 
     def same() -> bool:

@@ -1,4 +1,4 @@
-"""Certificates for tests: a CA, and what it signs."""
+"""Creates a certificate authority and TLS certificates for tests, with `openssl`."""
 
 import subprocess
 from pathlib import Path
@@ -7,7 +7,8 @@ from tests.rigs.waiting import LIMIT_S
 
 
 class Authority:
-    """Makes certificates for 127.0.0.1 and localhost in a folder."""
+    """A certificate authority that keeps its own files and the issued ones in the folder
+    `place`."""
 
     def __init__(self, place: Path, name: str = "authority") -> None:
         self._place, self._name = place, name
@@ -21,7 +22,8 @@ class Authority:
     def issue(
         self, name: str, names: str = "IP:127.0.0.1,DNS:localhost", days: int = 2
     ) -> tuple[Path, Path]:
-        """Certificate and key."""
+        """Issue a certificate for these subject alternative names. Return its file and its key
+        file."""
         certificate, key = self._place / f"{name}.pem", self._place / f"{name}.key"
         self._run(
             *("req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes"),
@@ -51,7 +53,7 @@ class Authority:
         return folder / "list.pem", folder
 
     def encrypted(self, key: Path, password: str) -> Path:
-        """The same key, which only this password opens."""
+        """Return a copy of the key file that is encrypted with this password."""
         new = key.with_suffix(".encrypted.key")
         self._run(
             "ec", "-in", key.name, "-aes256", "-out", new.name, "-passout", f"pass:{password}"

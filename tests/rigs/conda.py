@@ -1,4 +1,4 @@
-"""Programs that Debian 12 lacks, from conda-forge. They are installed once, in the user's cache."""
+"""Installs programs that Debian 12 lacks from conda-forge, once, into the user's cache."""
 
 import fcntl
 import hashlib
@@ -13,7 +13,8 @@ KUBERNETES = (
     *("kubernetes-helm", "etcd", "coredns"),
 )
 _CACHE = Path("/var/tmp", f"pgregent-tests-{os.geteuid()}")
-"""Not in the home directory, which the unprivileged users of test servers cannot enter."""
+"""The cache is not in the home directory, which the test servers' unprivileged users cannot
+enter."""
 _INSTALL_S = 600
 
 

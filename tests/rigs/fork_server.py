@@ -23,7 +23,7 @@ from typing import Any
 
 _REQUEST_BYTES = 1 << 18
 _ARG_START = 45
-"""The place of that field in /proc/PID/stat, after the process's name."""
+"""The index of `arg_start` among the fields of /proc/PID/stat that follow the process's name."""
 
 
 def import_all(package: str) -> None:
@@ -34,7 +34,8 @@ def import_all(package: str) -> None:
 
 
 def serve(channel: socket.socket) -> None:
-    """Return only in a new process, which is then ready to run the requested command."""
+    """Fork for each request. This returns only in a new process that is ready to run the
+    command."""
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     while True:
         request, descriptors, _, _ = socket.recv_fds(channel, _REQUEST_BYTES, 4)
@@ -53,7 +54,7 @@ def serve(channel: socket.socket) -> None:
 
 
 def fork_and_report(report: int, streams: list[int]) -> None:
-    """Return in the child, which gets the streams. The parent stays to report its exit code."""
+    """Fork, and return in the child, which gets the streams. The parent reports its exit code."""
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     pid = os.fork()
     for number, descriptor in enumerate(streams):
@@ -68,7 +69,8 @@ def fork_and_report(report: int, streams: list[int]) -> None:
 
 
 def become(request: dict[str, Any]) -> None:
-    """Take on what a process gets from exec."""
+    """Give this process the session, directory, environment, arguments and streams of a new
+    command."""
     os.setsid()
     os.chdir(request["cwd"])
     os.environ.clear()
@@ -86,7 +88,8 @@ def become(request: dict[str, Any]) -> None:
 
 
 def set_command_line(words: list[str]) -> None:
-    """Overwrite the server's own, for which the padding makes room: tests find processes by it."""
+    """Overwrite the command line in /proc, by which tests find processes. PADDING makes room for
+    it."""
     fields = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
     start, end = map(int, fields[_ARG_START : _ARG_START + 2])
     line = b"\0".join(map(os.fsencode, words))[: end - start - 1]
@@ -94,7 +97,8 @@ def set_command_line(words: list[str]) -> None:
 
 
 def build_models() -> None:
-    """Pydantic would build each model's validator in every process."""
+    """Build the validators of all Pydantic models now, so that the forked processes do not have
+    to."""
     models = [sys.modules["pydantic"].BaseModel] if "pydantic" in sys.modules else []
     while models:
         for model in models.pop().__subclasses__():
@@ -103,7 +107,8 @@ def build_models() -> None:
 
 
 def exit_at_once(codes: list[int]) -> None:
-    """Freeing all modules would take longer than most commands."""
+    """Exit without Python's cleanup, because freeing all modules takes longer than most
+    commands."""
     if codes:
         sys.stdout.flush()
         sys.stderr.flush()

@@ -1,4 +1,4 @@
-"""Tests are patient, so that a slow or busy machine does not fail them.
+"""Lengthens the timeouts during tests, so that a slow or busy machine does not fail them.
 
 The product's time limits are multiplied by FACTOR, and clusters get `cluster_timing()`. A test
 whose subject is a timer has the mark `timing`. It gets the product's defaults, and runs alone.
@@ -11,12 +11,12 @@ FACTOR = 5
 
 
 def is_patient() -> bool:
-    """False in a test with the mark `timing`, and in a benchmark."""
+    """Return whether the timeouts are lengthened. They are not in `timing` tests and benchmarks."""
     return VARIABLE in os.environ
 
 
 def environment() -> dict[str, str]:
-    """Return what a program of pgregent needs in its environment to be as patient as this test."""
+    """Return the variables that give a pgregent process this test's timeout factor."""
     return {VARIABLE: os.environ[VARIABLE]} if is_patient() else {}
 
 
@@ -26,7 +26,8 @@ def cluster_timing() -> dict[str, float]:
 
 
 def member_environment() -> dict[str, str]:
-    """Return both as variables, for a member whose files have to stay as the manual has them."""
+    """Return the timeout factor and `cluster_timing()` as environment variables, for a member whose
+    files have to stay as the manual has them."""
     timing = cluster_timing().items()
     return environment() | {f"PGREGENT_{key.upper()}": f"{s:g}" for key, s in timing}
 

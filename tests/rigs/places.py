@@ -1,4 +1,4 @@
-"""Where tests and benchmarks keep the data of their servers."""
+"""Chooses the temporary directories in which tests and benchmarks keep their servers' data."""
 
 import os
 import tempfile
@@ -9,11 +9,11 @@ _ROOM_BYTES = 6 << 30
 scratch: Path | None = None
 """Under pytest, the parent of all such directories. It is emptied after each file of tests."""
 KEPT = "kept-"
-"""The prefix of those that stay until pytest ends."""
+"""The prefix of the directories in `scratch` that stay until pytest ends."""
 
 
 def memory() -> Path | None:
-    """A file system in memory with plenty of room, from which programs may be run; or None."""
+    """Return /dev/shm if it has plenty of room and allows running programs, or else None."""
     found = os.statvfs(_MEMORY) if _MEMORY.is_dir() else None
     if found is None or found.f_flag & os.ST_NOEXEC:
         return None
@@ -21,7 +21,7 @@ def memory() -> Path | None:
 
 
 def fast_parent() -> Path | None:
-    """The parent for a directory whose disk no benchmark measures."""
+    """Return a parent, in memory if possible, for a directory whose disk no benchmark measures."""
     return scratch or memory()
 
 

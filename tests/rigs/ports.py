@@ -1,4 +1,4 @@
-"""Ports for servers of tests."""
+"""Reserves free TCP ports for the servers of tests."""
 
 import fcntl
 import os
@@ -8,14 +8,15 @@ import tempfile
 from functools import cache
 
 SERVERS = (*range(11_000, 20_000), *range(61_000, 65_000))
-"""Outside the ports that Linux gives to clients, and those from which `pgregent up` picks its own.
-Neither knows the reservations, so either could take a port before its server does."""
+"""The ports to choose from. They exclude those that Linux gives to clients, and those from which
+`pgregent up` picks. Neither knows the reservations, so either could take a port before its server
+does."""
 _taken: set[int] = set()
 
 
 def free_ports(count: int) -> list[int]:
-    """As many ports that no process uses, by IPv4 nor by IPv6. Each stays reserved until this
-    process ends, so no other test takes it while its server is down."""
+    """Return `count` ports that are free for IPv4 and IPv6. Each stays reserved until this process
+    ends, so no other test takes it while its server is down."""
     found: list[int] = []
     chance = random.SystemRandom()
     while len(found) < count:
@@ -32,7 +33,7 @@ def free_port() -> int:
 
 @cache
 def _reservations() -> int:
-    """An empty file that this user's processes share. A lock on byte N reserves port N."""
+    """Open the empty file that this user's processes share. A lock on byte N reserves port N."""
     path = os.path.join(tempfile.gettempdir(), f"pgregent-test-ports-{os.geteuid()}")
     return os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
 

@@ -35,7 +35,7 @@ _lock = threading.Lock()
 
 
 class Forked:
-    """As much of `subprocess.Popen` as the tests use."""
+    """A process from the fork server, with the methods of `subprocess.Popen` that tests use."""
 
     def __init__(self, command: Sequence[str], report: socket.socket) -> None:
         self.args, self._report = command, report
@@ -126,7 +126,7 @@ def run(
     cwd: Path | None = None,
     typed: bytes = b"",
 ) -> tuple[int, bytes, bytes]:
-    """Return the exit code, the output and the errors. Raises TimeoutExpired."""
+    """Run a command, and return its exit code, stdout and stderr. Raises TimeoutExpired."""
     file = tempfile.TemporaryFile
     with file() as given, file() as out, file() as err:
         os.pwrite(given.fileno(), typed, 0)
@@ -142,7 +142,8 @@ def run(
 
 
 def _network() -> str:
-    """A forked process would be in the server's network namespace, not in this thread's."""
+    """Return this thread's network namespace. The fork server is of no use in another namespace,
+    because a forked process stays in the server's."""
     return os.readlink("/proc/thread-self/ns/net")
 
 

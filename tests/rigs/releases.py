@@ -1,4 +1,4 @@
-"""The source of an earlier release, for members that run it beside today's."""
+"""Extracts earlier releases from Git, so that members can run them beside the current code."""
 
 import subprocess
 import sys
@@ -15,7 +15,7 @@ _ROOT = Path(__file__).resolve().parents[2]
 
 
 def _archive(commit: str) -> bytes:
-    """Raises LookupError where the history does not hold the commit."""
+    """Return a tar archive of the commit's `src`. Raise LookupError if Git lacks the commit."""
     command = ["git", "archive", "--format=tar", commit, "src"]
     done = subprocess.run(command, cwd=_ROOT, capture_output=True, timeout=60, check=False)
     if done.returncode:
@@ -25,7 +25,7 @@ def _archive(commit: str) -> bytes:
 
 
 def history_problem() -> str:
-    """Return why this checkout cannot give the first release, or ""."""
+    """Return why the first release cannot be extracted from this checkout, or "" if it can."""
     try:
         _archive(FIRST)
     except LookupError as error:
@@ -34,14 +34,14 @@ def history_problem() -> str:
 
 
 def source_of(commit: str, place: Path) -> Path:
-    """Put the commit's source into `place`; returns what PYTHONPATH has to name."""
+    """Extract the commit's source into `place`, and return the directory for PYTHONPATH."""
     with tarfile.open(fileobj=BytesIO(_archive(commit))) as archive:
         archive.extractall(place)
     return place / "src"
 
 
 def run_with(source: Path, program: str, given: bytes = b"") -> bytes:
-    """Run a program in Python on that source; returns its standard output."""
+    """Run Python code with `source` as its PYTHONPATH, and return its standard output."""
     done = subprocess.run(
         [sys.executable, "-P", "-c", program],
         env={"PYTHONPATH": str(source), "PATH": "/usr/bin:/bin", "LC_ALL": "C.UTF-8"},

@@ -1,4 +1,4 @@
-"""A throw-away server in a folder of its own, which is stopped by process id."""
+"""Defines the base class of test servers that run as one process, in their own folder."""
 
 import ctypes
 import os
@@ -18,7 +18,7 @@ _libc = ctypes.CDLL(None)
 
 class ServerProcess(ABC):
     port: int
-    """Where clients connect."""
+    """The port to which clients connect."""
 
     def __init__(self, folder: Path, command: Sequence[str]) -> None:
         self.folder = folder
@@ -27,10 +27,10 @@ class ServerProcess(ABC):
 
     @abstractmethod
     def is_ready(self) -> bool:
-        """Whether it serves, as part of a majority."""
+        """Return whether the server answers requests, as part of a majority."""
 
     def start(self) -> None:
-        """Start it, unless it runs."""
+        """Start the server, unless it is already running."""
         if self._process is not None and self._process.poll() is None:
             return
         with (self.folder / "log").open("ab") as log:
@@ -40,7 +40,7 @@ class ServerProcess(ABC):
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                # Not to outlive the tests, however they end; so start it in the main thread.
+                # The kernel kills the server when this thread ends, so start it in the main thread.
                 preexec_fn=lambda: _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL),  # noqa: PLW1509
             )
 

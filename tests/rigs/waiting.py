@@ -1,5 +1,4 @@
-"""The one way in which tests wait for real servers and processes: `until`, and `eventually` in a
-coroutine.
+"""Waits for real servers and processes. Tests always use `until`, or `eventually` in a coroutine.
 
 The time limit only ends a test that has failed. It says nothing about the product's speed, so a
 test changes it only for work that can take longer.
@@ -41,7 +40,8 @@ def until(
     every: float | None = None,
     ignoring: Errors = (),
 ) -> T:
-    """Return the first true result of `condition`. An error of `ignoring` counts as false."""
+    """Poll `condition` until its result is true, and return that. An exception in `ignoring` counts
+    as false. After `timeout` seconds, raise an AssertionError that names `what`."""
     wait = _Wait(what, timeout, every)
     while True:
         asked = time.monotonic()
@@ -61,7 +61,7 @@ async def eventually(
     every: float | None = None,
     ignoring: Errors = (),
 ) -> T:
-    """Like `until`. The condition may be a coroutine function."""
+    """Wait as `until` does, in a coroutine. The condition may be a coroutine function."""
     wait = _Wait(what, timeout, every)
     while True:
         asked = time.monotonic()

@@ -1,4 +1,4 @@
-"""`make scenario`: README.md in this folder describes it."""
+"""Implements the command line of `make scenario`, which README.md in this folder describes."""
 
 import argparse
 import os

@@ -1,4 +1,4 @@
-"""The archive, the first backup, and restores by stock tools."""
+"""Archives WAL, takes the scenario's base backup, and restores it with standard tools."""
 
 import shutil
 from abc import ABC, abstractmethod
@@ -27,10 +27,10 @@ class Backups(ABC):
 
     @abstractmethod
     def variables(self, data_dir: Path | str) -> dict[str, str]:
-        """The environment of a host with this data directory."""
+        """Return the tool's environment variables for a host with this data directory."""
 
     def server_variables(self, host: Path, port: int) -> dict[str, str]:
-        """The further environment with which the tool connects to this host's server."""
+        """Return the further variables with which the tool connects to this host's server."""
         return {}
 
     @abstractmethod
@@ -129,8 +129,9 @@ class PgBackRest(Backups):
 
 
 class BaseBackup(Backups):
-    """pg_basebackup and cp, for versions that Debian's pgBackRest does not support. Like
-    pgBackRest, it archives whole files, and refuses to replace one by different contents."""
+    """Backs up with pg_basebackup and cp, for versions that Debian's pgBackRest does not support.
+    Like pgBackRest, it archives only complete files, and refuses to replace one by different
+    contents."""
 
     _push = (
         'to="${WAL_ARCHIVE:?}/%f"; if test -e "$to"; then cmp %p "$to";'

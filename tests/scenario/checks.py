@@ -1,4 +1,4 @@
-"""What has to hold after every operation. A failure is an AssertionError."""
+"""Checks the whole system after every operation of a scenario. A failure raises AssertionError."""
 
 import random
 import re
@@ -18,7 +18,7 @@ _KEYS = f"SELECT key FROM {TABLE}"
 _SEGMENT = "SELECT pg_walfile_name(pg_current_wal_lsn())"
 _STIR_S = 4.0
 _KEPT_BYTES = 192 << 20
-"""Twice the sum of wal_keep_size and max_wal_size."""
+"""The old WAL that a member may keep: twice the sum of `wal_keep_size` and `max_wal_size`."""
 
 
 class _FailedOverError(Exception):
@@ -96,7 +96,8 @@ class Checks:
         self._marks.append(mark)
 
     def _is_healthy_for_doctor(self) -> bool:
-        """Reports of excused damage stay for a day."""
+        """Return whether `doctor` finds nothing critical. Archive gaps and lost slots are ignored,
+        because reports of excused damage stay for a day."""
         excused = ("--ignore", "archive_gap", "--ignore", "slot_lost")
         return all(cluster.cli("doctor", *excused).code < 2 for cluster in self._system.clusters)
 
@@ -130,7 +131,8 @@ class Checks:
         return _Mark(key, before, now, lsn, segment)
 
     def _stir(self) -> None:
-        """Do what time does to a production database: checkpoints, and new WAL segments."""
+        """Force a checkpoint and a new WAL segment every few seconds, as time would in production.
+        Raise _FailedOverError if the primary has changed."""
         if time.monotonic() - self._stirred < _STIR_S:
             return
         self._stirred = time.monotonic()
@@ -153,7 +155,8 @@ class Checks:
             say(f"    after {took:.0f} s: {what}")
 
     def _note_excuses(self) -> None:
-        """A missing slot counts only if the member that is now the primary lacked it."""
+        """Record the warnings that excuse a consumer's missing or extra rows. A missing slot counts
+        only if the member that is now the primary lacked it."""
         system = self._system
         found = system.warned.get(self._primary, set()) & {"slot_missing"}
         found |= set().union(*system.warned.values()) & {"slot_unprotected"}
@@ -163,7 +166,7 @@ class Checks:
             self._excuses.setdefault(consumer.slot, set()).update(found)
 
     def _history(self) -> None:
-        """The primary has all acknowledged rows, and the writers can write."""
+        """Check that the writers can write, and that the primary has all acknowledged rows."""
         began = time.monotonic()
         self._until("a write is acknowledged", lambda: self._writers.acknowledged_since(began))
         history = self._writers.history
@@ -184,7 +187,7 @@ class Checks:
             self._until(f"{name} replays the marker", lambda n=name: self._system.sql(n, query))
 
     def _contents(self, mark: _Mark, catalogs: bool) -> None:
-        """Every member has the rows of the primary, which has all that were acknowledged."""
+        """Check that every member has the primary's rows and no others, and passes pg_amcheck."""
         system = self._system
         for name in system.running():
             got = stored_keys(system, name)
@@ -215,7 +218,8 @@ class Checks:
             consumer.repair(missing, extra)
 
     def _not_on_primary(self, keys: set[int]) -> set[int]:
-        """A commit that waits for a standby is not visible yet, so wait for those under way."""
+        """Return the keys that the primary lacks. A commit that waits for a standby is not visible
+        yet, so missing keys are looked up again after a later write was acknowledged."""
         began = time.monotonic()
         if not (keys := keys - self._keys()):
             return keys

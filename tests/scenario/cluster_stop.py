@@ -1,4 +1,4 @@
-"""A clean stop of the whole cluster, after which the archive alone must have every commit."""
+"""Stops the whole cluster cleanly, and checks that the archive alone then has every commit."""
 
 import random
 import time

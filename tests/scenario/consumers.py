@@ -1,4 +1,4 @@
-"""The consumers of replication slots: a subscription, pg_recvlogical and pg_receivewal."""
+"""Runs the consumers of replication slots: a subscription, pg_recvlogical and pg_receivewal."""
 
 import re
 import signal
@@ -104,7 +104,8 @@ class _Service:
         return ["--create-slot"]
 
     def _ended(self) -> None:
-        """What the operator does before the client starts again."""
+        """Do what an operator would have to do before the client restarts. By default, do
+        nothing."""
 
     def _supervise(self) -> None:
         while not self._stop.is_set():
@@ -127,7 +128,8 @@ class _Service:
 
 
 class Decoder(_Service):
-    """pg_recvlogical. It may get a change twice: slots are not saved at each confirmation."""
+    """Runs pg_recvlogical. It may get a change twice, as slots are not saved at each
+    confirmation."""
 
     slot, definition = "decoder", _LOGICAL
 
@@ -152,12 +154,12 @@ class Decoder(_Service):
 
 
 def segment_number(name: str, size: int) -> int:
-    """The position of a WAL segment, whatever its timeline."""
+    """Return the number of the WAL segment with this file name, ignoring its timeline."""
     return int(name[8:16], 16) * ((1 << 32) // size) + int(name[16:24], 16)
 
 
 class WalReceiver(_Service):
-    """pg_receivewal."""
+    """Runs pg_receivewal with a physical slot."""
 
     slot, definition = "receiver", {"type": "physical"}
 
@@ -170,7 +172,8 @@ class WalReceiver(_Service):
         return sorted(p for p in self._wal.iterdir() if p.suffix in ("", ".partial"))
 
     def _ended(self) -> None:
-        """Apply the remedy of docs/troubleshooting.md."""
+        """If pg_receivewal cannot follow a new timeline, remove its newest segments, as
+        docs/troubleshooting.md advises."""
         if _CANNOT_FOLLOW.search(last_lines(self._host / "tools.log", 3)):
             complete = [file for file in self._files() if not file.suffix]
             for file in self._files():
@@ -178,7 +181,7 @@ class WalReceiver(_Service):
                     file.unlink()
 
     def start_afresh(self) -> None:
-        """Follow an upgraded cluster."""
+        """Delete the received WAL and restart, as is necessary after an upgrade or a restore."""
         self.stop()
         for file in self._wal.iterdir():
             file.unlink()

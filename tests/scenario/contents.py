@@ -1,4 +1,4 @@
-"""The checks of what a member stores: its rows, and pg_amcheck."""
+"""Checks the data that a member stores, by reading its rows and with pg_amcheck."""
 
 import re
 import subprocess
@@ -20,7 +20,7 @@ SCHEMA = (
 """Each transaction of a writer also stores a row in the tablespace. These rows are wide, so that
 their pages are soon full: recovery would hide the damage to a page that is still being written."""
 INTACT_KEYS = f"SELECT key FROM {TABLE} JOIN copies USING (key) WHERE filler = {_FILLER}"
-"""The rows that are right in both tables."""
+"""Selects the keys of the rows that are intact in both tables."""
 _COUNTS = f"SELECT (SELECT count(*) FROM {TABLE}), (SELECT count(*) FROM copies)"
 _INTERRUPTED = re.compile(
     "conflict with recovery|terminating connection|connection to server|server closed"

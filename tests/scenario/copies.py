@@ -1,4 +1,4 @@
-"""Uses of the backups that have to leave the clusters and their archive as they are."""
+"""Uses the backups in ways that must not affect the running clusters or their archive."""
 
 import json
 import shutil
@@ -15,7 +15,7 @@ from tests.scenario.system import WITHIN_S, Cluster, System, say, wait_through_e
 
 
 class _Staging(Cluster):
-    """It can reach production's repository, and has no archive of its own."""
+    """A staging cluster, which can read production's repository, and has no archive of its own."""
 
     def _document(self, name: str, place: Path) -> dict[str, Any]:
         document = super()._document(name, place)
@@ -42,7 +42,7 @@ def _archived_rows(system: System) -> tuple[set[int], str, int]:
 
 
 def staging(system: System) -> None:
-    """A third cluster is restored from the backups, and writes."""
+    """Restore a third cluster from the backups, check its rows, and write to it."""
     rows, _, _ = _archived_rows(system)
     cluster = _Staging(["s1"], system.machine, system.backups, system.active.store)
     cluster.scope = f"staging-{time.time_ns()}"
@@ -57,7 +57,8 @@ def staging(system: System) -> None:
 
 
 def restore_copy(system: System, name: str) -> None:
-    """Read an earlier state from a copy on this member's host, where its tablespace is in reach."""
+    """Restore a copy of an earlier state, and check its rows. The copy is on this member's host,
+    where it could reach the member's tablespace."""
     rows, target, later = _archived_rows(system)
     cluster, machine = system.active, system.machine
     host = cluster.base / name

@@ -1,4 +1,4 @@
-"""A gate on the application's host, and the check that the writer behind it is served."""
+"""Runs a gate on the application's host, and checks that a writer can commit through it."""
 
 import subprocess
 import time
@@ -17,8 +17,8 @@ _PACE = Pace(rate=20, connect_timeout=60, query_timeout=10 * WITHIN_S, pause_whe
 
 
 class LocalGate(ExitStack):
-    """Use as a context manager. One process runs until the clusters exchange their roles, or the
-    active one is adopted again."""
+    """A context manager for the gate. The same process runs until the clusters exchange their
+    roles, or the active cluster is adopted again."""
 
     def __init__(self, system: System) -> None:
         super().__init__()
@@ -38,7 +38,7 @@ class LocalGate(ExitStack):
     def restart(self) -> None:
         self.close()
         self._cluster = self._system.active
-        # It has to learn of the other members.
+        # The gate is given only one agent, and has to discover the other members.
         agent = f"http://{HOST}:{self._cluster.rest[self._system.primary()]}"
         command = [*COMMAND, "gate", "--agent", agent, "--listen", f"{HOST}:{self._port}"]
         with (directory(self._system.machine.base / "application") / "gate.log").open("ab") as log:

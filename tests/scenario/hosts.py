@@ -1,4 +1,4 @@
-"""Hosts on one machine: each is a directory, and has its own tablespace under a shared path."""
+"""Simulates hosts as directories. Each host sees its own tablespace at the same path."""
 
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -21,7 +21,7 @@ def directory(path: Path) -> Path:
 
 @dataclass(slots=True)
 class Machine:
-    """`base` holds everything but the members."""
+    """Runs commands on the simulated hosts. `base` holds all files except those of the members."""
 
     base: Path
     bin_dir: Path
@@ -33,7 +33,8 @@ class Machine:
     """The hosts that see only an empty mount point at the tablespace's location."""
 
     def on(self, host: Path) -> list[str]:
-        """The prefix that runs a command in a mount namespace with this host's tablespace."""
+        """Return the prefix that runs a command in a mount namespace with this host's
+        tablespace."""
         shown = "mount-point" if host in self.unmounted else "tablespace"
         source = directory(directory(host) / shown)
         return ["unshare", "-m", "sh", "-c", _BIND, "sh", str(source), str(self.tablespace)]
@@ -57,7 +58,7 @@ class Machine:
     def run(
         self, host: Path, command: Sequence[object], variables: Mapping[str, str] | None = None
     ) -> None:
-        """Run such a command, which has to succeed."""
+        """Run a command as `spawn` does, wait for it, and assert that it succeeds."""
         code = self.spawn(host, command, variables).wait(180)
         assert code == 0, f"{command[0]} failed:\n{last_lines(host / 'tools.log')}"
 

@@ -1,4 +1,4 @@
-"""A member's host reboots, and the disk of its tablespace is mounted late."""
+"""Simulates a reboot of a member's host, after which its tablespace's disk is mounted late."""
 
 import subprocess
 
@@ -8,7 +8,8 @@ from tests.scenario.system import System, say, wait_through_errors
 
 
 def reboot_without_disk(system: System, name: str) -> None:
-    """The member, which is down, must report the disk, and write nothing to its mount point."""
+    """Start a stopped member without its disk, and mount that later. Meanwhile the member must
+    report the missing disk, and write nothing to the mount point."""
     cluster = system.cluster_of(name)
     host, machine = cluster.base / name, cluster.machine
     machine.unmounted.add(host)

@@ -1,5 +1,7 @@
-"""What operators and failures do to the system. Each operation returns when it is over; the checks
-wait for the recovery."""
+"""Implements the scenario's operations: failures, and the actions of operators.
+
+Each operation returns when it is over. The checks then wait for the recovery.
+"""
 
 import itertools
 import random
@@ -81,7 +83,7 @@ class Operations:
         return [name for name in self._standbys(cluster) if "nostream" not in TAGS.get(name, {})]
 
     def _victim(self) -> tuple[Cluster, str]:
-        """Mostly a leader."""
+        """Choose a cluster and one of its running members at random, usually the leader."""
         cluster, leads = self._cluster(), self._random.random() < 0.7
         anyone = self._random.choice(cluster.names)
         use_leader = leads or anyone in self._system.absent
@@ -121,8 +123,8 @@ class Operations:
         cluster_stop.stop_and_restore(self._system, self._writers, self._random)
 
     def lose_successor(self) -> None:
-        """The primary's agent is stopped, and its successor's as soon as that is chosen. The third
-        member has to take over before they return."""
+        """Stop the primary's agent, and then the new primary's as soon as that is elected. The
+        third member has to take over before they return."""
         self._start_absent()
         cluster = self._system.active
         if len(self._candidates(cluster)) < 2:
@@ -147,7 +149,8 @@ class Operations:
         cluster.start(successor)
 
     def agent_without_dcs(self) -> None:
-        """The primary's agent restarts while the DCS hangs. The same server has to go on."""
+        """Restart the primary's agent while the DCS hangs. Its server must keep running as
+        primary."""
         self._start_absent()
         system, started = self._system, "SELECT pg_postmaster_start_time()"
         cluster, name, before = system.active, system.primary(), system.execute(started)
@@ -199,9 +202,12 @@ class Operations:
             self._wait_for_successor(cluster, name)
 
     def stall(self) -> None:
-        """The primary's host stalls for longer than its lease in synchronous mode, and than
-        retry_timeout in asynchronous mode. Its standbys stall with it in synchronous mode, where
-        they would take over. The same server has to go on."""
+        """Suspend the primary's host. Afterwards, its server must still be running as the primary.
+
+        The stall is longer than the lease in synchronous mode, and than `retry_timeout` in
+        asynchronous mode. In synchronous mode the standbys are suspended too, because they would
+        take over.
+        """
         system, started = self._system, "SELECT pg_postmaster_start_time()"
         cluster, name = system.active, system.primary()
         before, hosts = system.sql(name, started), cluster.names if system.synchronous else [name]
@@ -211,7 +217,7 @@ class Operations:
         assert system.execute(started) == before, f"{name} was replaced or restarted"
 
     def lock(self) -> None:
-        """A session blocks all logins for a while. The same server has to go on."""
+        """Block all logins for a while with a lock. This must cause no failover and no restart."""
         system, started = self._system, "SELECT pg_postmaster_start_time()"
         name, before = system.primary(), system.execute(started)
         with sickness.catalog_locked(system.active.superuser(name)):
@@ -219,7 +225,7 @@ class Operations:
         assert system.execute(started) == before, f"{name} was replaced or restarted"
 
     def no_fork(self) -> None:
-        """The primary cannot start new sessions."""
+        """Keep the primary's postmaster from forking, so that it cannot start new sessions."""
         cluster, name = self._system.active, self._system.primary()
         say(f"    {name}")
         pid_file = cluster.base / name / "data" / "postmaster.pid"
@@ -227,7 +233,7 @@ class Operations:
             self._wait_for_successor(cluster, name)
 
     def damage(self) -> None:
-        """A standby's WAL is damaged, and at once the primary's host dies."""
+        """Damage a standby's WAL, and kill the primary's host right afterwards."""
         self._start_absent()
         cluster, primary = self._system.active, self._system.primary()
         name = self._random.choice(self._candidates(cluster))
@@ -251,7 +257,7 @@ class Operations:
             cluster.command("reinit", cluster.scope, name, "--wait")
 
     def rewind(self) -> None:
-        """The primary's host dies with WAL that no standby has, and comes back."""
+        """Kill the primary's host while it has WAL that no standby has, and let it rejoin."""
         self._start_absent()
         self._diverge(self._random.choice(self._candidates(self._system.active)))
 
@@ -300,7 +306,8 @@ class Operations:
         system.note_warnings()
 
     def _diverge(self, source: str) -> None:
-        """Have the primary die with WAL of its own, and rejoin when `source` is the primary."""
+        """Kill the primary while it has unsent WAL, and let it rejoin once `source` is the
+        primary."""
         system, cluster = self._system, self._system.active
         self._wait_until_redundant(self._candidates(cluster))
         name = system.primary()
@@ -347,7 +354,7 @@ class Operations:
             system.wait_replayed(*system.running())
 
     def load(self) -> None:
-        """A bulk load, and at once a change of primary."""
+        """Run a bulk load, followed at once by a switchover or a kill."""
         self._system.execute(
             "TRUNCATE bulk;INSERT INTO bulk SELECT repeat('x', 1000) FROM generate_series(1, 20000)"
         )
@@ -371,7 +378,8 @@ class Operations:
         self._consumer_returns = self._count + _ABSENCE
 
     def loss(self) -> None:
-        """The primary commits alone and dies. The operator promotes a standby that is behind."""
+        """Let the primary commit alone, kill it, and promote a lagging standby with
+        `--accept-loss`."""
         self._start_absent()
         system, cluster = self._system, self._system.active
         standbys, primary = self._candidates(cluster), system.primary()
@@ -425,8 +433,8 @@ class Operations:
         return next(site for site in sites.values() if (site == leaders) == of_leader)
 
     def _lose_site(self, of_leader: bool) -> None:
-        """All hosts of a site die at once. If `why` has promised that writes go on, they return
-        only after a commit."""
+        """Kill all hosts of a site at once. If `pgregent why` has promised that writes continue,
+        restart the hosts only after a commit."""
         self._start_absent()
         system, cluster = self._system, self._system.first
         site, leader = self._site(of_leader), system.leader(cluster)
@@ -444,8 +452,8 @@ class Operations:
         cluster.start(*names)
 
     def _forecast(self, site: str) -> dict:
-        """What `why` says about the loss of a site. With synchronous_cross_site, that has to be
-        harmless once all members are back."""
+        """Return what `pgregent why` predicts for the loss of a site. With
+        `synchronous_cross_site`, the loss has to be harmless once all members are back."""
         system = self._system
         is_protected = system.synchronous and not system.absent and system.is_cross_site()
 
@@ -487,12 +495,12 @@ class Operations:
         cluster.configure({"failback": None})
 
     def _failbacks(self) -> dict[float, str]:
-        """The time and the new primary of each failback in the cluster's history."""
+        """Return the time and the new primary of each failback in the cluster's history."""
         history = wait_through_errors("the history", lambda: self._system.status().get("history"))
         return {one["at"]: one["member"] for one in history if "failback" in one["why"]}
 
     def restore(self) -> None:
-        """Go back to a moment ago, and do what the command then tells the operator."""
+        """Restore the cluster to a moment ago, and do what the command then tells the operator."""
         system, cluster, subscriber = self._system, self._system.active, self._consumers.subscriber
         self.finish()
         rows = stored_keys(system, system.primary())
@@ -542,13 +550,15 @@ class Operations:
         copies.backup(self._system, "last_backup", "run", "--type", kind)
 
     def backup_test(self) -> None:
-        """The command tests on the primary only if it is told to."""
+        """Run `pgregent backup test`. Without a standby, name the primary, because the command only
+        uses the primary if it is told to."""
         system = self._system
         member = () if self._standbys(system.active) else ("--member", system.primary())
         copies.backup(system, "last_successful_test", "test", *member)
 
     def swap(self) -> None:
-        """The clusters change places, as docs/operations.md describes it."""
+        """Exchange the roles of the active and the standby cluster, as docs/operations.md
+        describes."""
         system = self._system
         old, new = system.clusters
         if system.by_archive:  # Logical slots are copied only from a host.
@@ -669,7 +679,7 @@ OPERATIONS: dict[str, tuple[Callable[[Operations], None], int]] = {
     "upgrade-rollback": (Operations.upgrade_rollback, 0),
     "finish": (Operations.finish, 0),
 }
-"""Each with its weight."""
+"""Each operation's method, and its weight in the random draw."""
 WITH_SITES = frozenset(
     {"cross-site", "site-switchover", "lose-primary-site", "lose-other-site", "failback"}
 )

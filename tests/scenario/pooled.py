@@ -1,5 +1,5 @@
-"""HAProxy and PgBouncer in front of the active cluster, and the check that planned operations fail
-no transaction of the writer behind them."""
+"""Runs HAProxy and PgBouncer in front of the active cluster, and checks that planned operations
+fail no transaction that goes through them."""
 
 import shutil
 import time
@@ -20,7 +20,8 @@ _PACE = Pace(rate=20, connect_timeout=60, query_timeout=100, pause_when_refused=
 
 
 class PooledEntry(ExitStack):
-    """Use as a context manager. The pooler keeps its port when it moves to the other cluster."""
+    """A context manager for both proxies. PgBouncer keeps its port when the active cluster
+    changes."""
 
     def __init__(self, system: System) -> None:
         super().__init__()

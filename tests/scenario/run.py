@@ -1,4 +1,4 @@
-"""One run: build the system, apply the operations, check after each, and clean up."""
+"""Runs a scenario: builds the system, applies the operations, checks after each, and cleans up."""
 
 import random
 import shutil
@@ -60,7 +60,8 @@ class Plan:
 
 
 def draw(seed: int, count: int, names: Sequence[str]) -> list[str]:
-    """A random sequence of these operations."""
+    """Return `count` random operations, with the major upgrades and their faults inserted among
+    them."""
     weights = [OPERATIONS[name][1] for name in names]
     chance = random.Random(seed)
     drawn = chance.choices(names, weights, k=count) if any(weights) else []
@@ -84,7 +85,7 @@ def draw(seed: int, count: int, names: Sequence[str]) -> list[str]:
 
 
 def run(plan: Plan) -> None:
-    """Raises AssertionError at the first check that fails."""
+    """Run the scenario of this plan. Raise AssertionError at the first check that fails."""
     with ExitStack() as stack:
         location = Path(stack.enter_context(TemporaryDirectory(prefix="space-", dir="/tmp")))
         base = make_directory("pgregent-scenario-")
@@ -132,7 +133,8 @@ def run(plan: Plan) -> None:
 
 
 def _build(plan: Plan, machine: Machine, system: System, consumers: Consumers) -> None:
-    """Two members begin under Patroni, if the DCS allows; the others join after the adoption."""
+    """Start both clusters and the consumers. Two members begin under Patroni, if the DCS allows
+    that, and the others join after the adoption."""
     first, second = system.clusters
     start = first.start_patroni if plan.store.has_patroni else first.start
     kinds = [kind for kind in _CREATORS if plan.store.has_patroni or kind != "Patroni"]

@@ -1,4 +1,4 @@
-"""The DCS of a scenario: one that both clusters share."""
+"""Starts the DCS that both clusters of a scenario share."""
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager

@@ -1,4 +1,4 @@
-"""Two clusters with one archive, as their operator sees them: commands, REST, files and SQL."""
+"""Operates two clusters with one archive as an operator does: by commands, REST, files and SQL."""
 
 import json
 import re
@@ -23,7 +23,7 @@ WITHIN_S = 120.0
 CLUSTER_SLOT = "other_cluster"
 TAGS = {"a3": {"replicatefrom": "a2"}, "a4": {"nostream": True}}
 SITES = {"a1": "east", "a2": "west", "a3": "west", "a4": "east"}
-"""Of the first cluster. The second has none."""
+"""The sites of the first cluster's members. The second cluster has no sites."""
 _PARAMETERS = {
     "archive_mode": "on",
     "wal_level": "logical",
@@ -48,12 +48,12 @@ def say(text: str) -> None:
 def wait_through_errors(
     what: str, condition: Callable[[], T | None], timeout: float = WITHIN_S
 ) -> T:
-    """Wait while servers come and go: one that does not answer counts as "not yet"."""
+    """Wait until the condition is true. A psycopg error counts as false, as servers may be down."""
     return until(what, condition, timeout=timeout, every=0.3, ignoring=psycopg.Error)
 
 
 class Cluster(ConfiguredCluster):
-    """Its members have hosts of their own, and archive with the backup tool."""
+    """A cluster whose members each have a simulated host, and archive WAL with the backup tool."""
 
     def __init__(
         self, names: Sequence[str], machine: Machine, backups: Backups, store: Mapping[str, Any]
@@ -143,12 +143,12 @@ class Cluster(ConfiguredCluster):
         wait_through_errors(f"PATCH /config {changes}", lambda: any(map(patched, self.names)))
 
     def why(self) -> dict[str, Any]:
-        """The output of `pgregent why`; empty if it fails."""
+        """Return the JSON of `pgregent why`, or {} if the command fails."""
         done = self.cli("why", "--format", "json")
         return {} if done.code else json.loads(done.out)
 
     def warnings(self) -> dict[str, set[str]]:
-        """For each member, the kinds of problem that `why`, a gauge and an alert all report."""
+        """Return each member's kinds of problem that `why`, a gauge and an alert all report."""
         found = {name: kinds for name in self.names if (kinds := self._alerting(name))}
         known = {name: kinds & self._in_why.get(name, set()) for name, kinds in found.items()}
         if known != found and (why := self.why()):
@@ -193,7 +193,8 @@ class System:
         self.loss_accepted = False
         self.rolled_back = False
         self.was_asynchronous = False
-        """All three: at some time since the last check."""
+        """Each of these three flags says that this was the case at some time since the last
+        check."""
 
     @property
     def clusters(self) -> tuple[Cluster, Cluster]:
@@ -201,7 +202,7 @@ class System:
 
     @property
     def conninfo(self) -> str:
-        """Leads a client to the primary, at whichever cluster."""
+        """A connection string that finds the primary in either cluster."""
         hosts, ports = (",".join(s.address[key] for s in self.clusters) for key in ("host", "port"))
         login = f"user=postgres password='{PASSWORD}' dbname=postgres connect_timeout=3"
         return f"host={hosts} port={ports} {login} target_session_attrs=primary"
@@ -214,7 +215,7 @@ class System:
         return self.active if name in self.active.names else self.passive
 
     def running(self, *clusters: Cluster) -> list[str]:
-        """The members of these clusters, or of both, that are meant to run."""
+        """Return the members of these clusters, or of both, that should be running."""
         return sorted(
             {n for cluster in clusters or self.clusters for n in cluster.names} - self.absent
         )
@@ -228,18 +229,19 @@ class System:
         return cluster.wait_passing("/standby-leader", timeout=WITHIN_S)
 
     def status(self) -> dict[str, Any]:
-        """The primary's /pgregent/status; empty if it does not answer."""
+        """Return the primary's /pgregent/status, or {} if it does not answer."""
         return self.active.get(self.primary(), "/pgregent/status")[1]
 
     def sql(self, name: str, query: str) -> list[tuple[Any, ...]]:
         return self.cluster_of(name).sql(name, query)
 
     def execute(self, query: str) -> list[tuple[Any, ...]]:
-        """Run a statement on the primary, again if that fails."""
+        """Run a statement on the primary, and retry it until it succeeds."""
         return wait_through_errors(query, lambda: [self.sql(self.primary(), query)])[0]
 
     def is_cross_site(self) -> bool:
-        """Whether the first cluster is configured to have every commit in both of its sites."""
+        """Return whether the first cluster is configured to have every commit in both of its
+        sites."""
         leader = self.leader(self.first)
         config = wait_through_errors(
             "the configuration", lambda: self.first.get(leader, "/config")[1]
@@ -247,13 +249,14 @@ class System:
         return config.get("synchronous_cross_site", "any") != "any"
 
     def confirms_remotely(self, primary: str) -> bool:
-        """Whether PostgreSQL waits for standbys, and only for those in the other site."""
+        """Return whether commits wait for standbys, and only for those in the other site."""
         ((setting,),) = self.sql(primary, "SHOW synchronous_standby_names")
         sites = {self.first.sites[name] for name in self.first.names if f'"{name}@' in setting}
         return bool(sites) and self.first.sites[primary] not in sites
 
     def note_warnings(self) -> None:
-        """Call before a fault: only what is reported by then excuses damage."""
+        """Record the current warnings. Call this before a fault: only earlier warnings excuse
+        damage."""
         for cluster in self.clusters:
             for name, kinds in cluster.warnings().items():
                 self.warned.setdefault(name, set()).update(kinds)

@@ -1,4 +1,4 @@
-"""Minor and major upgrades, also with kills, and what docs/upgrade.md tells the operator to do."""
+"""Runs minor and major upgrades, some with kills, and the operator's steps of docs/upgrade.md."""
 
 import itertools
 import random
@@ -25,7 +25,11 @@ BEFORE_COMMIT = ("preparing", "pg_upgrade", "linking")
 
 
 def _is_set_aside(cluster: Cluster, path: Path) -> bool:
-    """Links name a tablespace's location as the member's own mount namespace has it."""
+    """Return whether this tablespace directory belongs to a data directory that was set aside.
+
+    Only the last part of each link is compared, because links have the paths of the member's own
+    mount namespace.
+    """
     host = cluster.base / path.relative_to(cluster.base).parts[0]
     old = (*host.glob("data.aside-*"), *host.glob("data.before-restore-*"))
     targets = {link.readlink().name for data in old for link in data.glob("pg_tblspc/*")}
@@ -37,7 +41,8 @@ def _is_set_aside(cluster: Cluster, path: Path) -> bool:
 
 
 class Upgrades:
-    """`versions` are the bin directories of the major versions to come."""
+    """Upgrades the scenario's clusters. `versions` has the bin directories of the later
+    versions."""
 
     def __init__(
         self, system: System, machine: Machine, consumers: Consumers, versions: Sequence[Path]
@@ -55,7 +60,8 @@ class Upgrades:
         return self._machine.bin_dir
 
     def minor(self) -> None:
-        """A copy of the programs stands in for a newer minor version."""
+        """Update both clusters to a copy of their programs, which stands in for a new minor
+        version."""
         machine = self._machine
         copy = servers.copy_programs(machine.bin_dir, machine.base / f"minor-{next(self._minors)}")
         for cluster in reversed(self._system.clusters):
@@ -88,12 +94,14 @@ class Upgrades:
         self._follow_other_version()
 
     def go_back(self, chance: random.Random) -> None:
-        """Kill the primary's host or agent at the next of the moments before the commit."""
+        """Start an upgrade, and kill the primary's host or agent before the upgrade commits. Each
+        call uses the next moment of BEFORE_COMMIT."""
         if (rows := self._attempt(lambda: self._kill_at(next(self._moments), chance))) is not None:
             self._after_upgrade(rows)
 
     def go_on(self, chance: random.Random) -> None:
-        """Kill the primary's host or agent after the commit, and again while it analyzes."""
+        """Upgrade, and kill the primary's host or agent after the commit, and again during
+        ANALYZE."""
 
         def strike() -> None:
             self._kill_at("committed", chance)
@@ -118,7 +126,8 @@ class Upgrades:
         assert not left, f"--finish has left {', '.join(map(str, left))}"
 
     def _attempt(self, strike: Callable[[], None] | None, keep: str = "") -> set[int] | None:
-        """Return the rows from before the upgrade, or None if there was none."""
+        """Run `pgregent upgrade`, and call `strike` while it runs. Return the keys of the rows from
+        before the upgrade, or None if it was cancelled or no newer version is left."""
         if not self._versions:
             say("    no newer version is left")
             return None

@@ -1,4 +1,4 @@
-"""The container engine: whether one runs, the images, and projects of docker-compose."""
+"""Builds container images, runs docker-compose projects, and queries the agents in them."""
 
 import fcntl
 import json
@@ -28,13 +28,14 @@ STAND_INS = {
 }
 NODES = ("pg-master", "pg-slave")
 CREATION_S = 300
-"""For a new cluster: on a busy machine, a container has needed 40 s for initdb alone."""
+"""The time limit for a new cluster. On a busy machine, initdb alone has taken 40 s in a
+container."""
 _BUILD_S = 600
 _CALL_S = 120
 
 
 def run(*command: str, timeout: float = _CALL_S, cwd: Path | None = None) -> str:
-    """The output of a command. AssertionError with all it said when it fails."""
+    """Run a command and return its stdout. If it fails, raise AssertionError with its output."""
     done = subprocess.run(
         command,
         check=False,
@@ -70,10 +71,11 @@ def make_images() -> None:
 
 
 class Project:
-    """One docker-compose project; taken down with its volumes at the end. An override file makes
-    its services as patient as the test.
+    """A context manager for a docker-compose project, which it removes with its volumes at the end.
 
-    The Compose files have fixed names of containers and ports, so projects take turns."""
+    An override file gives the services the test's longer timeouts. The Compose files have fixed
+    container names and ports, so only one project runs at a time.
+    """
 
     def __init__(self, name: str, directory: Path, *files: Path) -> None:
         self.directory = directory
@@ -117,11 +119,12 @@ class Project:
             os.close(self._turn)
 
     def __call__(self, *words: str, timeout: float = _CALL_S) -> str:
-        """docker-compose WORDS."""
+        """Run docker-compose with these arguments on this project, and return its output."""
         return run(*self._compose, *words, timeout=timeout, cwd=self.directory)
 
     def up(self) -> None:
-        """As the report does it."""
+        """Build and start the services, with the command of the lab report
+        (tests/rigs/lab_report)."""
         self("up", "-d", "--build", timeout=_BUILD_S)
 
     def close(self) -> None:
@@ -158,12 +161,12 @@ def _primary(addresses: Mapping[str, str]) -> str:
 
 
 def primary_of(nodes: Sequence[str] = NODES) -> str:
-    """The container whose agent says that it is the primary; empty if none does."""
+    """Return the container whose agent says that it is the primary, or "" if none does."""
     return _primary(_addresses(nodes))
 
 
 def members(node: str, config: str) -> dict[str, dict[str, object]]:
-    """`pgregent list`, by member, asked in this container."""
+    """Run `pgregent list` in this container, and return its rows by member."""
     listed = run("docker", "exec", node, "pgregent", "list", "-c", config, "-f", "json")
     return {row["Member"]: row for row in json.loads(listed)}
 
@@ -174,7 +177,8 @@ def _reaches_dcs(address: str) -> bool:
 
 
 def healthy(nodes: Sequence[str] = NODES) -> bool:
-    """One primary, commits wait for the others, and all reach ZooKeeper."""
+    """Return whether there is a primary, all others are synchronous standbys, and all reach the
+    DCS."""
     addresses = _addresses(nodes)
     primary = _primary(addresses)
     others = (at for node, at in addresses.items() if node != primary)

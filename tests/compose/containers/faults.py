@@ -1,4 +1,4 @@
-"""What happens to the container of a primary. Each fault returns what undoes it."""
+"""Injects faults into a primary's container. Each fault returns a function that undoes it."""
 
 from collections.abc import Callable
 
@@ -38,7 +38,8 @@ def disconnect(node: str) -> Undo:
 
 
 def fail_over(nodes: tuple[str, ...], first_number: int, fault: Callable[[str], Undo]) -> None:
-    """The primary fails while clients write: another takes over, nothing is lost, all heals."""
+    """Apply the fault to the primary while clients write. Check that another member takes over,
+    that no commit is lost, and that the cluster becomes healthy again."""
     primary = primary_of(nodes)
     with load(first_number=first_number) as running:
         running.strike()

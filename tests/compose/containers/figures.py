@@ -1,4 +1,4 @@
-"""What the tests measured, for the terminal. Nothing is asserted of it: machines are shared."""
+"""Collects write downtimes for pytest's summary. They are not asserted, as machines are shared."""
 
 from tests.compose.containers.load import Load, outage_ms
 

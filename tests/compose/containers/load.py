@@ -1,4 +1,5 @@
-"""Writers through the entry point of a Compose project, and what became of what they wrote."""
+"""Runs writers through the entry point of a Compose project, and checks the rows that they
+wrote."""
 
 import time
 from collections.abc import Iterator
@@ -26,7 +27,7 @@ def dsn(port: int) -> str:
 
 
 def query(port: int, sql: str) -> list[tuple[object, ...]]:
-    """Rows of one statement on a connection of its own; [] for one without rows."""
+    """Run one statement in a new session, and return its rows, if any."""
     with psycopg.connect(dsn(port), autocommit=True) as connection:
         cursor = connection.execute(sql)  # pyright: ignore[reportArgumentType, reportCallIssue]
         return cursor.fetchall() if cursor.description else []
@@ -34,7 +35,7 @@ def query(port: int, sql: str) -> list[tuple[object, ...]]:
 
 @dataclass
 class Load:
-    """What runs: the writers, and when the fault was."""
+    """The running writers, with the times of their start and of the fault."""
 
     writers: Writers
     began: float
@@ -51,7 +52,7 @@ class Load:
 
 @contextmanager
 def load(first_number: int, port: int = ENTRY_PORT) -> Iterator[Load]:
-    """Writers run in it; nothing that they were acknowledged may be lost or there twice."""
+    """Run writers during the block. Then check that each acknowledged row exists exactly once."""
     query(port, CREATE)
     pace = Pace(rate=25.0, connect_timeout=20.0, query_timeout=30.0, pause_when_refused=0.05)
     with Writers(dsn(port), first_number=first_number, through_entry=2, pace=pace) as writers:
@@ -68,6 +69,6 @@ def load(first_number: int, port: int = ENTRY_PORT) -> Iterator[Load]:
 
 
 def outage_ms(running: Load) -> float:
-    """The longest silence of the entry point around the fault."""
+    """Return the write downtime at the entry point around the fault, in milliseconds."""
     found = measure_downtime(running.writers.history, "entry", running.fault, float("inf"))
     return found.gap * 1000

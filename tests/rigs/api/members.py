@@ -1,4 +1,4 @@
-"""Core states for the members of a cluster, and a real REST server for one of them."""
+"""Builds core states for the members of a cluster, and runs a real REST server for one of them."""
 
 import contextlib
 import ssl
@@ -84,7 +84,7 @@ STANDBY = Postgres(
 
 
 def state(me: Incarnation, postgres: Postgres, **settings: Any) -> State:
-    """A member that knows of the others."""
+    """Return the state of a member that has just heard from the two other members."""
     made = State(
         settings=Settings(
             name=me.name, host=LOOPBACK, port=5432, api_url="http://x/patroni", **settings
@@ -106,7 +106,7 @@ def state(me: Incarnation, postgres: Postgres, **settings: Any) -> State:
 
 
 def primary(**settings: Any) -> State:
-    """n1, which serves."""
+    """Return the state of n1, a primary that accepts writes."""
     made = state(N1, PRIMARY, **settings)
     made.server.opened, made.server.closed_to_clients = True, False
     return made
@@ -118,13 +118,13 @@ def standby(me: Incarnation = N2, postgres: Postgres = STANDBY, **settings: Any)
 
 
 def with_register(made: State, **changes: Any) -> State:
-    """The same with another register."""
+    """Give the state a copy of REGISTER with these changes, and return the state."""
     made.durable = replace(made.durable, register=replace(REGISTER, **changes))
     return made
 
 
 def node(made: State, *, late: float = 0.0, mode: str = "quorum", **more: Any) -> Node:
-    """`late`: seconds since the core's last event."""
+    """Wrap a state for the REST API. The core's last event was `late` seconds ago."""
     return Node(state=made, scope="demo", clock=lambda: NOW + late, synchronous_mode=mode, **more)
 
 

@@ -1,4 +1,4 @@
-"""An application with SQLAlchemy and asyncpg; see running.py."""
+"""Inserts rows with SQLAlchemy and asyncpg. running.py describes its settings and output."""
 
 import asyncio
 import itertools

@@ -1,4 +1,4 @@
-"""An application with psycopg and psycopg_pool; see running.py."""
+"""Inserts rows with psycopg and psycopg_pool. running.py describes its settings and output."""
 
 import itertools
 import os

@@ -1,4 +1,4 @@
-"""Real faults by the hundred, on clusters in network namespaces.
+"""Injects random real faults into clusters that run in network namespaces.
 
 python -m tests.rigs.chaos --rounds 20 [--seed S] [--nemesis NAME[,NAME]] [--nodes 3|5]
     [--dcs zookeeper|etcd|consul|kubernetes] [--sites aabbc]
@@ -26,7 +26,7 @@ from tests.rigs.cluster.workloads import WORKLOADS
 
 LAYOUTS = ("abc", "aab", "aabb", "aabbc")
 SKIPPED = 77
-"""The exit code where this machine cannot do it."""
+"""The exit code if this machine lacks something that a run needs."""
 
 
 def options() -> argparse.Namespace:

@@ -1,4 +1,4 @@
-"""The clients of one workload, running beside the plain inserts of every round."""
+"""Runs the clients of one workload, in addition to the plain inserts of every chaos round."""
 
 import asyncio
 import random
@@ -21,7 +21,8 @@ async def connect(dsn: str) -> AsyncConnection[Any]:
 
 
 class Clients:
-    """Clients of a workload by its name; of `none`, nobody. They go through either entry point."""
+    """The clients of the workload `name`; the workload `none` has no clients. Each connection to an
+    entry point picks HAProxy or the gate at random."""
 
     def __init__(self, cluster: ChaosCluster, name: str, rng: random.Random) -> None:
         self._cluster = cluster
@@ -41,26 +42,27 @@ class Clients:
         return lambda: connect(self._cluster.direct(member))
 
     async def start(self) -> None:
-        """Set up what they work on, and let them work."""
+        """Create the workload's tables, and start the clients."""
         if self._workload is not None:
             await self._workload.setup()
             self._task = asyncio.create_task(self._workload.run(self._stop))
 
     async def stop(self) -> None:
-        """Let them end."""
+        """Tell the clients to stop, and wait until they have."""
         self._stop.set()
         if self._task is not None:
             async with asyncio.timeout(_STOP_S):
                 await self._task
 
     def progress(self, healed_at: float, within: float) -> list[str]:
-        """Return a violation where none of them got on within so many seconds of healing."""
+        """Return a violation unless an operation was acknowledged `within` seconds of
+        `healed_at`."""
         if self._workload is None:
             return []
         return progress(self._workload.acked_times, healed_at, within)
 
     async def finish(self) -> list[str]:
-        """Return the violations, once the cluster is healthy."""
+        """Check the workload's history, and return the violations. The cluster must be healthy."""
         return await self._workload.finish(self._to_primary) if self._workload else []
 
     async def _to_primary(self) -> AsyncConnection[Any]:
@@ -71,15 +73,15 @@ class Clients:
 
     @property
     def unknown(self) -> int:
-        """How many operations are in doubt."""
+        """The number of operations whose outcome the client never learned."""
         return self._workload.unknown if self._workload else 0
 
     @property
     def stale(self) -> int:
-        """How many reads were stale, and lawfully so."""
+        """The number of reads that were stale, but no more than the lease allows."""
         return len(self._workload.stale) if self._workload else 0
 
     @property
     def acknowledged(self) -> int:
-        """How many operations were acknowledged."""
+        """The number of operations that were acknowledged."""
         return len(self._workload.acked_times) if self._workload else 0

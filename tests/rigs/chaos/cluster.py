@@ -1,6 +1,6 @@
-"""A cluster as on machines of its own: nodes, DCS servers and clients on hosts of one network.
+"""Runs a cluster in which each member and each DCS server has its own network namespace (a host).
 
-This process and all clients are on the host `client`, beside HAProxy and the gate.
+This process, all clients, HAProxy and the gate run on the host `client`.
 """
 
 import shutil
@@ -46,13 +46,14 @@ _PORTS = {HAPROXY: (6432, 6433), GATE: (7432, 7433)}
 _FIRST_RELAYED = 9000
 SITE_NAMES = "abc"
 _BETWEEN_SITES_S = 0.002
-"""The round trip, which passes the cables of two sites twice."""
+"""The round-trip time between two sites. A round trip passes the link of each site twice."""
 
 
 class ChaosCluster(Nodes):
-    """Use as a context manager, in a thread that outlives the cluster.
+    """A cluster whose network and disks can fail.
 
-    Somebody has to call services.look() every so often: that restarts what has ended.
+    Use it as a context manager, in a thread that outlives the cluster. The caller has to call
+    `services.look()` regularly, which restarts the processes that have exited.
     """
 
     def __init__(self, bin_dir: Path, settings: Settings) -> None:
@@ -84,13 +85,13 @@ class ChaosCluster(Nodes):
         return {entry: self._entry(entry, read_only) for entry in _PORTS}
 
     def other_entries(self) -> dict[str, str]:
-        """Return the gate's."""
+        """Return the gate's connection string by its name. `dsn` goes through HAProxy."""
         return {GATE: self._entry(GATE)}
 
     # --- start and end -------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Start everything; wait_redundant() says when clients can write."""
+        """Create the hosts and start all processes. Clients can write after `wait_redundant`."""
         self.net.__enter__()
         net.enter(self.net.add(CLIENT, 100))
         for site in sorted(set(self.sites.values())):
@@ -167,7 +168,8 @@ class ChaosCluster(Nodes):
         self.services.add("watch", self._service("watch", CLIENT, watch))
 
     def _start_gate(self) -> None:
-        """The gate asks agents of one machine only: the agents' ports are shown to it there."""
+        """Start the gate. With a cluster directory it only queries agents on its own machine, so
+        local ports are forwarded to the agents' REST ports."""
         relayed = {name: _FIRST_RELAYED + n for n, name in enumerate(self.names)}
         folder = self.base / "gate"
         (folder / "secrets").mkdir(parents=True)
@@ -201,7 +203,7 @@ class ChaosCluster(Nodes):
         self.services.add(GATE, self._service(GATE, CLIENT, [*COMMAND, "gate", str(folder)]))
 
     def close(self) -> None:
-        """Kill everything, prove that nothing is left, and remove what was made."""
+        """Kill all processes, check that none is left, and remove the namespaces and disks."""
         thaw_below(self.base)
         self.net.__exit__()
         self.services.reap()
@@ -223,11 +225,11 @@ class ChaosCluster(Nodes):
         return NodeProcesses(self.services.by_name[name].pid, guards[0] if guards else None, None)
 
     def all_processes_of(self, name: str) -> set[int]:
-        """Return everything that runs on the member's host."""
+        """Return the pids of all processes on the member's host."""
         return {pid for pid in self.net.processes(name) if alive(pid)}
 
     def cli(self, *arguments: str, timeout: float = 30.0) -> Finished:
-        """Run a command of the product on the client's host."""
+        """Run a pgregent command on the clients' host."""
         return run_cli(*arguments, "-c", str(self._file(self.names[0])), timeout=timeout)
 
     def logs(self) -> Iterable[Path]:
@@ -235,13 +237,13 @@ class ChaosCluster(Nodes):
         return [*sorted(self.base.glob("*.log")), *sorted(self.base.glob("nodes/*/log/*"))]
 
     def dcs_leaders(self) -> list[str]:
-        """Return the DCS server that leads, if one says so; more than one while they are apart."""
+        """Return the DCS servers that claim to be the leader. During a partition, several may."""
         return [name for name in self.dcs_servers if self._dcs.leads(self.net.hosts[name].address)]
 
     # --- health --------------------------------------------------------------------------------
 
     async def statuses(self) -> Statuses:
-        """Return what every agent says."""
+        """Fetch the status of every agent."""
         return await fetch_statuses({n: (m.host, REST_PORT) for n, m in self.members.items()})
 
     async def lossy_timelines(self) -> set[int]:
@@ -251,7 +253,7 @@ class ChaosCluster(Nodes):
         return {timeline for term in terms for timeline in range(term["parent"], term["term"])}
 
     async def why_not_redundant(self) -> str:
-        """Return why not every fault of one node would be survived, or ""."""
+        """Return why the cluster might not survive the failure of one node, or "" if it would."""
         found = await self.statuses()
         if why := why_not_redundant(found):
             return why
@@ -268,7 +270,8 @@ class ChaosCluster(Nodes):
         return "" if "would take over," in sentence else sentence
 
     async def wait_redundant(self, timeout: float) -> str:
-        """Wait until the cluster is healthy, restarting what ends; return the primary."""
+        """Wait until the cluster would survive the failure of any one node, and return the primary.
+        Processes that exit in the meantime are restarted."""
 
         async def primary() -> str:
             self.services.look()

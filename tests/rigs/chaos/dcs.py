@@ -1,4 +1,4 @@
-"""The DCS of a chaos cluster: how its servers start, and which of them leads."""
+"""Describes each DCS of a chaos cluster: how to start its servers, and how to find their leader."""
 
 import json
 import socket
@@ -89,7 +89,7 @@ def _etcd(folder: Path, number: int, addresses: Sequence[str]) -> list[str]:
         "listen-peer-urls": peers[number],
         "initial-advertise-peer-urls": peers[number],
         "initial-cluster": ",".join(f"{i}={peer}" for i, peer in enumerate(peers)),
-        # As from 3.5 on by default: a member that was cut off does not depose the leader.
+        # The default since etcd 3.5: a member that was cut off does not depose the leader.
         "pre-vote": "true",
         "logger": "zap",
         "auto-compaction-retention": "10m",
@@ -174,21 +174,23 @@ def _kubernetes_section(addresses: Sequence[str], _: int, base: Path) -> Mapping
 
 @dataclass(frozen=True, slots=True)
 class Dcs:
-    """One kind of DCS."""
+    """The functions and limits with which a chaos cluster runs one kind of DCS."""
 
     section: Callable[[Sequence[str], int, Path], Mapping[str, object]]
-    """The section of a member's file, given the servers' addresses, the member's number, and the
-    parent of the servers' folders."""
+    """Returns the DCS section of a member's configuration, given the servers' addresses, the
+    member's number, and the parent of the servers' folders."""
     command: Callable[[Path, int, Sequence[str]], list[str]]
-    """The command of the server at one of all addresses, by its number from 0. It keeps what it
-    needs in the folder, which does not exist yet."""
+    """Returns a server's command, given its folder, its index in the addresses, and the addresses
+    of all servers. The folder is for the server's files, and does not exist yet."""
     leads: Callable[[str], bool]
-    """Whether the server at an address leads, alone or others; it has 0.5 s to say so."""
+    """Returns whether the server at an address is the leader, or standalone. It has 0.5 s to
+    answer."""
     refuses: Callable[[str, str, bool], None] | None
-    """Through the server at an address, have writes below a path refused, or taken again."""
+    """Makes the DCS refuse writes (True) or accept them again (False), given a server's address and
+    the path of the keys. It is None if the rig cannot do that with this DCS."""
     sizes: tuple[int, ...] = (1, 3)
     start_s: float = 0.0
-    """Seconds that its servers need to start or elect a leader, beyond those of etcd."""
+    """The seconds that its servers need beyond etcd's to start or to elect a leader."""
 
 
 DCS = {

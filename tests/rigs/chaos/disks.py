@@ -1,4 +1,4 @@
-"""A file system per node, in a file: it can be filled, and frozen."""
+"""Gives each node its own file system in an image file, which a fault can fill or freeze."""
 
 import os
 import shutil
@@ -14,14 +14,14 @@ _FILLER = "filler"
 
 
 class Disk:
-    """ext4 on a loop device, mounted at `place`."""
+    """An ext4 file system on a loop device, mounted at `place`."""
 
     def __init__(self, image: Path, place: Path) -> None:
         self.place = place
         self._image = image
 
     def mount(self) -> None:
-        """Make the file system, empty."""
+        """Create an empty file system, and mount it."""
         self.place.mkdir(parents=True)
         with self._image.open("wb") as file:
             file.truncate(_SIZE)
@@ -29,12 +29,12 @@ class Disk:
         run("mount", "-o", "loop,noatime", str(self._image), str(self.place))
 
     def free_bytes(self) -> int:
-        """Return how much can be written yet."""
+        """Return the number of bytes that can still be written."""
         found = os.statvfs(self.place)
         return found.f_bavail * found.f_frsize
 
     def fill(self) -> None:
-        """Leave no byte free."""
+        """Use up the free space with a filler file."""
         with (self.place / _FILLER).open("ab") as file:
             start, step = file.tell(), self.free_bytes()
             while step >= 4096:
@@ -45,27 +45,27 @@ class Disk:
                     step //= 2
 
     def empty(self) -> None:
-        """Give the room back."""
+        """Delete the filler file, which frees its space."""
         (self.place / _FILLER).unlink(missing_ok=True)
 
     def freeze(self) -> None:
-        """Let every write wait; returns when what was written before is on the disk."""
+        """Block all further writes. Return once the earlier writes are on the disk."""
         run("fsfreeze", "--freeze", str(self.place))
 
     def thaw(self) -> None:
-        """Let writes go on."""
+        """Unblock the writes that `freeze` has blocked."""
         run("fsfreeze", "--unfreeze", str(self.place))
 
 
 def mounts_below(base: Path) -> list[str]:
-    """Return what is mounted below a directory."""
+    """Return the mount points below a directory."""
     lines = Path("/proc/mounts").read_text().splitlines()
     places = (line.split()[1] for line in lines)
     return [place for place in places if place.startswith(f"{base}/")]
 
 
 def thaw_below(base: Path) -> None:
-    """Let writes go on in every file system below; one that is not frozen stays as it is."""
+    """Unfreeze every frozen file system that is mounted below `base`."""
     for place in mounts_below(base):
         subprocess.run(["fsfreeze", "--unfreeze", place], capture_output=True, check=False)
 
@@ -78,7 +78,7 @@ def make_base() -> Path:
 
 
 def remove_base(base: Path) -> None:
-    """Unmount all below and remove the directory; nothing may run there any more."""
+    """Unmount everything below `base`, and remove the directory. No process may still use it."""
     thaw_below(base)
     for place in mounts_below(base):
         run("umount", place)

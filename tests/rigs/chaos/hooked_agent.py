@@ -1,9 +1,11 @@
-"""The real agent, which kills itself once at a named point, and whose wall clock may be wrong.
+"""Runs the real agent with hooks that kill it at a point of the protocol, or shift its wall clock.
 
-$CHAOS_DIR/point names the point: "before WHAT" an effect, or "after WHAT" its answer; the first
-agent that gets there takes the file and dies of SIGKILL. $CHAOS_DIR/clock-$CHAOS_NODE holds the
-seconds that this node's wall clock is wrong by. If $CHAOS_DIR/wait-$CHAOS_NODE exists, the agent
-removes it and waits for SIGCONT after its imports, which take most of a start.
+The file $CHAOS_DIR/point names the point: "before WHAT" is just before an effect, and "after WHAT"
+is when its answer arrives. The first agent to get there renames the file and sends itself SIGKILL.
+
+$CHAOS_DIR/clock-$CHAOS_NODE holds the offset of this node's wall clock, in seconds. If
+$CHAOS_DIR/wait-$CHAOS_NODE exists, the agent removes it and waits for SIGCONT after its imports,
+which take most of its startup time.
 """
 
 import importlib
@@ -35,7 +37,7 @@ _node = os.environ.get("CHAOS_NODE", "")
 
 
 def kind_of_write(before: Register | None, after: Register) -> str:
-    """Return what a write of the register does; "" for anything that has no name here."""
+    """Return the name that the points use for this change of the register, or "" if it has none."""
     if before is None or after.term != before.term:
         return "appoint"
     if after.electing != before.electing:
@@ -46,7 +48,8 @@ def kind_of_write(before: Register | None, after: Register) -> str:
 
 
 def reach(point: str) -> None:
-    """Die here if it is the point, and nobody has died at it yet."""
+    """Kill this process if `point` is the requested one, and no other agent has reached it
+    first."""
     file = _folder / "point"
     try:
         if file.read_text() != point:
@@ -58,7 +61,7 @@ def reach(point: str) -> None:
 
 
 def watch_effects() -> None:
-    """Let every agent of this process pass the points."""
+    """Patch `Agent` so that it calls `reach` before each effect and after its answer."""
     perform: Callable[..., Any] = getattr(Agent, "_perform")  # noqa: B009
     post = Agent.post
     written: dict[int, str] = {}
@@ -82,7 +85,7 @@ def watch_effects() -> None:
 
     def hooked_post(self: Agent, event: Event) -> None:
         if voted - sent:
-            # By the next event it is on its way.
+            # By the next event, the vote has been sent.
             sent.update(voted)
             reach("after vote")
         if isinstance(event, CasAnswer):
@@ -96,7 +99,7 @@ def watch_effects() -> None:
 
 
 def shift_clock() -> None:
-    """Take the wall clock's error from the file, whatever it is at the moment."""
+    """Patch `time.time` to add the offset in the node's clock file, which it reads on each call."""
     right = time.time
     file = _folder / f"clock-{_node}"
 

@@ -1,4 +1,4 @@
-"""What a run that was killed left behind; and what this machine lacks for a run."""
+"""Checks that this machine can do a chaos run, and cleans up after runs that were killed."""
 
 import os
 import subprocess
@@ -11,7 +11,7 @@ from tests.rigs.cluster.processes import command_line
 from tests.rigs.suites.needs import why_unmet
 
 NEEDS = ("namespaces", "etcd", "haproxy", "zookeeper")
-"""What a run needs, by the names of tests/rigs/suites/needs.py."""
+"""The requirements of a run, as tests/rigs/suites/needs.py names them."""
 
 
 def what_is_missing() -> str:
@@ -34,13 +34,13 @@ def _not_allowed(*command: str) -> str:
 
 
 def owner_of(name: str) -> int | None:
-    """Return the pid in a name of ours, None where it is not ours."""
+    """Return the run's pid from the name of its namespace or directory; None for any other name."""
     words = name.split("-")
     return int(words[1]) if words[0] == PREFIX and len(words) > 2 and words[1].isdigit() else None
 
 
 def is_left(name: str) -> bool:
-    """Return whether a run of ours made this and is no more."""
+    """Return whether this namespace or directory belongs to a chaos run that has ended."""
     owner = owner_of(name)
     if owner is None or owner == os.getpid():
         return False
@@ -48,10 +48,10 @@ def is_left(name: str) -> bool:
 
 
 def remove_leftovers() -> None:
-    """Remove namespaces, mounts and directories of runs that are no more."""
+    """Remove the namespaces, mounts and directories of runs that have ended."""
     bases = [p for p in Path(tempfile.gettempdir()).glob(f"{PREFIX}-*") if is_left(p.name)]
     for base in bases:
-        # What waits for a frozen file system cannot be killed.
+        # A process that waits for a frozen file system cannot be killed.
         thaw_below(base)
     names = os.listdir(NETNS) if NETNS.exists() else []
     remove_namespaces(name for name in names if is_left(name))

@@ -1,4 +1,4 @@
-"""Nemeses of the network: partitions of every shape, packet loss, latency."""
+"""Injects network faults: partitions of several shapes, packet loss and latency."""
 
 import random
 
@@ -7,11 +7,11 @@ from tests.rigs.chaos.nemesis import DCS_START_S, Nemesis
 
 LOSS_PERCENT = 30
 LATENCY_S = 0.1
-"""In each direction: 200 ms there and back."""
+"""The delay in each direction, so a round trip takes 200 ms."""
 
 
 class Partition(Nemesis):
-    """Some hosts do not hear some others."""
+    """The base of the faults that drop packets between hosts. Healing restores all links."""
 
     def __init__(self, cluster: ChaosCluster, rng: random.Random, primary: str) -> None:
         super().__init__(cluster, rng, primary)
@@ -23,7 +23,7 @@ class Partition(Nemesis):
 
 
 class PrimaryIsolated(Partition):
-    """The primary hears nobody, its clients perhaps."""
+    """Cuts the primary off from the standbys and the DCS, and half of the time from the clients."""
 
     name = "primary-isolated"
 
@@ -33,7 +33,8 @@ class PrimaryIsolated(Partition):
 
 
 class PrimaryWithMinority(Partition):
-    """The primary and less than half of the other hosts; clients hear both sides."""
+    """Leaves the primary with a minority of the members and DCS servers. Clients reach both
+    sides."""
 
     name = "primary-with-minority"
 
@@ -50,11 +51,11 @@ class PrimaryWithMinority(Partition):
 
 
 class Ring(Partition):
-    """Each host hears its neighbours in a ring of nodes and DCS servers, and nobody else."""
+    """Puts the members and DCS servers in a ring, in which each reaches only its two neighbours."""
 
     name = "ring"
     allowance_s = DCS_START_S
-    """The DCS may have no leader meanwhile."""
+    """The DCS may have no leader during this fault."""
 
     def strike(self) -> None:
         hosts = [*self.cluster.names, *self.cluster.dcs_servers]
@@ -67,7 +68,8 @@ class Ring(Partition):
 
 
 class OneWay(Partition):
-    """The primary hears all and is heard by nobody, or the other way round."""
+    """Drops the primary's traffic with the standbys and the DCS in one direction, chosen at
+    random."""
 
     name = "one-way"
 
@@ -83,7 +85,7 @@ class OneWay(Partition):
 
 
 class DcsFromPrimary(Partition):
-    """Only the primary does not reach the DCS."""
+    """Cuts the primary off from the DCS. All other links keep working."""
 
     name = "dcs-from-primary"
 
@@ -92,7 +94,7 @@ class DcsFromPrimary(Partition):
 
 
 class StandbysFromPrimary(Partition):
-    """The primary reaches the DCS and its clients, and no standby."""
+    """Cuts the primary off from all standbys. It still reaches the DCS and its clients."""
 
     name = "standbys-from-primary"
 
@@ -101,7 +103,7 @@ class StandbysFromPrimary(Partition):
 
 
 class PacketLoss(Partition):
-    """30 % of all packets to and from a node are lost."""
+    """Drops 30 % of the packets to and from a node."""
 
     name = "packet-loss"
 
@@ -112,7 +114,7 @@ class PacketLoss(Partition):
 
 
 class Latency(Nemesis):
-    """All packets of a node come 100 ms late, in both directions."""
+    """Delays the packets to and from a node by 100 ms."""
 
     name = "latency"
 

@@ -1,4 +1,5 @@
-"""Nemeses of a node's disk and clock, of the DCS, and of agents at one point of the protocol."""
+"""Injects faults into disks, clocks and the DCS, kills agents in the middle of the protocol, and
+runs an operator's commands."""
 
 import subprocess
 from abc import abstractmethod
@@ -19,7 +20,7 @@ _CLOCK_ERRORS_S = (-86400.0, -3600.0, -5.0, 5.0, 3600.0, 86400.0)
 
 
 class DiskFull(Nemesis):
-    """No byte is free on a node's disk."""
+    """Fills a node's disk completely."""
 
     name = "disk-full"
     allowance_s = AGENT_START_S
@@ -33,7 +34,7 @@ class DiskFull(Nemesis):
 
 
 class DiskFrozen(Nemesis):
-    """Every write to a node's disk waits."""
+    """Blocks every write to a node's disk."""
 
     name = "disk-frozen"
 
@@ -45,8 +46,8 @@ class DiskFrozen(Nemesis):
 
 
 class ClockJump(Nemesis):
-    """The wall clock of a node's agent jumps, and jumps back; it may start again in between: an
-    agent numbers what it sends by the clock at its start."""
+    """Shifts an agent's wall clock until the fault is healed. Half of the time it also kills the
+    agent, because an agent numbers its messages by the clock at its start."""
 
     name = "clock-jump"
     allowance_s = AGENT_START_S
@@ -68,14 +69,14 @@ class _Dcs(Nemesis):
 
     def leader(self) -> str:
         servers = self.cluster.dcs_servers
-        # Under another fault there may be none.
+        # During another fault, the DCS may have no leader.
         leader = (self.cluster.dcs_leaders() or [self.rng.choice(servers)])[0]
         self.description = f"{self.name}: {leader} of {len(servers)}"
         return leader
 
 
 class DcsLeaderKilled(_Dcs):
-    """The DCS's leader is killed, and down until it is healed."""
+    """Kills the DCS's leader, and keeps it down until the fault is healed."""
 
     name = "dcs-leader-killed"
 
@@ -89,7 +90,7 @@ class DcsLeaderKilled(_Dcs):
 
 
 class DcsLeaderFrozen(_Dcs):
-    """The DCS's leader is stopped."""
+    """Suspends the DCS's leader with SIGSTOP."""
 
     name = "dcs-leader-frozen"
 
@@ -100,7 +101,8 @@ class DcsLeaderFrozen(_Dcs):
 
 
 class DcsRefusesWrites(_Dcs):
-    """etcd is full, or ZooKeeper's keys are read-only. The agents have to say so."""
+    """Raises etcd's NOSPACE alarm, or makes ZooKeeper's keys read-only. The agents must report
+    it."""
 
     name = "dcs-refuses-writes"
     alone = True
@@ -116,7 +118,7 @@ class DcsRefusesWrites(_Dcs):
 
 
 class AlterSystem(Nemesis):
-    """Somebody switches durability off. The agent has to undo that."""
+    """Turns off `fsync` and `synchronous_commit` with ALTER SYSTEM. The agent has to undo that."""
 
     name = "alter-system"
     alone = True
@@ -140,8 +142,8 @@ class AlterSystem(Nemesis):
 
 
 class AgentKilledAt(Nemesis):
-    """The first agent that gets to a point of the election, or of the next sync set change, that
-    the death of the primary's PostgreSQL causes, is killed there."""
+    """Kills the primary's PostgreSQL, and then the first agent that reaches a random point of the
+    election, or of the following change of the synchronous standby set."""
 
     name = "agent-killed-at"
     allowance_s = AGENT_START_S
@@ -159,11 +161,12 @@ class AgentKilledAt(Nemesis):
         until(f"{self.primary}'s server is gone", lambda: are_gone(pids))
 
     def is_due(self) -> bool:
-        """Return whether nobody has come to the point yet."""
+        """Return whether the point has yet to be reached by an agent."""
         return self._file.exists()
 
     def died(self) -> str:
-        """Return who died there, "" if nobody came to the point (before it was healed)."""
+        """Return the member whose agent died at the point, or "" if none reached it before
+        healing."""
         found = [*self.cluster.base.glob("point-of-*")]
         for file in found:
             file.unlink()
@@ -171,13 +174,13 @@ class AgentKilledAt(Nemesis):
 
 
 class Operator(Nemesis):
-    """An operator asks for something; it ends by itself, healed or not."""
+    """Runs an operator's command in the background. Healing does not stop the command."""
 
     command: ClassVar[str]
 
     @abstractmethod
     def wants(self) -> list[str]:
-        """Return the command's other words."""
+        """Choose the command's target, and return its further arguments."""
 
     def strike(self) -> None:
         file = str(self.cluster.base / f"{self.cluster.names[0]}.yml")
@@ -192,13 +195,13 @@ class Operator(Nemesis):
             )
 
     def finish(self) -> str:
-        """Wait until the operator knows how it went; return what was said at the end."""
+        """Wait until the command exits, and return the last line of its output."""
         self._asked.wait(90)
         return (self.cluster.base / f"{self.command}.log").read_text().splitlines()[-1:][0]
 
 
 class Switchover(Operator):
-    """For a switchover, to whom it may be."""
+    """Requests a switchover, to a random standby or without naming a candidate."""
 
     name = command = "switchover"
 
@@ -209,7 +212,7 @@ class Switchover(Operator):
 
 
 class Restart(Operator):
-    """For a restart of a member's PostgreSQL."""
+    """Requests a restart of a member's PostgreSQL."""
 
     name = command = "restart"
 
@@ -220,7 +223,7 @@ class Restart(Operator):
 
 
 class Reinit(Operator):
-    """For a new copy of a standby."""
+    """Requests that a standby be cloned again."""
 
     name = command = "reinit"
 

@@ -1,4 +1,4 @@
-"""What a nemesis is, and the ones that signal processes."""
+"""Defines a nemesis, which injects one kind of fault, and those that kill or suspend processes."""
 
 import random
 from abc import ABC, abstractmethod
@@ -13,47 +13,47 @@ from tests.rigs.cluster.processes import alive
 from tests.rigs.waiting import until
 
 AGENT_START_S = 5.0
-"""What was killed is no fault any more when it runs again: half a second until it is started, then
-Python, and crash recovery."""
+"""The seconds that a killed node gets to run again: half a second until it is restarted, then
+Python's startup and crash recovery. The fault only counts as over after that."""
 
 DCS_START_S = 6.0
-"""A DCS server starts, three elect their leader, and agents connect again."""
+"""The seconds for a DCS server to start, for a leader's election, and for agents to reconnect."""
 
 
 class Nemesis(ABC):
-    """One fault. `strike` does it and asserts that it was done; `heal` undoes what was done."""
+    """One fault. `strike` injects it and asserts that it took effect, and `heal` undoes it."""
 
     name: ClassVar[str]
     allowance_s: ClassVar[float] = 0.0
-    """How much later than 2 s after healing writes may be acknowledged again, and for what: what
-    was killed has to start, and a server that starts recovers."""
+    """The seconds beyond `rounds.HEALED_WITHIN_S` that writes may take to resume after healing,
+    because killed processes have to start and a server has to recover."""
     alone: ClassVar[bool] = False
     """Whether it needs a cluster without another fault."""
     is_outlasted: ClassVar[bool] = False
-    """Whether writes have to resume before it is healed."""
+    """Whether writes have to resume while the fault still lasts."""
 
     def __init__(self, cluster: ChaosCluster, rng: random.Random, primary: str) -> None:
         self.cluster = cluster
         self.rng = rng
         self.primary = primary
         self.description = self.name
-        """What it did, in a few words."""
+        """A few words about the injected fault, for the run's output."""
         self.undo = ExitStack()
-        """What strike() leaves to be undone."""
+        """The callbacks that `strike` registers and `heal` runs."""
 
     @abstractmethod
     def strike(self) -> None: ...
 
     def heal(self) -> None:
-        """Undo it; everything is tried, also where something fails."""
+        """Undo the fault. All steps are tried, even if one of them fails."""
         self.undo.close()
 
     def standbys(self) -> list[str]:
-        """Return the members that were not the primary."""
+        """Return the members that were standbys before the fault."""
         return [name for name in self.cluster.names if name != self.primary]
 
     def victim(self) -> str:
-        """Return a member: the primary more often than not."""
+        """Choose a member at random; 70 % of the time it is the primary."""
         return self.primary if self.rng.random() < 0.7 else self.rng.choice(self.standbys())
 
 
@@ -93,7 +93,7 @@ class _Signal(Nemesis):
     what: ClassVar[str]
 
     def choose(self) -> tuple[str, set[int]]:
-        """Return a member that has such processes, and them."""
+        """Choose a member that has processes of the kind `what`. Return its name and their pids."""
         others = self.rng.sample(self.cluster.names, len(self.cluster.names))
         for victim in (self.victim(), *others):
             if pids := PROCESSES[self.what](self.cluster, victim):
@@ -103,8 +103,8 @@ class _Signal(Nemesis):
 
 
 class Kill(_Signal):
-    """SIGKILL. A node that is killed stays down until it is healed; else what is killed is started
-    again at once by whose task that is."""
+    """Sends SIGKILL. A whole node stays down until the fault is healed. Single processes are
+    restarted at once by whatever supervises them."""
 
     allowance_s = AGENT_START_S
 
@@ -118,7 +118,7 @@ class Kill(_Signal):
 
 
 class Freeze(_Signal):
-    """SIGSTOP, and SIGCONT to heal."""
+    """Suspends processes with SIGSTOP. Healing resumes them with SIGCONT."""
 
     def strike(self) -> None:
         _, pids = self.choose()
@@ -140,7 +140,8 @@ def is_stopped(pid: int) -> bool:
 
 
 def are_gone(pids: Iterable[int]) -> bool:
-    """Return whether none lives; one that waits for a frozen disk dies when that is thawed."""
+    """Return whether all these processes have exited. One that waits for a frozen disk counts as
+    exited, because it dies when the disk is thawed."""
     return not any(alive(pid) and state_of(pid) != "D" for pid in pids)
 
 

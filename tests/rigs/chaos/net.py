@@ -1,6 +1,7 @@
-"""Hosts in network namespaces of their own, on one bridge; links that can be cut and made bad.
+"""Connects network namespaces (hosts) by a bridge, with links that can be cut, lossy or slow.
 
-Addresses are of 192.0.2.0/24, which is for documentation only: nothing leaves this machine.
+The addresses are in 192.0.2.0/24, which is reserved for documentation. No packet leaves this
+machine.
 """
 
 import ctypes
@@ -27,7 +28,7 @@ _home = os.open("/proc/self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
 
 
 def run(*command: str, stdin: str = "", timeout: float = LIMIT_S) -> str:
-    """Run a tool of the system; AssertionError with its message if it fails."""
+    """Run a command and return its output. If it fails, raise AssertionError with its stderr."""
     done = subprocess.run(
         command, input=stdin, capture_output=True, text=True, timeout=timeout, check=False
     )
@@ -37,7 +38,8 @@ def run(*command: str, stdin: str = "", timeout: float = LIMIT_S) -> str:
 
 @dataclass(slots=True)
 class Host:
-    """One namespace: whom it hears (`deaf_to`: not), and how many percent of it are lost."""
+    """One network namespace. It drops all packets from the hosts in `deaf_to`, and the given
+    percentage of the packets from each host in `loss`."""
 
     name: str
     address: str
@@ -48,11 +50,11 @@ class Host:
 
     @property
     def prefix(self) -> list[str]:
-        """What a command begins with to run there; the process stays the same."""
+        """The words that make a command run on this host, without an additional process."""
         return ["nsenter", f"--net={NETNS / self.namespace}"]
 
     def rules(self, addresses: dict[str, str]) -> str:
-        """The firewall as a script for nft: packets that arrive, by who sent them."""
+        """Return the nft script that drops incoming packets according to `deaf_to` and `loss`."""
         lines = ["flush chain inet chaos input"]
         add = "add rule inet chaos input ip saddr"
         lines += [f"{add} {addresses[name]} drop" for name in sorted(self.deaf_to)]
@@ -107,7 +109,7 @@ table bridge blackout {{
 
 
 class Net:
-    """The bridge and its hosts. Every change of a link holds when the call returns."""
+    """A bridge and its hosts. Every change of a link is in effect when the call returns."""
 
     def __init__(self) -> None:
         self.hosts: dict[str, Host] = {}
@@ -159,7 +161,7 @@ class Net:
         run(*host.prefix, "nft", "-f", "-", stdin=script)
 
     def nft(self, name: str, script: str) -> None:
-        """Give a host further rules."""
+        """Run an nft script on a host."""
         self._nft(self.hosts[name], script)
 
     def _apply(self, names: Iterable[str]) -> None:
@@ -168,12 +170,12 @@ class Net:
             self._nft(self.hosts[name], self.hosts[name].rules(addresses))
 
     def cut(self, sender: str, receiver: str) -> None:
-        """One way: `receiver` hears nothing more from `sender`."""
+        """Drop all packets from `sender` to `receiver`. The other direction is not affected."""
         self.hosts[receiver].deaf_to.add(sender)
         self._apply([receiver])
 
     def split(self, one: Iterable[str], other: Iterable[str]) -> None:
-        """Both ways: nobody of `one` and nobody of `other` hear each other."""
+        """Drop all packets between the hosts in `one` and those in `other`, in both directions."""
         one, other = list(one), list(other)
         for a in one:
             self.hosts[a].deaf_to.update(other)
@@ -192,7 +194,7 @@ class Net:
         run("nsenter", f"--net={NETNS / self._bridge}", "nft", "-f", "-", stdin=script)
 
     def lose(self, name: str, percent: int) -> None:
-        """Lose so many percent of all packets to and from a host."""
+        """Drop this percentage of the packets to and from a host."""
         others = [other for other in self.hosts if other != name]
         for other in others:
             self.hosts[other].loss[name] = percent
@@ -232,8 +234,8 @@ class Net:
 
     @contextmanager
     def delayed(self, name: str, seconds: float) -> Generator[None]:
-        """Delay every packet to and from a host by `seconds` each: a program in the middle of its
-        cable passes them on (the kernel may have no netem)."""
+        """Delay every packet to and from a host by `seconds`. slow_cable.py forwards the packets,
+        because the kernel may have no netem."""
         ip = ("ip", "-n", self._bridge, "link")
         relay = f"{name}-b"
         run(*ip, "add", f"{name}-a", "type", "veth", "peer", "name", relay)
@@ -301,7 +303,7 @@ def leave() -> None:
 
 
 def processes_in(namespace: str) -> set[int]:
-    """Return every process in a namespace but this one."""
+    """Return the pids of all processes in a namespace, except the calling process."""
     try:
         inode = os.stat(NETNS / namespace).st_ino
     except FileNotFoundError:
@@ -318,7 +320,7 @@ def processes_in(namespace: str) -> set[int]:
 
 
 def remove_namespaces(namespaces: Iterable[str]) -> None:
-    """Kill everything in them, and remove them."""
+    """Kill all processes in these namespaces, and remove the namespaces."""
     namespaces = list(namespaces)
 
     def empty() -> bool:

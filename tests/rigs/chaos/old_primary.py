@@ -1,4 +1,5 @@
-"""Clients that stay connected to a primary during a failover, and what it acknowledges to them."""
+"""Keeps clients connected to a primary during a failover, and records their acknowledged
+commits."""
 
 import itertools
 import threading
@@ -32,7 +33,7 @@ class OldPrimaryClients:
         self._threads: list[threading.Thread] = []
 
     def start(self) -> None:
-        """Create the table, and return once all clients are at work."""
+        """Create the table, start the clients, and return once all of them run their statements."""
         self._release.unlink(missing_ok=True)
         with psycopg.connect(self._conninfo, autocommit=True) as conn:
             conn.execute(f"DROP TABLE IF EXISTS {TABLE}; CREATE TABLE {TABLE} (client text, n int)")

@@ -1,4 +1,4 @@
-"""What a cluster's processes, logs and DCS use, and whether that stays level."""
+"""Measures the resources that a cluster's processes, logs and DCS use, and detects their growth."""
 
 import base64
 import json
@@ -22,8 +22,11 @@ Sample = Mapping[str, float]
 
 @dataclass(frozen=True, slots=True)
 class Measure:
-    """`growth` is the factor by which the last third of a run may exceed the second. The first
-    third is the warm-up. A counter is judged by its increase from one sample to the next."""
+    """A quantity that is watched for leaks.
+
+    `growth` is the factor by which the last third of a run may exceed the second. The first third
+    is the warm-up. A counter is judged by its increase from one sample to the next.
+    """
 
     name: str
     growth: float
@@ -99,7 +102,8 @@ def _ask(address: str, path: str, **body: str) -> Any:
 
 
 def thirds(samples: Sequence[Sample], measure: Measure) -> list[float]:
-    """Return the median of each third of at least four samples; of a counter, the mean increase."""
+    """Return the median of each third of the samples, or for a counter its mean increase. There
+    must be at least four samples."""
     values = [one[measure.name] for one in samples]
     ends = [round((len(values) - 1) * part / 3) for part in range(4)]
     spans = list(pairwise(ends))
@@ -109,7 +113,7 @@ def thirds(samples: Sequence[Sample], measure: Measure) -> list[float]:
 
 
 def growing(samples: Sequence[Sample]) -> list[str]:
-    """Return the names of the measures that do not stay level."""
+    """Return the names of the measures that have grown more than they may."""
     found = {measure: thirds(samples, measure) for measure in MEASURES}
     return [m.name for m, (_, second, last) in found.items() if last > second * m.growth]
 

@@ -1,4 +1,5 @@
-"""One round: clients, a nemesis or two, healing, and everything that must hold afterwards."""
+"""Plays a chaos round: starts clients, injects one or two faults, heals them, checks the
+results."""
 
 import asyncio
 import random
@@ -23,7 +24,7 @@ from tests.rigs.cluster.writers import CREATE, TABLE, Writers
 from tests.rigs.waiting import eventually
 
 HEALED_WITHIN_S = 5.0
-"""Seconds from healing to the first acknowledgement. A busy machine needs some of them itself."""
+"""The seconds allowed from healing to the first acknowledgement, with room for a busy machine."""
 _CLIENTS_S = 3.0
 """Seconds that a workload's clients get once writes have resumed: they reconnect all at once, and
 may deadlock each other for `deadlock_timeout`."""
@@ -44,7 +45,8 @@ _POINT_WITHIN_S = 8.0
 
 @dataclass(slots=True)
 class Round:
-    """What became of one; times in seconds. `outages`: the longest silence at each entry point."""
+    """The result of one round. Times are in seconds. `outages` has the longest time without an
+    acknowledged commit at each entry point."""
 
     nemeses: list[str]
     workload: str
@@ -58,30 +60,30 @@ class Round:
     unknown: int = 0
     stale: int = 0
     lost: int = 0
-    """Rows that an asynchronous cluster has lost within its promise."""
+    """The number of rows that an asynchronous cluster has lost, and was allowed to lose."""
     violations: list[str] = field(default_factory=list[str])
 
 
 @dataclass(slots=True)
 class Player:
-    """Plays rounds on one cluster; what was written in earlier ones must still be there."""
+    """Plays rounds on one cluster. Each round also checks the rows that earlier rounds inserted."""
 
     cluster: ChaosCluster
     rng: random.Random
     history: list[Attempt] = field(default_factory=list[Attempt])
     _next_number: int = 0
-    # Threads of its own: they have to be on this cluster's client host.
+    # Each player has its own thread, because that has to be on this cluster's client host.
     _threads: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(1))
 
     def close(self) -> None:
-        """End its threads."""
+        """Stop the thread that injects the faults."""
         self._threads.shutdown()
 
     async def _in_thread(self, work: Callable[[], None]) -> None:
         await asyncio.get_running_loop().run_in_executor(self._threads, work)
 
     async def play(self, kinds: list[type[Nemesis]], workload: str) -> Round:
-        """Play one round. Raises AssertionError where the cluster does not come back."""
+        """Play one round. Raise AssertionError if the cluster does not recover."""
         found = Round([kind.name for kind in kinds], workload, self.cluster.settings.dcs)
         primary = await self.cluster.wait_redundant(REDUNDANT_WITHIN_S)
         await self._make_table()
@@ -159,7 +161,8 @@ class Player:
         found.redundant_s = await healthy - healed
 
     async def _wait_for_points(self, nemeses: list[Nemesis]) -> None:
-        """The sync set changes only when the old primary is back, which may take a while."""
+        """Give the agents time to reach the point at which one is to be killed. The synchronous
+        standby set changes only when the old primary is back, which may take a while."""
         deadline = time.monotonic() + _POINT_WITHIN_S
         for nemesis in nemeses:
             if isinstance(nemesis, AgentKilledAt):
@@ -190,7 +193,8 @@ class Player:
             await conn.execute(CREATE.encode())
 
     async def _excuse_losses(self, found: Round, primary: str) -> None:
-        """Count the rows that were lost within the promise as failed from now on."""
+        """Mark the inserts that asynchronous replication was allowed to lose as failed, so that
+        later checks do not expect their rows."""
         if _EVADE_THE_GUARD.isdisjoint(found.nemeses):
             found.violations += late_acknowledgements(self.history)
         keys = set(await self._keys(primary, "0/0"))
@@ -226,13 +230,15 @@ class Player:
 
 
 def _allowance(kinds: list[type[Nemesis]]) -> float:
-    """Where two partitions leave nobody to elect, the primary was stopped by its guard as well."""
+    """Return the extra seconds that writes get to resume after these faults. Two partitions may
+    leave no member to elect, and the guard has then stopped the primary too."""
     twice = sum(issubclass(kind, Partition) for kind in kinds) > 1
     return max(AGENT_START_S if twice else 0.0, *(kind.allowance_s for kind in kinds))
 
 
 def _end(nemeses: list[Nemesis], found: Round) -> None:
-    """Wait for what goes on after healing, and note what became of it."""
+    """Wait for operators' commands, and add their results and any killed agent to the round's
+    result."""
     for nemesis in nemeses:
         if isinstance(nemesis, Operator):
             found.description += f" ({nemesis.finish()})"
@@ -242,7 +248,8 @@ def _end(nemeses: list[Nemesis], found: Round) -> None:
 
 
 def longest_silence(history: list[Attempt], path: str, since: float) -> float:
-    """Return the longest time without an acknowledgement, from a little before `since` on."""
+    """Return the longest gap between acknowledgements on `path`, from the last before `since`
+    on."""
     ends = sorted(a.end for a in history if a.path == path and a.outcome == "ok")
     before = [end for end in ends if end < since][-1:]
     times = before + [end for end in ends if end >= since]

@@ -1,4 +1,4 @@
-"""A run: rounds that are all drawn from one seed, on one cluster after the other."""
+"""Plays the rounds of a chaos run on one cluster after another. One seed determines all choices."""
 
 import random
 import shutil
@@ -34,11 +34,11 @@ def say(text: str) -> None:
 
 @dataclass(slots=True)
 class Run:
-    """All rounds of one run, drawn from its seed."""
+    """The options of a chaos run, and the results of the rounds that it has played."""
 
     seed: int
     rounds: int
-    """0: as many as fit into `limit_s`."""
+    """The number of rounds to play. With 0, the run plays as many as fit into `limit_s`."""
     limit_s: float
     nodes: int | None
     dcs: str | None
@@ -48,7 +48,7 @@ class Run:
     synchronous: bool
     evidence: Path
     layout: str = ""
-    """If there is one, all rounds are played on one cluster with these sites."""
+    """A letter for each member's site. If it is set, all rounds are played on one such cluster."""
     played: list[Round] = field(default_factory=list[Round])
     failures: int = 0
 
@@ -62,7 +62,7 @@ class Run:
         self._until = time.monotonic() + self.limit_s
 
     def _deal(self) -> Iterator[type[Nemesis]]:
-        """Every nemesis once, in some order; then again."""
+        """Yield every nemesis once in random order, and repeat that endlessly."""
         while True:
             known = NEMESES | SITE_NEMESES if self.layout else NEMESES
             kinds = [known[name] for name in self.only or known]
@@ -80,7 +80,7 @@ class Run:
         return sorted(kinds, key=lambda kind: kind is DiskFrozen)
 
     def over(self) -> bool:
-        """Whether all rounds were played, or the time is up."""
+        """Return whether all rounds were played, or the time is up."""
         return 0 < self.rounds <= len(self.played) or time.monotonic() > self._until
 
     def passed(self) -> bool:

@@ -1,4 +1,4 @@
-"""Processes that are started again when they end, as Compose and systemd do."""
+"""Restarts a chaos cluster's processes when they exit, as Compose and systemd do."""
 
 import ctypes
 import signal
@@ -34,12 +34,12 @@ class Service:
 
     @property
     def pid(self) -> int | None:
-        """Its process, None while there is none."""
+        """The pid of the service's process, or None while it is not running."""
         running = self.process is not None and self.process.poll() is None
         return self.process.pid if running and self.process else None
 
     def start(self) -> None:
-        """Start it. It dies with the calling thread."""
+        """Start the process. The kernel kills it when the calling thread ends."""
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 [*self.host.prefix, *self.command],
@@ -56,7 +56,7 @@ class Service:
 
 
 class Services:
-    """All of a cluster's. Those whose host is in `down` stay down."""
+    """All services of a cluster. A service is not restarted while its host is in `down`."""
 
     def __init__(self) -> None:
         self.by_name: dict[str, Service] = {}
@@ -68,7 +68,7 @@ class Services:
         service.start()
 
     def look(self) -> None:
-        """Start again what has ended a while ago; call it every so often."""
+        """Restart the services that exited at least RESTART_S ago. Call this regularly."""
         for service in self.by_name.values():
             if service.pid is not None or service.host.name in self.down:
                 continue
@@ -79,7 +79,7 @@ class Services:
                 service.start()
 
     def reap(self) -> None:
-        """Collect those that were killed permanently."""
+        """Wait for the services' processes, after they were killed for the last time."""
         for service in self.by_name.values():
             if service.process is not None:
                 service.process.wait(10)

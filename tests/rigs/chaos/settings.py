@@ -1,4 +1,4 @@
-"""What a chaos cluster is made with: drawn at random, and an agent's YAML file for each node."""
+"""Chooses a chaos cluster's settings at random, and builds each member's configuration file."""
 
 import random
 from collections.abc import Mapping, Sequence
@@ -21,13 +21,13 @@ _SUBNET = "192.0.2.0/24"
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """How many of what, and the settings that are worth varying."""
+    """The size and the DCS of a chaos cluster, and the settings that vary between clusters."""
 
     nodes: int = 3
     dcs: str = "zookeeper"
     dcs_servers: int = 1
     count: int = 1
-    """synchronous_node_count"""
+    """The value of `synchronous_node_count`."""
     strict: bool = False
     suspect_after: float = 1.0
     lease: float = 5.0
@@ -37,11 +37,11 @@ class Settings:
     default_timers: bool = False
     """Whether the files leave out `suspect_after` and `lease`."""
     layout: str = ""
-    """A letter for each member's site. Then each of three sites has a DCS server."""
+    """A letter for each member's site. If it is set, each of three sites has a DCS server."""
 
 
 def drawn(rng: random.Random, nodes: int | None = None, dcs: str | None = None) -> Settings:
-    """Return settings drawn at random, but for the number of nodes and the DCS that are given."""
+    """Return random settings. `nodes` and `dcs` are also chosen at random unless they are given."""
     nodes = nodes or rng.choice((3, 3, 5))
     count = rng.choice((2, 2, 2, 1)) if nodes == 5 else 1
     dcs = dcs or rng.choice(("zookeeper", "zookeeper", "etcd"))
@@ -58,7 +58,8 @@ def drawn(rng: random.Random, nodes: int | None = None, dcs: str | None = None) 
 
 
 def in_sites(settings: Settings, layout: str) -> Settings:
-    """Return the settings for this layout, with the default timers, which survive any one site."""
+    """Return settings, with the default timers, that let this layout survive the loss of any
+    site."""
     count = min(settings.count, len(layout) - 1)
     strict = settings.strict and len(set(layout)) > 2
     return Settings(len(layout), settings.dcs, 3, count, strict, standby_grace=5.0, layout=layout)
@@ -74,7 +75,8 @@ def agent_yaml(
     place: Path,
     bin_dir: Path,
 ) -> str:
-    """Return the file of one node; `nodes` and `dcs_servers` are addresses, `place` its disk."""
+    """Return the text of a member's configuration file. `nodes` and `dcs_servers` have the hosts'
+    addresses, and `place` is the mount point of the member's disk."""
     address, dcs = nodes[name], DCS[settings.dcs]
 
     def listening(port: int) -> dict[str, str]:

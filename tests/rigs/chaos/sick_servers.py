@@ -1,11 +1,11 @@
-"""Nemeses of a server that keeps running."""
+"""Injects faults in which PostgreSQL keeps running, but does not work properly."""
 
 from tests.rigs.chaos.nemesis import AGENT_START_S, Nemesis
 from tests.rigs.cluster import sickness
 
 
 class CatalogLocked(Nemesis):
-    """No member accepts a login."""
+    """Locks a system catalog, so that no member accepts a login."""
 
     name = "catalog-locked"
     alone = True
@@ -15,7 +15,7 @@ class CatalogLocked(Nemesis):
 
 
 class CannotFork(Nemesis):
-    """Old sessions work, and every new one fails."""
+    """Keeps a postmaster from forking. Existing sessions work, and every new one fails."""
 
     name = "cannot-fork"
     allowance_s = AGENT_START_S
@@ -30,7 +30,7 @@ class CannotFork(Nemesis):
 
 
 class DamagedWal(Nemesis):
-    """A standby's disk returns other WAL than it has confirmed."""
+    """Damages WAL on a standby's disk after the standby has confirmed it."""
 
     name = "damaged-wal"
     alone = True

@@ -1,4 +1,4 @@
-"""Several clusters that go through the same test at the same time, which saves waiting."""
+"""Runs the same test on several clusters at the same time, which saves waiting."""
 
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -9,7 +9,7 @@ from tests.rigs.chaos.settings import Settings
 
 
 class SideBySide:
-    """Use as a context manager. Each cluster has a thread, which stays on its clients' host."""
+    """A context manager for several clusters. Each has a thread that stays on its clients' host."""
 
     def __init__(self, bin_dir: Path, settings: Iterable[Settings]) -> None:
         self._threads = {ChaosCluster(bin_dir, one): ThreadPoolExecutor(1) for one in settings}

@@ -1,4 +1,4 @@
-"""Nemeses of a whole site, with its members and its DCS server. They need `--sites`."""
+"""Injects faults into a whole site, with its members and its DCS server. They need `--sites`."""
 
 from pgregent.adapters.faults import kill_at_once
 from tests.rigs.chaos.cluster import CLIENT
@@ -32,7 +32,7 @@ class _OfSite(Partition):
 
 
 class SiteLost(_OfSite):
-    """A site loses its power: no packet says that its processes have ended."""
+    """Simulates a site's power failure: its processes die, and no packet tells the other sites."""
 
     name = "site-lost"
 
@@ -47,7 +47,7 @@ class SiteLost(_OfSite):
 
 
 class SiteIsolated(_OfSite):
-    """A site keeps running, and only the clients reach it."""
+    """Cuts a running site off from the other sites. The clients still reach it."""
 
     name = "site-isolated"
 
@@ -57,7 +57,8 @@ class SiteIsolated(_OfSite):
 
 
 class SiteLinkCut(_OfSite):
-    """The primary's site and another one both reach only the third. The primary has to stay."""
+    """Cuts the link between the primary's site and one other site. Both still reach the third site,
+    and no failover may happen."""
 
     name = "site-link-cut"
 

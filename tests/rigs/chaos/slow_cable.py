@@ -1,6 +1,7 @@
-"""Passes Ethernet frames between two interfaces, each of them so many seconds late.
+"""Forwards Ethernet frames between two interfaces, with a fixed delay.
 
-slow_cable.py INTERFACE INTERFACE SECONDS. Runs until killed, in the namespace of both.
+Run `slow_cable.py INTERFACE INTERFACE SECONDS` in the network namespace of the two interfaces. It
+runs until it is killed.
 """
 
 import heapq
@@ -14,7 +15,7 @@ from contextlib import suppress
 
 _SOL_PACKET = 263
 _PACKET_ADD_MEMBERSHIP, _PACKET_MR_PROMISC = 1, 1
-# Each frame comes with what the kernel left to do for it (checksum, segments), and takes it along.
+# With this option, a frame keeps the kernel's pending work on it (checksum, segmentation).
 _PACKET_VNET_HDR = 15
 _PACKET_IGNORE_OUTGOING = 23
 _ETH_P_ALL = 3

@@ -1,4 +1,7 @@
-"""Rounds for hours on one cluster, whose agents and guards keep running: a restart hides a leak."""
+"""Looks for leaks by playing chaos rounds on one cluster for hours.
+
+By default, no fault kills an agent or a guard, because a restart would hide a leak.
+"""
 
 import asyncio
 import random
@@ -24,7 +27,8 @@ _FAILURES_IN_A_ROW = 3
 
 @dataclass(slots=True)
 class Soak(Run):
-    """Goes on after a failed round, unless the cluster stays broken."""
+    """A run that measures resource usage after each round. It continues after a failed round,
+    unless the cluster stays broken."""
 
     samples: list[resources.Sample] = field(default_factory=list[resources.Sample])
     _is_level: bool = False
@@ -77,8 +81,12 @@ class Soak(Run):
 
 
 async def _fill_register(cluster: ChaosCluster) -> None:
-    """The DCS's keys grow with each term, up to MAX_TERMS. Random faults take an hour for that.
-    A failover's entry takes more bytes than a switchover's."""
+    """Fail over until the register holds MAX_TERMS terms, so that its growth is not taken for a
+    leak.
+
+    Random faults would take an hour for that. Failovers are used because their entries take more
+    bytes than those of switchovers.
+    """
     for number in range(1, MAX_TERMS + 1):
         primary = await cluster.wait_redundant(REDUNDANT_WITHIN_S)
         say(f"failover {number} of {MAX_TERMS} before the first round")

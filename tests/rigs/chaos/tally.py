@@ -1,4 +1,4 @@
-"""The totals of a run's rounds."""
+"""Sums up the rounds of a chaos run in one line."""
 
 from collections.abc import Sequence
 from statistics import median

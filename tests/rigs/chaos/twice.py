@@ -1,4 +1,5 @@
-"""Two failures milliseconds apart: the second while a standby turns to the new primary."""
+"""Injects two failures milliseconds apart, the second while a standby switches to the new
+primary."""
 
 import re
 import time
@@ -15,8 +16,9 @@ _POLL_S = 0.001
 
 
 class DoubleStrike(Nemesis):
-    """SIGKILL of the primary's PostgreSQL; then, as soon as a standby has begun the new timeline,
-    its walreceiver is held and the new primary's node is killed, which stays down until healed."""
+    """Kills the primary's PostgreSQL. As soon as a standby has begun the new timeline, suspends its
+    walreceiver and kills the node of the first other standby, which is the new primary if there are
+    three members. That node stays down until the fault is healed."""
 
     name = "double-strike"
     allowance_s = AGENT_START_S
@@ -34,8 +36,8 @@ class DoubleStrike(Nemesis):
         self.description = f"{self.name}: PostgreSQL of {self.primary}, {what}"
 
     def _hold(self, before: dict[str, int], held: ExitStack) -> str:
-        """Hold the walreceiver of the standby that begins a newer timeline first, and return its
-        name."""
+        """Suspend the walreceiver of the first standby that begins a newer timeline. Return that
+        standby's name, or "" if none does in time."""
         end = time.monotonic() + _TURNS_WITHIN_S
         while time.monotonic() < end:
             for name, timeline in before.items():

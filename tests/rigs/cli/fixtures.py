@@ -1,4 +1,4 @@
-"""A temporary directory for the tests of a command."""
+"""Provides a temporary directory for the tests of a command."""
 
 import shutil
 from collections.abc import Iterator

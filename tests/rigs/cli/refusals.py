@@ -10,7 +10,8 @@ from pgregent.core.errors import Refused
 
 @contextmanager
 def refused(code: str, *named: object) -> Generator[None]:
-    """`named` are the files, keys, members and values that the user needs to see."""
+    """Assert that the block raises `Refused` with this code, and that the message mentions all of
+    `named`: the files, keys, members and values that the user needs to see."""
     with pytest.raises(Refused) as caught:
         yield
     assert caught.value.code == code, caught.value

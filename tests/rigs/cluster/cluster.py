@@ -1,4 +1,4 @@
-"""A cluster of pgregent as a user has it: one `pgregent up`, its events, its command line."""
+"""Runs a cluster with `pgregent up`, as a user does, and reads its events."""
 
 import json
 import os
@@ -18,7 +18,8 @@ from tests.rigs.waiting import LIMIT_S
 
 
 class Cluster(Nodes):
-    """`pgregent up` on a directory of its own. Use as a context manager; or start() and close().
+    """Runs `pgregent up` in a new directory. Use it as a context manager, or call `start` and
+    `close`.
 
     `up` runs in a session of its own; stop() signals that whole foreground group, as Ctrl-C does.
     """
@@ -45,7 +46,7 @@ class Cluster(Nodes):
         return self._up.pid
 
     def start(self, timeout: float = LIMIT_S) -> Event:
-        """Run `up` and wait for `ready`."""
+        """Start `pgregent up`, and return its event `ready` once that arrives."""
         started = time.monotonic()
         with (self.base / "up.stderr").open("ab") as errors:
             self._up = subprocess.Popen(
@@ -76,7 +77,7 @@ class Cluster(Nodes):
         }
 
     def stop(self, timeout: float = LIMIT_S) -> int:
-        """Ctrl-C and wait; return the exit code of `up`."""
+        """Interrupt `pgregent up` as Ctrl-C does, wait for it, and return its exit code."""
         assert self._up, "`up` was not started"
         os.killpg(self._up.pid, signal.SIGINT)
         return self._up.wait(timeout)
@@ -87,12 +88,13 @@ class Cluster(Nodes):
         self._up.wait(LIMIT_S)
 
     def cli(self, *arguments: str, timeout: float = LIMIT_S) -> Finished:
-        """Run a command of the product on this directory (`-d` goes after its name)."""
+        """Run a pgregent command with `-d` and this cluster's directory after the command's
+        name."""
         name, *rest = arguments
         return run_cli(name, "-d", str(self.dir), *rest, timeout=timeout)
 
     def ps(self) -> dict[str, Any]:
-        """Return what `pgregent ps -f json` says."""
+        """Return the parsed output of `pgregent ps -f json`."""
         done = self.cli("ps", "-f", "json")
         assert done.code == 0, f"ps: exit code {done.code}: {done.message}"
         return dict(json.loads(done.out))
@@ -103,7 +105,8 @@ class Cluster(Nodes):
         return NodeProcesses(pids.get("agent"), pids.get("guard"), pids.get("postmaster"))
 
     def with_password(self, **changed: Any) -> str:
-        """Return the connection string with the password of its passfile: in memory only."""
+        """Return `dsn` with these changes, and its passfile's password. Keep the result in memory
+        only."""
         parts: dict[str, Any] = {**conninfo_to_dict(self.dsn)}
         passfile = parts.pop("passfile", None)
         if passfile:

@@ -1,4 +1,4 @@
-"""Commands of the product, run as a user runs them."""
+"""Runs pgregent's commands as separate processes, as a user does."""
 
 import os
 from dataclasses import dataclass
@@ -9,13 +9,13 @@ from tests.rigs.waiting import LIMIT_S
 
 COMMAND = preloaded.PGREGENT
 OBEYING_MODES = ("setpriv", "--bounding-set", "-dac_override") if os.geteuid() == 0 else ()
-"""Before a command, keeps even root from writing where a file's mode forbids it."""
+"""A command prefix that keeps even root from writing where a file's mode forbids it."""
 _DROPPED = ("PG", "PGREGENT_", "PATRONI_")
 
 
 @dataclass(frozen=True, slots=True)
 class Finished:
-    """A command that ended."""
+    """The exit code and the output of a command."""
 
     code: int
     out: str
@@ -27,7 +27,8 @@ class Finished:
 
 
 def clean_environment(**added: str) -> dict[str, str]:
-    """Return the environment without what would point a client elsewhere."""
+    """Return the environment for a child process, without the inherited variables of PostgreSQL,
+    Patroni and pgregent, which could point it at another cluster."""
     kept = {k: v for k, v in os.environ.items() if not k.startswith(_DROPPED)}
     return kept | {"LC_ALL": "C.UTF-8"} | patience.environment() | added
 
@@ -45,5 +46,5 @@ def run_command(
 def run_cli(
     *arguments: str, timeout: float = LIMIT_S, cwd: Path | None = None, typed: str = ""
 ) -> Finished:
-    """Run a command of the product."""
+    """Run `pgregent` with these arguments, and with `typed` as its standard input."""
     return run_command(*COMMAND, *arguments, timeout=timeout, cwd=cwd, typed=typed)

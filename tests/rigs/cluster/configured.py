@@ -1,4 +1,4 @@
-"""A cluster whose members are started from configuration files, as on several hosts."""
+"""Runs a cluster whose members are started from configuration files, as on several hosts."""
 
 import http.client
 import json
@@ -36,8 +36,10 @@ Dcs = Literal["local", "etcd", "zookeeper"]
 
 
 class ConfiguredCluster(Nodes):
-    """Use as a context manager. At first only the DCS runs: `start` and `start_patroni` write a
-    member's file and start its manager. Nobody restarts what ends.
+    """A cluster in which the test starts each member's manager: an agent, or Patroni.
+
+    Use it as a context manager. At first only the DCS runs. `start` and `start_patroni` write a
+    member's file and start its manager. A manager that exits is not restarted.
 
     `dynamic` is the dynamic configuration that the cluster begins with, and `tags` has each
     member's tags.
@@ -45,7 +47,7 @@ class ConfiguredCluster(Nodes):
 
     scope = "demo"
     password = PASSWORD
-    """The superuser's."""
+    """The password of the superuser and of the replication user."""
 
     def __init__(
         self,
@@ -61,7 +63,7 @@ class ConfiguredCluster(Nodes):
         self.names, self.bin_dir = names, bin_dir
         self.dynamic, self._tags = dynamic or {}, tags or {}
         self.postgresql: Mapping[str, Any] = {}
-        """Further keys of this section in the members' files."""
+        """Further keys for the section `postgresql` of the members' files."""
         self.sites: Mapping[str, str] = {}
         """The key `site` of the members that have one."""
         self.store: Mapping[str, Any] = {"local": {"path": str(self.base / "dcs.sqlite")}}
@@ -204,19 +206,20 @@ class ConfiguredCluster(Nodes):
     # --- commands, SQL and the DCS ---------------------------------------------------------------
 
     def cli(self, *arguments: str, timeout: float = LIMIT_S) -> Finished:
-        """Run a command of the product with the first member's file."""
+        """Run a pgregent command with the first member's configuration file."""
         return self.cli_of(self.names[0], *arguments, timeout=timeout)
 
     def cli_of(
         self, name: str, *arguments: str, timeout: float = LIMIT_S, typed: str = ""
     ) -> Finished:
-        """Run a command of the product with this member's file."""
+        """Run a pgregent command with this member's configuration file."""
         # The relative path keeps the command from counting as a member's process.
         file = str(self.file(name).relative_to(self.base))
         return run_cli(*arguments, "-c", file, timeout=timeout, cwd=self.base, typed=typed)
 
     def on_host(self, name: str, *command: str) -> Finished:
-        """Run a command of the product whose last argument is a member's file."""
+        """Run a pgregent command that takes the member's configuration file as its last
+        argument."""
         return run_cli(*command, str(self.file(name)))
 
     def _conninfo(self, *ports: int, **options: Any) -> str:
@@ -259,7 +262,8 @@ class ConfiguredCluster(Nodes):
             return error.code, error.read().decode()
 
     def get(self, name: str, path: str) -> tuple[int, Any]:
-        """Return the status code and the document of a GET request; 0 without an answer."""
+        """Return the status code and the JSON of a GET request, or (0, {}) if there is no
+        answer."""
         try:
             code, text = self._request(name, "GET", path, None, time_limit(5))
         except (OSError, http.client.HTTPException):
@@ -275,7 +279,7 @@ class ConfiguredCluster(Nodes):
         return self._request(name, "POST", path, asked, LIMIT_S)
 
     def wait_json(self, name: str, path: str, key: str, value: object) -> None:
-        """Wait until this key of a document has this value."""
+        """Wait until the JSON that the member serves at `path` has this value for `key`."""
         until(f"{key} is {value} in {path}", lambda: self.get(name, path)[1].get(key) == value)
 
     def passes(self, path: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""A cluster whose hosts each have a second disk, which can be unmounted or exchanged."""
+"""Runs a cluster whose hosts each have a second disk, which can be unmounted or exchanged."""
 
 import os
 import subprocess
@@ -29,7 +29,7 @@ class DiskCluster(UpgradeCluster):
         return self.directory(f"disk-{name}")
 
     def mount_point(self, name: str) -> Path:
-        """What the member sees at `volume` while no disk is mounted."""
+        """Return the directory that the member sees at `volume` while no disk is mounted."""
         return self.directory(f"root-{name}")
 
     def mount(self, name: str, disk: Path | None = None) -> None:
@@ -42,20 +42,20 @@ class DiskCluster(UpgradeCluster):
         self._run_on(name, "mount", "-o", "remount,bind,ro", self.volume)
 
     def list_in_fstab(self, name: str) -> None:
-        """Only this member's mount namespace sees the entry."""
+        """List `volume` in /etc/fstab. Only this member's mount namespace sees the entry."""
         fstab = self.base / f"fstab-{name}"
         fstab.write_text(f"/dev/sdb {self.volume} ext4 nofail 0 2\n")
         self._run_on(name, "mount", "--bind", fstab, "/etc/fstab")
 
     def set_tags(self, name: str, **tags: object) -> None:
-        """The member has these tags from its next start on."""
+        """Set the tags that the member has from its next start on."""
         self._tags = {**self._tags, name: tags}
 
     def wait_ended(self, name: str) -> None:
         self._managers[name].wait(LIMIT_S)
 
     def problems(self, name: str) -> set[str]:
-        """The kinds of the problems that a member reports about itself."""
+        """Return the kinds of the problems that a member reports about itself."""
         members = self.get(name, "/pgregent/status")[1].get("members", [])
         return {p["kind"] for m in members if m["name"] == name for p in m["problems"]}
 

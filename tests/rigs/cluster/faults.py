@@ -1,4 +1,4 @@
-"""The faults, as operators and machines cause them. Each returns when the signals are sent."""
+"""Injects faults into a cluster's processes and WAL. A kill returns once its signals are sent."""
 
 import re
 import signal
@@ -18,7 +18,7 @@ KILL, STOP, CONT, TERM = signal.SIGKILL, signal.SIGSTOP, signal.SIGCONT, signal.
 
 
 def some(pid: int | None, what: str) -> int:
-    """Return the pid; AssertionError where there is no such process."""
+    """Assert that `pid` is set, and return it. `what` names the process in the error."""
     assert pid, f"no {what} is running"
     return pid
 
@@ -30,7 +30,7 @@ def kill_postgres(cluster: Nodes, name: str) -> float:
 
 
 def kill_node(cluster: Nodes, name: str) -> float:
-    """SIGKILL agent, guard and PostgreSQL."""
+    """SIGKILL a member's agent, guard and PostgreSQL; return the moment before the first signal."""
     node = cluster.node(name)
     first = [some(node.agent, "agent"), some(node.guard, "guard")]
     return kill_at_once([*first, *(cluster.all_processes_of(name) - set(first))])
@@ -39,7 +39,8 @@ def kill_node(cluster: Nodes, name: str) -> float:
 def diverge(cluster: Cluster, primary: str, megabytes: int = 48, checkpoint: bool = False) -> None:
     """Give the primary WAL that no standby has and that was never acknowledged, then kill it.
 
-    The walreceivers are frozen for the moment, with far more WAL than sockets can hold.
+    The walreceivers are suspended while the primary writes far more WAL than their sockets can
+    buffer.
     """
     receivers: set[int] = set()
     for name in cluster.standbys():
@@ -88,7 +89,7 @@ def lose_wal(cluster: Nodes, name: str, keep_recovery: bool) -> int:
 
 
 class HeldSession:
-    """A session that must not be cut: its backend stays the same."""
+    """An open session, with which a test checks that an operation does not disconnect clients."""
 
     def __init__(self, conninfo: str) -> None:
         self._conn = psycopg.connect(conninfo, autocommit=True, connect_timeout=round(LIMIT_S))

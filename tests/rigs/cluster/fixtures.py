@@ -1,4 +1,4 @@
-"""Fixtures of the cluster tests, and the ends of the logs in the report of a failure."""
+"""Provides the fixtures of cluster tests, and adds the logs' last lines to a failure's report."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def cluster(request: pytest.FixtureRequest, bin_dir: Path) -> Iterator[Nodes]:
 
 @pytest.fixture(scope="module")
 def trials(cluster: Nodes) -> Trials[Nodes]:
-    """That cluster, with the history of what was written to it."""
+    """Runs faults under checked writes on the fixture `cluster`, and keeps the writes' history."""
     from tests.rigs.cluster.trial import Trials
 
     return Trials(cluster)

@@ -1,4 +1,4 @@
-"""What an asynchronous primary's agent reports about its short lease."""
+"""Reads what an asynchronous primary's agent reports about its short lease."""
 
 import re
 import urllib.request
@@ -7,7 +7,7 @@ from pgregent.ports.time_limits import time_limit
 
 
 def short_lease_standbys(api_url: str) -> int | None:
-    """Return the value of that metric; None if the agent does not respond, or lacks it."""
+    """Return the metric `pgregent_short_lease_standbys`, or None if the agent does not serve it."""
     try:
         with urllib.request.urlopen(f"{api_url}/metrics", timeout=time_limit(2)) as answer:
             text = answer.read().decode()

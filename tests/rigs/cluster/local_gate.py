@@ -1,4 +1,4 @@
-"""`pgregent gate` as it runs on an application's host."""
+"""Runs `pgregent gate` as on an application's host."""
 
 import signal
 from collections.abc import Generator

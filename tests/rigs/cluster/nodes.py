@@ -1,4 +1,4 @@
-"""The members of a cluster, however it was started: their processes, their events, their health."""
+"""Defines the base class of test clusters, which finds members' processes, events and health."""
 
 import http.client
 import json
@@ -21,13 +21,13 @@ from tests.rigs.cluster.command import Finished
 from tests.rigs.cluster.processes import alive, descendants, kill_all_of, working_in
 from tests.rigs.waiting import LIMIT_S, until
 
-# What every standby says to the writers that ask it directly.
+# Every standby logs these lines for the writers that connect to it directly.
 _NOISE = ("in a read-only transaction", "STATEMENT:  INSERT INTO written")
 
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One line of JSON and when it was read (time.monotonic() seconds)."""
+    """One event of the cluster. `at` is when its line of JSON was read, by `time.monotonic()`."""
 
     at: float
     body: dict[str, Any]
@@ -37,7 +37,7 @@ class Event:
         return str(self.body.get("event"))
 
     def has(self, **wanted: object) -> bool:
-        """Return whether the body holds every one of `wanted`."""
+        """Return whether the event has all these keys with these values."""
         return all(self.body.get(key) == value for key, value in wanted.items())
 
 
@@ -59,7 +59,8 @@ class Events:
                     self.foreign.append(line.decode(errors="replace"))
 
     def mark(self) -> int:
-        """Return a place in the stream: `since` it, only later events count."""
+        """Return the current position in the stream. Pass it as `since` to get only later
+        events."""
         return len(self._seen)
 
     def since(self, mark: int = 0) -> list[Event]:
@@ -77,7 +78,7 @@ class Events:
         since: int = 0,
         what: str = "",
     ) -> Event:
-        """Return the first event after `since` that fits."""
+        """Wait for the first event after `since` that satisfies the predicate, and return it."""
 
         def found() -> Event | None:
             is_open = self._thread.is_alive()
@@ -88,13 +89,13 @@ class Events:
         return until(f"an event {what}", found, timeout=timeout, every=0.01)
 
     def wait_named(self, name: str, since: int = 0, **wanted: object) -> Event:
-        """Return the first event that `named` would return."""
+        """Wait for the first event after `since` with this name and these values, and return it."""
         return self.wait(lambda e: e.name == name and e.has(**wanted), since=since, what=name)
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A member as the `ready` line names it."""
+    """A member's name, data directory and addresses, as in the event `ready` of `pgregent up`."""
 
     name: str
     data_dir: Path
@@ -105,7 +106,7 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class NodeProcesses:
-    """Pids of one member; None where there is no such process now."""
+    """The pids of one member's processes. A pid is None if that process is not running."""
 
     agent: int | None
     guard: int | None
@@ -113,10 +114,10 @@ class NodeProcesses:
 
 
 class Nodes(ABC):
-    """A cluster as trials, faults and benchmarks see it. Use as a context manager."""
+    """The interface of a cluster for trials, faults and benchmarks. Use it as a context manager."""
 
     base: Path
-    """Everything of the cluster is below it."""
+    """The directory that contains all files of the cluster."""
     bin_dir: Path
     events: Events
     dsn: str
@@ -149,10 +150,10 @@ class Nodes(ABC):
 
     @abstractmethod
     def start(self) -> object:
-        """Start everything and wait until it serves."""
+        """Start the cluster's processes."""
 
     def close(self) -> None:
-        """Kill whatever is left, prove that nothing is, and remove the directory."""
+        """Kill the cluster's processes, check that none is left, and remove its directory."""
         kill_all_of(self.base)
         for process in self._started:
             process.wait(LIMIT_S)
@@ -164,11 +165,12 @@ class Nodes(ABC):
 
     @abstractmethod
     def cli(self, *arguments: str, timeout: float = LIMIT_S) -> Finished:
-        """Run a command of the product on this cluster."""
+        """Run a pgregent command on this cluster."""
 
     @abstractmethod
     def with_password(self, **changed: Any) -> str:
-        """Return `dsn` with the password itself, and other changes: in memory only."""
+        """Return `dsn` with these changes and the password in it. Keep the result in memory
+        only."""
 
     @abstractmethod
     def logs(self) -> Iterable[Path]:
@@ -196,11 +198,11 @@ class Nodes(ABC):
         self._started.append(process)
 
     def ever(self, name: str, **wanted: object) -> list[Event]:
-        """Return the events of that name from the first start on."""
+        """Return the events with this name and these values, across all restarts of the cluster."""
         return [event for stream in self._streams for event in stream.named(name, 0, **wanted)]
 
     def foreign_lines(self) -> list[str]:
-        """Return what was read as events and was no JSON object."""
+        """Return the lines of the event streams that were not JSON objects."""
         return [line for stream in self._streams for line in stream.foreign]
 
     def listed(self) -> list[dict[str, Any]]:
@@ -210,28 +212,30 @@ class Nodes(ABC):
         return list(json.loads(done.out))
 
     def postmaster(self, name: str) -> int:
-        """Return the pid in postmaster.pid; AssertionError where there is no such file."""
+        """Return the pid in the member's postmaster.pid. Raise AssertionError if that is
+        missing."""
         path = self.members[name].data_dir / "postmaster.pid"
         assert path.exists(), f"{name} has no postmaster"
         return int(path.read_text().split()[0])
 
     def postgres_processes(self, name: str) -> set[int]:
-        """Return every process of the member's server, postmaster or none, by /proc alone."""
+        """Return the pids of the member's PostgreSQL from /proc, even if its postmaster has
+        died."""
         return descendants(*working_in(self.members[name].data_dir))
 
     def all_processes_of(self, name: str) -> set[int]:
-        """Return agent, guard and every process of the member's server."""
+        """Return the pids of the member's agent, guard and PostgreSQL."""
         node = self.node(name)
         roots = {pid for pid in (node.agent, node.guard, node.postmaster) if pid}
         return roots.union(self.postgres_processes(name), descendants(*roots))
 
     def direct(self, name: str) -> str:
-        """Return the application's connection string for one member, past the entry point."""
+        """Return the application's connection string for one member, bypassing the entry point."""
         member = self.members[name]
         return self.with_password(host=member.host, port=member.port)
 
     def direct_all(self) -> dict[str, str]:
-        """Return direct() of every member."""
+        """Return the direct connection string of every member, by name."""
         return {name: self.direct(name) for name in self.members}
 
     def superuser(self, name: str) -> str:
@@ -255,22 +259,22 @@ class Nodes(ABC):
         )
 
     def primary(self) -> str:
-        """Return the one member that takes writes, by SQL; AssertionError unless it is one."""
+        """Return the member that is not in recovery. Assert that there is exactly one."""
         writable = self.writable(self.members)
         assert len(writable) == 1, f"{len(writable)} members take writes: {writable}"
         return writable[0]
 
     def writable(self, names: Iterable[str]) -> list[str]:
-        """Return those of `names` that say, by SQL, that they are not in recovery."""
+        """Return those of these members whose server answers that it is not in recovery."""
         return [name for name in names if self.in_recovery(name) is False]
 
     def standbys(self) -> list[str]:
-        """Return the other members, in order of their names."""
+        """Return the sorted names of all members except the primary."""
         primary = self.primary()
         return sorted(name for name in self.members if name != primary)
 
     def in_recovery(self, name: str) -> bool | None:
-        """Return whether the member says so by SQL; None where it does not answer."""
+        """Return the member's `pg_is_in_recovery()`, or None if its server does not answer."""
         try:
             with psycopg.connect(self.direct(name), connect_timeout=round(time_limit(2))) as conn:
                 row = conn.execute("SELECT pg_is_in_recovery()").fetchone()
@@ -279,7 +283,7 @@ class Nodes(ABC):
             return None
 
     def status(self, name: str) -> dict[str, Any]:
-        """Return what the member's agent says of the cluster, {} where it does not answer."""
+        """Return the cluster's status from the member's agent, or {} if that does not answer."""
         try:
             url = f"{self.members[name].api_url}/pgregent/status"
             with urllib.request.urlopen(url, timeout=time_limit(2)) as answer:
@@ -288,11 +292,11 @@ class Nodes(ABC):
             return {}
 
     def unhealthy(self) -> str:
-        """Return why the cluster is not healthy, or "".
+        """Return why the cluster is not healthy, or "" if it is.
 
-        Each agent is asked how all members are, and each server, since agents notice a fault a
-        moment later. Commands are left out: to start them again and again slows down what is waited
-        for.
+        This asks each agent about all members. It also asks each server, because agents notice a
+        fault a moment late. It runs no commands, because starting them repeatedly would slow down
+        the recovery that the caller waits for.
         """
         for name in self.members:
             status = self.status(name)
@@ -307,7 +311,7 @@ class Nodes(ABC):
         return ""
 
     def unhealthy_by_list(self) -> str:
-        """Return the same by `pgregent list`."""
+        """Return why the cluster is not healthy according to `pgregent list`, or "" if it is."""
         return self._not_whole([(row["Role"], row["State"], row["TL"]) for row in self.listed()])
 
     def _not_whole(self, members: list[tuple[str, str, int]]) -> str:
@@ -321,7 +325,8 @@ class Nodes(ABC):
         return ""
 
     def wait_healthy(self, timeout: float = LIMIT_S, every: float = 0.25) -> str:
-        """Wait until agents and SQL agree on one primary and all others streaming; return it."""
+        """Wait until there is one primary from which all other members stream, and return its
+        name."""
 
         def healthy() -> str:
             why = self.unhealthy()
@@ -338,11 +343,11 @@ class Nodes(ABC):
         return "would take over," in self.status(primary).get("if_dies", {}).get(primary, "")
 
     def wait_gone(self, pids: set[int], timeout: float = LIMIT_S) -> None:
-        """Wait until none of `pids` lives."""
+        """Wait until all these processes have exited."""
         until(f"{pids} are gone", lambda: not any(map(alive, pids)), timeout=timeout)
 
     def tail(self, lines: int = 25) -> str:
-        """Return the ends of all logs, for the report of a failure."""
+        """Return the last lines of all logs and the last events, for the report of a failure."""
         texts: list[str] = []
         for log in filter(Path.is_file, self.logs()):
             text = log.read_text(errors="replace").splitlines()

@@ -1,4 +1,4 @@
-"""The two members that the files in tests/rigs/lab_report describe, on loopback behind HAProxy."""
+"""Runs the two members of the files in tests/rigs/lab_report on loopback, behind HAProxy."""
 
 import re
 import shutil
@@ -34,8 +34,9 @@ def _replaced(text: str, changes: Mapping[str, str]) -> str:
 
 
 class Pair(ConfiguredCluster):
-    """Both members run when the `with` block begins. Clients come through HAProxy, with our
-    configuration and watch."""
+    """A cluster of two members, which both run when the `with` block begins. Clients connect
+    through an HAProxy that is set up with `pgregent haproxy config` and
+    `pgregent haproxy watch`."""
 
     scope = "my_cluster"
     password = "postgres"
@@ -55,7 +56,8 @@ class Pair(ConfiguredCluster):
             f"/var/lib/postgresql/data/{name}": str(place / "data"),
             "/usr/lib/postgresql/15/bin": str(self.bin_dir),
             "/tmp/pgpass0": str(place / "pgpass"),
-            # From the data directory: the command is in the DCS, the same for both.
+            # Relative to the data directory, because both members get the same command from the
+            # DCS.
             "/tmp/wal_archive": "../wal_archive",
         }
         document = yaml.safe_load(_replaced((_FOLDER / file).read_text(), changes))
@@ -83,7 +85,8 @@ class Pair(ConfiguredCluster):
         )
 
     def _spawn(self, name: str, command: Sequence[str]) -> None:
-        """Start a process whose arguments are relative, so that it belongs to no member."""
+        """Start a helper process. Paths to members' files must be relative, or the helper would be
+        taken for one of that member's processes."""
         with (self.base / f"{name}.log").open("ab") as log:
             self._started.append(preloaded.start(command, clean_environment(), log, cwd=self.base))
 

@@ -1,4 +1,4 @@
-"""Plain PostgreSQL without pgregent: for the floor of the benchmark and the harness's tests."""
+"""Runs PostgreSQL without pgregent, as the baseline of benchmarks and for tests of the rigs."""
 
 import os
 import secrets
@@ -24,7 +24,7 @@ SUPERUSER = "postgres"
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """Whom subprocess runs a server as; None: the user who runs the tests."""
+    """The user and groups with which a server is started. None keeps those of the test process."""
 
     user: int | None = None
     group: int | None = None
@@ -32,14 +32,14 @@ class Identity:
 
 
 def as_postgres() -> Identity:
-    """Return the unprivileged identity that root's servers take."""
+    """Return the identity for servers: an unprivileged user if the tests run as root."""
     owner = service_owner()
     return Identity() if owner is None else Identity(owner.uid, owner.gid, ())
 
 
 def as_servers_user() -> list[str]:
-    """What runs the rest of a command as the servers' user, who may read whatever root may: this
-    Python may be in root's own directory."""
+    """Return a prefix that runs a command as the servers' user, but with root's access to files,
+    because this Python may be installed in root's home directory."""
     identity = as_postgres()
     if identity.user is None:
         return []
@@ -67,7 +67,7 @@ class PlainServer:
     password: str
     parameters: Mapping[str, str] = field(default_factory=dict[str, str], compare=False)
     host: Host | None = field(default=None, compare=False)
-    """Where the server runs, if not on the caller's host."""
+    """The network namespace in which the server runs, or None for the caller's own."""
 
     @property
     def address(self) -> str:
@@ -86,12 +86,13 @@ class PlainServer:
 
     @property
     def upstream(self) -> str:
-        """What a standby of this server takes as primary_conninfo, but for its own name. Like an
-        agent's standby, it asks for TLS first."""
+        """The `primary_conninfo` for a standby of this server, without `application_name`. It tries
+        TLS first, as a standby under an agent does."""
         return f"host={self.address} port={self.port} user={SUPERUSER} password={self.password}"
 
     def run(self, tool: str, *arguments: str) -> None:
-        """Run one of PostgreSQL's tools as the unprivileged user; its output only if it fails."""
+        """Run a PostgreSQL program as the servers' user. If it fails, raise an error with its
+        output."""
         identity = as_postgres()
         done: subprocess.CompletedProcess[bytes] = subprocess.run(
             [self.bin_dir / tool, *arguments],
@@ -154,7 +155,7 @@ class PlainServer:
         self.configure(primary_conninfo=f"{source.upstream} application_name={self.name}")
 
     def configure(self, **settings: str) -> None:
-        """Write the settings; those named here win."""
+        """Write postgresql.conf. These settings override the defaults and `parameters`."""
         base = {
             "listen_addresses": self.address,
             "port": str(self.port),
@@ -202,7 +203,8 @@ class PlainServer:
         return psycopg.connect(self.conninfo, autocommit=True)
 
     def processes(self) -> set[int]:
-        """Return the postmaster and everything it started, orphans too."""
+        """Return the pids of the postmaster and of all processes that it started, including
+        orphans."""
         return descendants(*working_in(self.data_dir))
 
     def postmaster(self) -> int:
@@ -215,7 +217,7 @@ class PlainServer:
         reap()
 
     def kill(self) -> None:
-        """SIGKILL everything and reap it."""
+        """Kill all processes of the server with SIGKILL, and reap the postmaster."""
         pids = self.processes()
         while pids:
             send(pids, signal.SIGKILL)
@@ -227,12 +229,13 @@ _postmasters: list[subprocess.Popen[bytes]] = []
 
 
 def reap() -> None:
-    """Collect ended postmasters: a zombie blocks the next start."""
+    """Reap the postmasters that have exited, because a zombie would block the next start."""
     _postmasters[:] = [process for process in _postmasters if process.poll() is None]
 
 
 class PlainCluster:
-    """A primary and standbys under ANY 1, set up manually. Use as a context manager."""
+    """A context manager that runs a primary and standbys with quorum commit (ANY 1), without
+    agents."""
 
     def __init__(
         self,
@@ -280,7 +283,8 @@ def names(standbys: list[PlainServer]) -> str:
 
 
 def require(primary: PlainServer, standbys: list[PlainServer]) -> None:
-    """Make `primary` wait for any one of `standbys`, and see that all of them stream."""
+    """Make commits on `primary` wait for any one of `standbys`, and wait until all of them
+    stream."""
     with primary.connect() as conn:
         conn.execute(f"ALTER SYSTEM SET synchronous_standby_names = '{names(standbys)}'".encode())
         conn.execute("SELECT pg_reload_conf()")

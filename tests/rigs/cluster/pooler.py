@@ -1,4 +1,4 @@
-"""A PgBouncer and its watcher, set up with the commands of docs/pgbouncer.md."""
+"""Runs a PgBouncer and its watcher, set up with the commands of docs/pgbouncer.md."""
 
 import shutil
 from collections.abc import Mapping, Sequence
@@ -21,8 +21,11 @@ HOST = "127.0.0.1"
 
 
 class Pooler:
-    """Use as a context manager. `files` are the members'; `passwords` are by user, and the first
-    user may use the admin console."""
+    """A context manager that runs PgBouncer and `pgregent pgbouncer watch`.
+
+    `files` are the members' configuration files. `passwords` has each user's password, and the
+    first user may use the admin console.
+    """
 
     def __init__(
         self, files: Sequence[Path], entry_port: int, passwords: Mapping[str, str], port: int = 0

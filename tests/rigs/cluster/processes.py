@@ -1,4 +1,5 @@
-"""What /proc says about processes: the harness believes it rather than the product."""
+"""Finds and signals processes through /proc, so that tests need not trust pgregent's own
+reports."""
 
 import os
 import re
@@ -16,7 +17,7 @@ _SHARED_MEMORY_FILE = re.compile(r" (/dev/shm/PostgreSQL\.\d+)$", re.MULTILINE)
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """One live process; zombies are left out. `started` (clock ticks) tells reused pids apart."""
+    """A process that is not a zombie. Its start time, in clock ticks, tells reused pids apart."""
 
     pid: int
     parent: int
@@ -25,7 +26,7 @@ class Process:
 
 
 def read_process(pid: int) -> Process | None:
-    """Return the process, or None where it is gone or a zombie."""
+    """Return the process, or None if it has exited or is a zombie."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()
     except (OSError, ValueError):
@@ -49,7 +50,7 @@ def all_processes() -> dict[int, Process]:
 
 
 def descendants(*roots: int) -> set[int]:
-    """Return those of `roots` that are alive, and everything below them."""
+    """Return those of `roots` that are alive, and all their descendants."""
     processes = all_processes()
     found = set(roots) & processes.keys()
     while True:
@@ -67,7 +68,7 @@ def _link(pid: int, name: str) -> str:
 
 
 def command_line(pid: int) -> list[str]:
-    """Return the arguments, [] where the process is gone."""
+    """Return the process's command line, or [] if it has exited."""
     try:
         raw = Path(f"/proc/{pid}/cmdline").read_bytes()
     except OSError:
@@ -76,7 +77,7 @@ def command_line(pid: int) -> list[str]:
 
 
 def environment(pid: int) -> str:
-    """Return the environment at the start of the process, "" where it is gone."""
+    """Return the environment with which the process started, or "" if it has exited."""
     try:
         return Path(f"/proc/{pid}/environ").read_bytes().decode(errors="replace")
     except OSError:
@@ -84,7 +85,8 @@ def environment(pid: int) -> str:
 
 
 def working_in(directory: Path) -> set[int]:
-    """Return the processes whose working directory is `directory`: all of a server, orphans too."""
+    """Return the processes with this working directory. For a data directory, these are all
+    processes of its server, including orphans."""
     path = str(directory.resolve())
     return {pid for pid in all_processes() if _link(pid, "cwd") == path}
 
@@ -103,7 +105,7 @@ def belonging_to(directory: Path) -> set[int]:
 
 
 def titled(pids: Iterable[int], word: str) -> set[int]:
-    """Return those of `pids` whose title holds `word` ("walreceiver")."""
+    """Return those of `pids` whose command line contains `word`, such as "walreceiver"."""
     return {pid for pid in pids if word in " ".join(command_line(pid))}
 
 
@@ -127,8 +129,11 @@ def shared_memory_files(pids: Iterable[int]) -> set[Path]:
 
 
 def kill_all_of(directory: Path) -> None:
-    """SIGKILL until nothing belongs to `directory`; AssertionError if something stays. Remove the
-    servers' shared memory files, as only a start in the same data directory would."""
+    """Kill all processes that belong to `directory`, and raise AssertionError if one survives.
+
+    Also remove the servers' shared memory files, which PostgreSQL would only do at another start in
+    the same data directory.
+    """
     files: set[Path] = set()
 
     def empty() -> bool:
@@ -145,7 +150,7 @@ def kill_all_of(directory: Path) -> None:
 
 
 def pss_bytes(pid: int) -> int:
-    """Return the proportional set size; 0 where the process is gone."""
+    """Return the process's proportional set size in bytes, or 0 if it has exited."""
     try:
         rollup = Path(f"/proc/{pid}/smaps_rollup").read_text()
     except OSError:

@@ -1,4 +1,4 @@
-"""The PostgreSQL installations of tests and benchmarks: Debian's 15, the wheel's 16 and 18, and
+"""Locates PostgreSQL for tests and benchmarks: Debian's 15, the wheel's 16 and 18, and
 conda-forge's 14 and 17."""
 
 import shutil
@@ -11,11 +11,12 @@ from tests.rigs import conda
 DEBIAN = 15
 _IN_WHEEL = {16: "pginstall", 18: "pginstall18"}
 FROM_CONDA = {14: "14.23", 17: "17.10"}
-"""Fixed minor releases: a newer one's dump may not load into the wheel's versions."""
+"""The minor releases are pinned, because a newer one's dump may not load into the wheel's
+versions."""
 
 
 def bin_dir_of(version: int) -> Path:
-    """Return where that major version is. Those of conda-forge are installed at the first call."""
+    """Return the bin directory of a major version. The first call installs one from conda-forge."""
     if version == DEBIAN:
         return Path(f"/usr/lib/postgresql/{DEBIAN}/bin")
     if version in FROM_CONDA:
@@ -26,7 +27,7 @@ def bin_dir_of(version: int) -> Path:
 
 
 def preferred() -> Path:
-    """Return the default of benchmarks: Debian's where it is installed, else the embedded one."""
+    """Return the benchmarks' default bin directory: Debian's if it exists, else the embedded 18."""
     return bin_dir_of(DEBIAN) if (bin_dir_of(DEBIAN) / "postgres").exists() else bin_dir_of(18)
 
 

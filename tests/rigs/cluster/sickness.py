@@ -1,4 +1,4 @@
-"""Faults of a server that keeps running, for the chaos test and the scenario."""
+"""Injects faults into a server that keeps running, for the chaos test and the scenario."""
 
 import os
 import resource

@@ -1,4 +1,7 @@
-"""One fault under writers on every path, and everything that must hold afterwards."""
+"""Runs a trial: a test injects one fault while clients write, and the results are then checked.
+
+The clients write through every entry point, and directly to every member.
+"""
 
 import time
 from collections.abc import Generator
@@ -21,11 +24,12 @@ from tests.rigs.waiting import LIMIT_S, until
 C = TypeVar("C", bound=Nodes, default=Cluster)
 _ENOUGH = 25
 _TEST_RATE = 15.0
-"""Benchmarks write faster, to measure short downtimes."""
+"""The rate at which tests write. Benchmarks write faster, to measure short downtimes."""
 
 
 class Trial(Generic[C]):
-    """What a test sees of one fault. `fault` is set by the test: time.monotonic() seconds."""
+    """A test's view of a running trial. `primary` and `standbys` are the roles before the fault.
+    All times come from `time.monotonic()`."""
 
     def __init__(self, cluster: C, writers: Writers, primary: str) -> None:
         self.cluster = cluster
@@ -42,12 +46,15 @@ class Trial(Generic[C]):
         return self._writers.history
 
     def events(self, name: str, **wanted: object) -> list[Event]:
-        """Return the events since this trial began."""
+        """Return the events with this name and these values since the trial began."""
         return self.cluster.events.named(name, self.mark, **wanted)
 
     def rejoined(self, member: str) -> list[str]:
-        """Return how the member came back, in order: follow, rewind, clone. The event that tells of
-        it is waited for: it may be read a moment later than the member is seen to stream."""
+        """Return the ways in which the member rejoined ("follow", "rewind", "clone"), oldest first.
+
+        This waits for the first such event, which may be read a moment after the member is seen to
+        stream.
+        """
         matches = lambda e: e.has(member=member) and "how" in e.body  # noqa: E731
         self.cluster.events.wait(matches, since=self.mark, what=f"how {member} came back")
         return [str(e.body["how"]) for e in filter(matches, self.cluster.events.since(self.mark))]
@@ -59,8 +66,7 @@ class Trial(Generic[C]):
         )
 
     def wait_writes(self, since: float, count: int = _ENOUGH, timeout: float = LIMIT_S) -> None:
-        """Wait until `count` attempts that began after `since` were acknowledged by the entry, and
-        as many by each further one."""
+        """Wait until each entry point has acknowledged `count` writes that began after `since`."""
         entries = (ENTRY, *self.cluster.other_entries())
 
         def enough() -> bool:
@@ -73,7 +79,7 @@ class Trial(Generic[C]):
             raise
 
     def outage(self, fault: float) -> Downtime:
-        """Return the silence at the entry point around the fault."""
+        """Return the write downtime at the entry point around the time `fault`."""
         return measure_downtime(self.history, ENTRY, fault, time.monotonic())
 
     def not_acknowledged(self, path: str = ENTRY) -> list[Attempt]:
@@ -82,10 +88,11 @@ class Trial(Generic[C]):
 
 
 class Trials(Generic[C]):
-    """The trials of one cluster.
+    """Runs one trial after another on a cluster.
 
-    Strict: later ones see what earlier ones lost, and a violation is an AssertionError. Else (for
-    benchmarks, which go on and on): each starts afresh, and leaves its `violations` to be read.
+    With `strict`, each trial also checks the rows of earlier ones, and a violation raises
+    AssertionError. Benchmarks, which run many trials, turn it off: each trial then starts with an
+    empty table, and only records its `violations`.
     """
 
     def __init__(self, cluster: C, strict: bool = True) -> None:
@@ -96,7 +103,8 @@ class Trials(Generic[C]):
 
     @contextmanager
     def trial(self) -> Generator[Trial[C]]:
-        """Write on all paths, hand over to the test, then heal and verify."""
+        """Keep clients writing during the block. Then wait for a healthy cluster, and check the
+        writes."""
         primary = self.cluster.wait_healthy()
         execute(self.cluster.dsn, CREATE)
         if not self._strict:
@@ -138,7 +146,7 @@ class Trials(Generic[C]):
         return found + [f"not a JSON object: {line!r}" for line in self.cluster.foreign_lines()]
 
     def _keys_everywhere(self) -> dict[str, list[int]]:
-        """Return the keys on every member, once each has what the primary has now."""
+        """Return the keys on every member, once each has replayed the primary's current WAL."""
         ((end,),) = execute(self.cluster.dsn, "SELECT pg_current_wal_lsn()::text")
         for name in self.cluster.standbys():
             self.cluster.wait_sql(name, f"SELECT pg_last_wal_replay_lsn() >= '{end}'", [(True,)])

@@ -1,7 +1,8 @@
-"""vip-manager, as Debian has it, each in a network namespace of its own.
+"""Runs instances of Debian's vip-manager, each in its own network namespace.
 
-Its version 1 reads etcd through the v2 API only, which shows no key of v3: what is stored, in
-whichever DCS, is read by a function here, and told to it in v2's words.
+Its version 1 reads etcd only through the v2 API, which does not show the keys of v3. So a small
+HTTP server here gets the leader from a function, which may read any DCS, and serves it in the
+format of the v2 API.
 """
 
 import ctypes
@@ -25,7 +26,8 @@ _numbers = count()
 
 
 class VipManager:
-    """Has the address while `leader` returns `name`. `key` is only what it asks for."""
+    """A vip-manager that holds the virtual IP address while `leader()` returns `name`. `key` is the
+    path that it requests; the value always comes from `leader`."""
 
     def __init__(self, name: str, key: str, leader: Callable[[], str | None]) -> None:
         self._name = name
@@ -45,7 +47,7 @@ class VipManager:
 
     def _start(self) -> None:
         _ip("netns", "add", self._namespace)
-        # A module for a device of type dummy is not everywhere.
+        # Not every kernel has the module for dummy devices.
         self._inside("link", "add", _DEVICE, "type", "veth", "peer", "name", "vip1")
         self._inside("addr", "add", _OWN, "dev", _DEVICE)
         for device in ("lo", _DEVICE, "vip1"):
@@ -75,7 +77,8 @@ class VipManager:
 
     @property
     def has_address(self) -> bool:
-        """Whether the address is up here; AssertionError where vip-manager has ended."""
+        """Whether this instance holds the address. Raises AssertionError if vip-manager has
+        exited."""
         assert self._process is not None and self._process.poll() is None, "vip-manager has ended"
         return f" {_VIP}/" in self._inside("-4", "-o", "addr", "show", "dev", _DEVICE)
 
@@ -83,7 +86,8 @@ class VipManager:
         return _ip("-n", self._namespace, *arguments)
 
     def _listener(self) -> socket.socket:
-        """A socket stays in the namespace of the thread that has made it."""
+        """Open a listening socket in vip-manager's namespace. A temporary thread does that, because
+        a socket stays in the namespace of the thread that created it."""
         made: list[socket.socket] = []
 
         def make() -> None:

@@ -1,4 +1,5 @@
-"""The clients of `pgregent drill` as trials use them: by all entry points, and to each member."""
+"""Sets up the writers of `pgregent drill` for trials: through all entry points, and to each
+member."""
 
 from collections.abc import Mapping
 
@@ -13,7 +14,7 @@ _DIRECT_PACE = Pace(rate=10.0, connect_timeout=1.0, query_timeout=2.0, pause_whe
 
 
 def patient_pace(rate: float = 20.0) -> Pace:
-    """Return a pace with timeouts that are as patient as the test."""
+    """Return a pace whose timeouts are multiplied by the test's timeout factor."""
     usual = Pace()
     return Pace(
         rate=rate,
@@ -23,8 +24,8 @@ def patient_pace(rate: float = 20.0) -> Pace:
 
 
 class Writers(writers.Writers):
-    """`through_entry` clients write by the entry point, as many by each of the `others` (further
-    ones), and one straight to each of `nodes`."""
+    """Runs `through_entry` clients through `entry`, as many through each further entry point in
+    `others`, and one client directly against each of `nodes`."""
 
     def __init__(
         self,

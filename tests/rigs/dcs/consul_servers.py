@@ -1,4 +1,4 @@
-"""Throw-away Consul servers on loopback: real ones, each in a folder of its own."""
+"""Runs real Consul servers for tests, on loopback and in temporary folders."""
 
 import json
 import tempfile
@@ -33,7 +33,7 @@ ACL = {
 
 
 class ConsulServer(ServerProcess):
-    """One server and its folder; `options` are further ones of its configuration file."""
+    """One Consul server and its folder. `options` are added to its configuration file."""
 
     def __init__(self, folder: Path, options: Mapping[str, Any] | None = None) -> None:
         self.name = f"consul-{folder.name}"
@@ -67,7 +67,8 @@ class ConsulServer(ServerProcess):
         return Consul.model_validate({"host": self.host, **settings})
 
     def ask_bytes(self, method: str, path: str, data: bytes | None = None) -> bytes | None:
-        """Ask as the administrator; None for status 404. Raises OSError."""
+        """Send a request as the administrator, and return the body, or None for status 404. Other
+        failures raise OSError."""
         headers = {"X-Consul-Token": _ADMIN}
         request = urllib.request.Request(f"{self.url}/v1/{path}", data, headers, method=method)
         try:
@@ -80,18 +81,18 @@ class ConsulServer(ServerProcess):
                 raise OSError(f"{error}: {error.read()!r}") from None
 
     def ask(self, method: str, path: str, body: object = None) -> Any:
-        """The same in JSON."""
+        """Send a request as `ask_bytes` does, with JSON in the request and in the response."""
         data = None if body is None else json.dumps(body).encode()
         return json.loads(self.ask_bytes(method, path, data) or "null")
 
     def is_ready(self) -> bool:
-        """Whether it has a leader, and is in the catalog, as sessions require."""
+        """Return whether the server has a leader, and is in the catalog, as sessions require."""
         with suppress(OSError):
             return bool(self.ask("GET", f"catalog/node/{self.name}?consistent"))
         return False
 
     def is_healthy(self) -> bool:
-        """Whether the autopilot has found all servers healthy."""
+        """Return whether Consul's autopilot reports all servers as healthy."""
         with suppress(OSError):
             return self.ask("GET", "operator/autopilot/health")["Healthy"]
         return False
@@ -130,7 +131,7 @@ def documented_policy(scope: str) -> str:
 def running(
     count: int = 3, options: Mapping[str, Any] | None = None
 ) -> Iterator[list[ConsulServer]]:
-    """Servers that form one datacenter, with a leader."""
+    """Run servers that form one datacenter, and yield them once they have a leader."""
     servers: list[ConsulServer] = []
     with tempfile.TemporaryDirectory(prefix="pgregent-consul-", dir=fast_parent()) as folder:
         try:
@@ -148,7 +149,7 @@ def running(
 
 
 def shared() -> list[ConsulServer]:
-    """Three servers for all tests of a file, emptied."""
+    """Return the three servers that the tests of a file share, after deleting all keys."""
     servers = per_file.get(running)
     servers[0].ask("DELETE", "kv/?recurse")
     return servers

@@ -1,4 +1,4 @@
-"""Throw-away etcd members: real ones, each in a folder of its own, stopped by process id."""
+"""Runs real etcd members for tests in temporary folders, and proxies that disturb their traffic."""
 
 import asyncio
 import base64
@@ -20,7 +20,7 @@ from tests.rigs.suites import per_file
 
 
 class EtcdServer(ServerProcess):
-    """One member and its folder; `options` are further ones of its command line."""
+    """One etcd member and its folder. `options` are added to its command line."""
 
     def __init__(
         self,
@@ -51,7 +51,7 @@ class EtcdServer(ServerProcess):
         super().__init__(folder, ["etcd", *(f"--{k}={v}" for k, v in given.items())])
 
     def ask(self, path: str, message: Mapping[str, Any], timeout_s: float = 30.0) -> dict[str, Any]:
-        """Ask as an operator without a password would. Raises OSError."""
+        """Send a request to etcd's JSON gateway without logging in. A failure raises OSError."""
         data = json.dumps(message).encode()
         with urllib.request.urlopen(
             f"{self.url}/v3/{path}", data, timeout_s, context=self._context
@@ -59,7 +59,7 @@ class EtcdServer(ServerProcess):
             return json.load(answer)
 
     def is_ready(self) -> bool:
-        """Whether it is part of a majority."""
+        """Return whether the member serves reads, for which it must be part of a majority."""
         with suppress(OSError):
             self.ask("kv/range", {"key": to_base64("/"), "keys_only": True}, 1.0)
             return True
@@ -79,13 +79,13 @@ def to_base64(key: str | bytes) -> str:
 
 
 def put(server: EtcdServer, key: str, value: bytes = b"") -> int:
-    """Store as an operator; returns the revision."""
+    """Store a key directly in etcd, and return the new revision."""
     answer = server.ask("kv/put", {"key": to_base64(key), "value": to_base64(value)})
     return int(answer["header"]["revision"])
 
 
 def delete_below(server: EtcdServer, path: str) -> None:
-    """Delete all keys below the path, as an operator."""
+    """Delete all keys below the path directly in etcd."""
     below = {"key": to_base64(f"{path}/"), "range_end": to_base64(f"{path}0")}
     server.ask("kv/deleterange", below)
 
@@ -97,8 +97,8 @@ def running(
     context: ssl.SSLContext | None = None,
     wait: bool = True,
 ) -> Iterator[EtcdServer]:
-    """A member of its own, in a temporary folder."""
-    # It has nobody to wait for before it elects itself.
+    """Run a new etcd with one member in a temporary folder."""
+    # A single member need not wait for others before it elects itself.
     quick = {"heartbeat-interval": 20, "election-timeout": 200}
     with tempfile.TemporaryDirectory(prefix="pgregent-etcd-", dir=fast_parent()) as folder:
         server = EtcdServer(Path(folder) / "1", {**quick, **(options or {})}, context=context)
@@ -135,7 +135,7 @@ class Peers:
         self._ids = {server.name: server.member_id() for server in servers}
 
     def partition(self, one: str, others: list[str]) -> None:
-        """Cut one off from the others, both ways."""
+        """Cut the member `one` off from `others`, in both directions."""
         self._parted = {frozenset((self._ids[one], self._ids[other])) for other in others}
         for task, (sender, to) in self._open.items():
             if self._are_partitioned(sender, to):
@@ -207,7 +207,7 @@ def _sender(head: bytes) -> int:
 
 @asynccontextmanager
 async def ensemble(count: int = 3) -> AsyncGenerator[tuple[list[EtcdServer], Peers]]:
-    """Members that form one cluster, with a leader."""
+    """Run an etcd cluster. Once it has a leader, yield its members and the proxy between them."""
     peers, real = Peers(), {str(i): free_port() for i in range(1, count + 1)}
     listeners = [await peers.add(name, port) for name, port in real.items()]
     urls = {name: f"http://127.0.0.1:{port}" for name, port in peers.ports.items()}
@@ -232,7 +232,7 @@ async def ensemble(count: int = 3) -> AsyncGenerator[tuple[list[EtcdServer], Pee
 
 
 def shared() -> EtcdServer:
-    """One member for all tests of a file, emptied."""
+    """Return the member that the tests of a file share, after deleting all keys."""
     server = per_file.get(running)
     server.ask("kv/deleterange", {"key": to_base64(b"\0"), "range_end": to_base64(b"\0")})
     return server
@@ -271,5 +271,6 @@ class LingeringProxy(Proxy):
 
 
 def proxy_to(server: ServerProcess) -> AbstractAsyncContextManager[Proxy]:
-    """A proxy for clients of this member, which can hold back either direction."""
+    """Run a proxy for this member's clients, which can hold back the traffic in either
+    direction."""
     return zookeeper_servers.proxy_to(server, LingeringProxy)

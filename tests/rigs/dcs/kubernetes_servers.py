@@ -1,4 +1,4 @@
-"""A throw-away Kubernetes API server with its etcd, on loopback. It runs no pods."""
+"""Runs a real Kubernetes API server and its etcd for tests, on loopback. It runs no pods."""
 
 import json
 import secrets
@@ -25,7 +25,7 @@ from tests.rigs.waiting import LIMIT_S
 
 NEEDS = ("micromamba", "etcd", "openssl")
 VERBS = ("create", "delete", "get", "list", "patch", "watch")
-"""All that an agent may do, and only to the ConfigMaps of its namespace."""
+"""The only verbs that an agent may use. They apply only to the ConfigMaps of its namespace."""
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 
 
@@ -46,7 +46,7 @@ class Namespace:
 
 
 class ApiServer(ServerProcess):
-    """One kube-apiserver and its folder; `options` are further ones of its command line."""
+    """One kube-apiserver and its folder. `options` are added to its command line."""
 
     def __init__(
         self, folder: Path, etcd: EtcdServer, options: Mapping[str, object] | None = None
@@ -86,7 +86,8 @@ class ApiServer(ServerProcess):
         super().__init__(folder, [str(program), *(f"--{k}={v}" for k, v in given.items())])
 
     def ask(self, method: str, path: str, body: object = None) -> Any:
-        """Ask as the administrator. Raises OSError."""
+        """Send a request as the administrator, and return the response. A failure raises
+        OSError."""
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Authorization": f"Bearer {self._admin}", "Content-Type": kind}
         data = None if body is None else json.dumps(body).encode()
@@ -140,7 +141,7 @@ class ApiServer(ServerProcess):
 
 @contextmanager
 def running(options: Mapping[str, object] | None = None) -> Iterator[ApiServer]:
-    """An API server of its own, in a temporary folder."""
+    """Run a new API server and its etcd in temporary folders."""
     with (
         etcd_servers.running() as etcd,
         tempfile.TemporaryDirectory(prefix="pgregent-kubernetes-", dir=fast_parent()) as folder,
@@ -157,5 +158,5 @@ def running(options: Mapping[str, object] | None = None) -> Iterator[ApiServer]:
 
 
 def shared() -> ApiServer:
-    """One API server for all tests of a file; each takes a `new_namespace`."""
+    """Return the API server that the tests of a file share. Each test takes a `new_namespace`."""
     return per_file.get(running)

@@ -1,4 +1,4 @@
-"""The DCS in memory, for tests: several clients of one store, and every fault on command."""
+"""Implements the DCS port in memory. Several clients share a store, and tests can inject faults."""
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
@@ -19,7 +19,7 @@ class Landing(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """All that a store held at one moment."""
+    """The contents of a store at one moment."""
 
     entries: Mapping[str, Versioned]
     last_version: int
@@ -33,7 +33,7 @@ class _Write:
 
 
 class MemoryStore:
-    """What the clients share; create MemoryDcs(store) once per agent."""
+    """The data that the clients share. Create one `MemoryDcs(store)` for each agent."""
 
     def __init__(self) -> None:
         self.entries: dict[str, Versioned] = {}
@@ -45,7 +45,7 @@ class MemoryStore:
         return Snapshot(dict(self.entries), self.last_version)
 
     def restore(self, snapshot: Snapshot | None = None) -> None:
-        """Come back as the snapshot says (None: empty); versions go back too."""
+        """Reset the keys and their versions to a snapshot. Without one, empty the store."""
         past = snapshot or Snapshot({}, 0)
         self.entries = dict(past.entries)
         self.last_version = past.last_version
@@ -70,9 +70,9 @@ class _Watcher:
 
 
 class MemoryDcs:
-    """One client of a MemoryStore; faults hold for this client only, as its network would.
+    """One client of a MemoryStore. Its faults affect no other client, like faults of its network.
 
-    `timeout_s` bounds a call while the store is frozen.
+    While the client is frozen, a call times out after `timeout_s`.
     """
 
     def __init__(self, store: MemoryStore | None = None, timeout_s: float = 1.2) -> None:
@@ -156,7 +156,7 @@ class MemoryDcs:
         self._landing = landing
 
     def land(self) -> list[CasResult]:
-        """Apply, in order, the writes still in flight; returns what the store made of each."""
+        """Apply the writes that are still in flight, in order, and return the result of each."""
         in_flight, self._in_flight = self._in_flight, []
         return [self._store.apply(write) for write in in_flight]
 
@@ -172,14 +172,14 @@ class MemoryDcs:
         self._reachability_changed()
 
     def thaw(self) -> None:
-        """Answer again."""
+        """End `freeze`: apply the writes that timed out, and answer calls again."""
         self._frozen = False
         self.land()
         self._thawed.set()
         self._reachability_changed()
 
     def wake(self, key: str | None = None) -> None:
-        """Wake this client's watchers of `key` (None: all)."""
+        """Wake this client's watchers of `key`, or all its watchers if no key is given."""
         for watcher in self._watchers:
             if key is None or _is_under(key, watcher.prefix):
                 watcher.changed.set()

@@ -1,4 +1,4 @@
-"""Throw-away ZooKeeper servers: real ones, each in a folder of its own, stopped by process id."""
+"""Runs real ZooKeeper servers for tests in temporary folders, and a proxy that delays traffic."""
 
 import asyncio
 import socket
@@ -27,7 +27,7 @@ JAVA_OPTIONS = (
 
 
 class ZookeeperServer(ServerProcess):
-    """One server process and its folder; `config` are further lines of its configuration file."""
+    """One ZooKeeper server and its folder. `config` is added to its configuration file."""
 
     def __init__(
         self, folder: Path, config: Mapping[str, object], java: tuple[str, ...] = (), myid: int = 0
@@ -58,7 +58,7 @@ class ZookeeperServer(ServerProcess):
         super().start()
 
     def mode(self) -> str | None:
-        """standalone, leader or follower; None while it does not serve."""
+        """Return "standalone", "leader" or "follower", or None while the server does not serve."""
         with suppress(OSError), socket.create_connection(("127.0.0.1", self.port), 1.0) as sock:
             sock.sendall(b"srvr")
             answer = b""
@@ -77,7 +77,7 @@ class ZookeeperServer(ServerProcess):
 def running(
     *, config: Mapping[str, object] | None = None, java: tuple[str, ...] = (), wait: bool = True
 ) -> Iterator[ZookeeperServer]:
-    """A server of its own, in a temporary folder."""
+    """Run a new standalone server in a temporary folder."""
     with tempfile.TemporaryDirectory(prefix="pgregent-zookeeper-", dir=fast_parent()) as folder:
         server = ZookeeperServer(Path(folder) / "1", config or {}, java)
         try:
@@ -91,7 +91,7 @@ def running(
 
 @contextmanager
 def ensemble(count: int = 3) -> Iterator[list[ZookeeperServer]]:
-    """Servers that form one ensemble, with a leader."""
+    """Run servers that form one ensemble, and yield them once they have a leader."""
     ports = {i: (free_port(), free_port()) for i in range(1, count + 1)}
     config: dict[str, object] = {
         f"server.{i}": f"127.0.0.1:{peer}:{election}" for i, (peer, election) in ports.items()
@@ -122,7 +122,7 @@ def write_jaas(file: Path, users: Mapping[str, str]) -> None:
 def running_with_sasl(
     jaas: Path, users: Mapping[str, str], java: tuple[str, ...] = ()
 ) -> Iterator[ZookeeperServer]:
-    """A server of its own that these users can log in to; `jaas` is the file that names them."""
+    """Run a new server to which these users can log in. They are written to the file `jaas`."""
     write_jaas(jaas, users)
     provider = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
     option = f"-Djava.security.auth.login.config={jaas}"
@@ -131,7 +131,7 @@ def running_with_sasl(
 
 
 def shared() -> ZookeeperServer:
-    """One server for all tests of a file, emptied."""
+    """Return the server that the tests of a file share, after deleting all but its own znodes."""
     server = per_file.get(running)
     with operator(server.host) as client:
         for name in client.get_children("/"):
@@ -142,7 +142,7 @@ def shared() -> ZookeeperServer:
 
 @contextmanager
 def operator(host: str) -> Iterator[KazooClient]:
-    """A plain client, as an operator's shell would be."""
+    """Yield a client that accesses ZooKeeper directly, as an operator's shell does."""
     client = KazooClient(host)
     client.start(timeout=LIMIT_S)
     try:

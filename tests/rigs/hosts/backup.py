@@ -1,4 +1,4 @@
-"""The pgBackRest recipe of docs/backup.md, on the cluster of docs/install.md."""
+"""Runs the pgBackRest recipe of docs/backup.md on the cluster of docs/install.md."""
 
 import json
 import shlex
@@ -51,12 +51,12 @@ def insert(demo: Demo, rows: int) -> None:
 
 
 def rows(demo: Demo) -> int:
-    """Return how many rows the primary has in that table."""
+    """Return the number of rows in the table `drill` on the primary."""
     return int(_as_postgres(demo.primary(), "psql -Atc 'SELECT count(*) FROM drill'"))
 
 
 def restored_rows(demo: Demo) -> int:
-    """Restore the backup beside a standby, and return how many rows that table has there."""
+    """Restore a copy on a standby's host, and return the number of rows in its table `drill`."""
     restore = recipe(_PAGE, "Get one table back", "--copy")
     use = recipe(_PAGE, "Get one table back", "pg_dump").replace("orders app", "drill postgres")
     count = "psql -h /var/lib/postgresql/copy -p 5432 -Atc 'SELECT count(*) FROM drill'"

@@ -1,4 +1,4 @@
-"""Most DCS servers are lost, and come back, as docs/troubleshooting.md says."""
+"""Recovers from the loss of most DCS servers, with the commands of docs/troubleshooting.md."""
 
 import time
 
@@ -7,7 +7,8 @@ from tests.rigs.hosts.page import recipe
 
 
 def dcs_is_rebuilt(demo: Demo, applications: Applications) -> None:
-    """The surviving server has missed a change of the configuration and a switchover."""
+    """Rebuild etcd from one server, which has missed a change of the configuration and a
+    switchover."""
     rebuild = recipe("troubleshooting.md", "The DCS has lost its majority", "rebuild")
     rejoin = recipe("troubleshooting.md", "The DCS has lost its majority", "rejoin")
     survivor = demo.standby()

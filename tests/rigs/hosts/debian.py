@@ -1,4 +1,5 @@
-"""The releases of Debian that hosts run: this machine's Debian 12, or a root with Debian 13."""
+"""Provides the Debian releases that hosts run: this machine's Debian 12, or a root with Debian
+13."""
 
 import fcntl
 import hashlib
@@ -28,7 +29,7 @@ class Debian:
         return re.sub(r"(?<=postgresql[-/])\d\d\b", str(self.postgresql), commands)
 
     def owner(self, user: str) -> tuple[int, int]:
-        """Return the numbers of a user and its group, which differ between roots."""
+        """Return a user's uid and gid, which differ between the releases' roots."""
         [(uid, gid)] = re.findall(
             rf"(?m)^{user}:[^:]*:(\d+):(\d+):", (self.root / "etc/passwd").read_text()
         )
@@ -39,7 +40,8 @@ DEBIAN_12 = Debian(Path("/"), 15)
 
 
 def debian_13() -> Debian:
-    """The root is built once, in the user's cache. The test needs "mmdebstrap"."""
+    """Return Debian 13, whose root is built once, in the user's cache. The test needs
+    "mmdebstrap"."""
     root = conda.cache() / f"debian-13-{hashlib.sha256(_PACKAGES.encode()).hexdigest()[:12]}"
     with root.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

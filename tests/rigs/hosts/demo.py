@@ -1,4 +1,4 @@
-"""The cluster of docs/install.md, built and operated as the manual says.
+"""Builds and operates the cluster of docs/install.md with the manual's own commands.
 
 The page marks commands as `on WHERE` or `on WHERE, HOW`. WHERE is a host's name, `the primary`,
 `a standby`, `each host`, or `admin`, whose folders are then copied to the hosts. HOW is one of:
@@ -45,7 +45,8 @@ _STANDBY = ("quorum_standby", "streaming")
 
 
 class Demo:
-    """The hosts of the manual. `hosts`: the members'. `known`: also those that may become one."""
+    """The manual's cluster. `hosts` has the members' hosts, and `known` also has the spare
+    hosts."""
 
     def __init__(
         self, hosts: Hosts, admin: Admin, pages: Iterable[Block], members: Iterable[str]
@@ -123,7 +124,7 @@ class Demo:
             list(pool.map(work, hosts))
 
     def _restart_agents(self, script: str, on: Host | None) -> None:
-        """On one host, or on all, one after the other and the primary's last."""
+        """Restart the agent of `on` with this script, or all agents in turn, the primary's last."""
         primary = self.primary()
         hosts = sorted(self.hosts.values(), key=lambda host: host is primary)
         for host in hosts if on is None else [on]:
@@ -164,7 +165,7 @@ class Demo:
         return self.hosts[name]
 
     def wait_another_agent(self, host: Host, old: int) -> None:
-        """Wait until the successor of the agent with the pid `old` answers."""
+        """Wait until the agent with the pid `old` has been replaced, and the new agent answers."""
         until("another agent", lambda: agent(host) not in (0, old))
         until("the new agent answers", lambda: self.members(host))
 
@@ -252,7 +253,7 @@ class Applications:
 
     @property
     def history(self) -> list[Attempt]:
-        """Return a copy of their attempts so far."""
+        """Return a copy of the applications' attempts so far."""
         return self._writers.history
 
     def wait_served(self, since: float) -> None:
@@ -272,7 +273,8 @@ class Applications:
         return [round(measure_downtime(history, path, fault, now).gap, 1) for path in self._paths]
 
     def violations(self) -> list[str]:
-        """Return what is wrong with any member's rows, by the history. Nobody writes any more."""
+        """Check each member's rows against the history, and return the violations. The applications
+        must have stopped writing."""
         found = late_acknowledgements(self.history)
         found += [f"no response: {a}" for a in self.history if a.detail.startswith("no answer")]
         since, end = self.given_up

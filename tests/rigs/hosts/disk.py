@@ -25,7 +25,7 @@ _FOLDERS = (
     *("var/lib/haproxy/dev", "var/lib/postgresql", "var/log/apt", "var/tmp"),
 )
 _THIS_MACHINE = ("apt", "pgregent", "postgresql", "systemd/system")
-"""What a fresh host does not have in /etc."""
+"""The folders of /etc that are removed from the copy, because a fresh host does not have them."""
 # Java's container support would depend on this machine's control groups.
 _EVERY_SERVICE = """\
 [Service]

@@ -1,4 +1,5 @@
-"""docs/gate.md on an application's host, beside the cluster of docs/install.md."""
+"""Runs the commands of docs/gate.md on an application's host, with the cluster of
+docs/install.md."""
 
 import socket
 import time
@@ -24,7 +25,8 @@ _PACE = Pace(rate=10.0, connect_timeout=2 * LIMIT_S, query_timeout=2 * LIMIT_S)
 
 
 def install(demo: Demo, app: Host) -> str:
-    """Return the application's connection string."""
+    """Install the gate as a service on `app`, and check that wrong options are refused. Return the
+    application's connection string."""
     package, command = recipe("gate.md", "Run it as a service").split("\n", 1)
     app.receive(demo.folders / "ca.crt")
     type_lines(app, package, "y")
@@ -51,7 +53,8 @@ def install(demo: Demo, app: Host) -> str:
 
 
 def check_access(demo: Demo, app: Host, dsn: str) -> None:
-    """The certificate has all local names, and the host can use nothing but its own role."""
+    """Check that the certificate is valid for all local names, and that the application's host can
+    neither log in as the superuser nor change the cluster through the REST API."""
     with net.on(app.place):
         for name in ("localhost", "127.0.0.1", "::1"):
             with psycopg.connect(dsn, host=name, hostaddr="127.0.0.1") as conn:
@@ -66,8 +69,8 @@ def check_access(demo: Demo, app: Host, dsn: str) -> None:
 
 
 def check_power_cuts(demo: Demo, app: Host, dsn: str) -> None:
-    """The primary's host fails. Then the application's host reboots, and must remember the other
-    members, because it was given only the lost one."""
+    """Cut the power of the primary's host, and then reboot the application's host. The gate must
+    remember the other members, because it was given only the lost one."""
     old = demo.primary()
     app.sh(f"pgregent gate --install --cacert ca.crt --agent https://{old.address}:8008")
     with net.on(app.place):

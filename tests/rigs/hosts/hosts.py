@@ -1,6 +1,7 @@
-"""Hosts with systemd as their init, on one network: each in namespaces of its own, on a root of its
-own, so that an administrator's commands run as they are written and change nothing of this machine.
-See host.sh.
+"""Simulates hosts that boot systemd and share a network. host.sh starts each of them.
+
+Each host has its own namespaces and root file system, so an administrator's commands run as they
+are written, and change nothing on this machine.
 """
 
 import os
@@ -30,7 +31,7 @@ _ENVIRONMENT = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL"
 
 
 def what_is_missing() -> str:
-    """Return why no such host is possible on a machine that meets NEEDS, or ""."""
+    """Return why this machine cannot simulate hosts although it meets NEEDS, or "" if it can."""
     if _cgroups() is None:
         return "no cgroup v2 hierarchy is mounted"
     return _not_allowed()
@@ -62,7 +63,8 @@ def _remove_cgroup(folder: Path) -> bool:
 
 
 class Host:
-    """One host. Its disk outlives its power: off() is a power cut, on() boots."""
+    """One simulated host. `on` boots it, and `off` cuts its power. Its disk survives a power
+    cut."""
 
     def __init__(self, place: net.Host, disk: Path, debian: Debian) -> None:
         self.debian = debian
@@ -77,7 +79,7 @@ class Host:
 
     @property
     def is_on(self) -> bool:
-        """Return whether it has power."""
+        """Return whether the host is powered on."""
         return self._unshare is not None
 
     def on(self) -> None:
@@ -98,7 +100,7 @@ class Host:
             )
 
     def wait_booted(self) -> None:
-        """Return when systemd has started what is enabled."""
+        """Wait until systemd has started the enabled units."""
         until(f"{self.name} has booted", self._booted)
 
     def _booted(self) -> bool:
@@ -136,7 +138,7 @@ class Host:
         net.run("ip", "-n", self.place.namespace, "link", "set", "eth0", state)
 
     def processes(self) -> set[int]:
-        """Return everything that runs on the host."""
+        """Return the pids of all processes on the host."""
         return {pid for pid in net.processes_in(self.place.namespace) if alive(pid)}
 
     def _run(self, script: str, typed: str = "") -> tuple[int, str]:
@@ -156,7 +158,7 @@ class Host:
         return done.returncode, done.stdout
 
     def sh(self, script: str, typed: str = "") -> str:
-        """Run a script as root in /root; return its output. AssertionError on failure."""
+        """Run a script as root in /root, assert that it succeeds, and return its output."""
         code, said = self._run(f"cd /root\n{script}", typed)
         assert code == 0, f"{self.name}: exit code {code} of\n{script}\n{said}"
         return said
@@ -180,13 +182,13 @@ class Host:
 
 
 class Admin:
-    """The administrator's machine: a directory of this one, with the checkout's `pgregent`."""
+    """The administrator's machine, simulated by a local directory and the checkout's `pgregent`."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
 
     def sh(self, script: str, typed: str = "") -> str:
-        """Run a script in the directory; return its output. AssertionError on failure."""
+        """Run a script in the directory, assert that it succeeds, and return its output."""
         done = subprocess.run(
             ["bash", "-euo", "pipefail", "-c", script],
             cwd=self.directory,
@@ -203,9 +205,10 @@ class Admin:
 
 
 class Hosts:
-    """Use as a context manager, in the main thread: the thread runs on the host `client`.
+    """A context manager that boots hosts. Use it in the main thread, which moves to the host
+    `client`.
 
-    `numbers`, `client`: the last number of each address; they are of 192.0.2.0/24.
+    `numbers` and `client` give the last number of each host's address in 192.0.2.0/24.
     """
 
     def __init__(self, numbers: Mapping[str, int], client: int, debian: Debian = DEBIAN_12) -> None:

@@ -23,7 +23,8 @@ def manual() -> list[Block]:
 def installed(
     built: packages.Packages, directory: Path, spare: Mapping[str, int]
 ) -> Generator[Demo]:
-    """`spare` are further hosts, which have the package but are no members."""
+    """Boot hosts, and install the cluster on them. The `spare` hosts get the package files too, but
+    do not become members."""
     assert what_is_missing() == ""
     with Hosts({**MEMBERS, **spare}, CLIENT, built.debian) as hosts:
         pages = [replace(block, text=built.debian.adapted(block.text)) for block in manual()]

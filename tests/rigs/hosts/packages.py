@@ -1,4 +1,5 @@
-"""The Debian packages under real apt and dpkg, on the hosts of a cluster that takes writes."""
+"""Checks the Debian packages with real apt and dpkg, on the hosts of a cluster that takes
+writes."""
 
 import shlex
 import sys
@@ -51,7 +52,7 @@ class Packages:
 
 
 def build(directory: Path, debian: Debian) -> Packages:
-    """Build them as `make deb` does on that release."""
+    """Build the packages as `make deb` does on this release of Debian."""
     script = str(ROOT / "deploy/debian/build.py")
     if debian == DEBIAN_12:
         command = (sys.executable, script, ".")
@@ -84,7 +85,10 @@ def _restart_watchers(demo: Demo, applications: Applications) -> None:
 
 
 def release_is_changed_and_changed_back(demo: Demo, applications: Applications) -> None:
-    """test_releases.py checks that different releases work together."""
+    """Upgrade and downgrade the primary's package, and check that its server and sessions survive.
+
+    Both packages have the same code. test_releases.py checks that different releases work together.
+    """
     host = demo.primary()
     host.sh(_REPACK)
     first, processes = _release(host), (agent(host), postmaster(host))
@@ -103,7 +107,8 @@ def release_is_changed_and_changed_back(demo: Demo, applications: Applications) 
 
 
 def package_is_removed(demo: Demo, applications: Applications) -> None:
-    """The primary keeps all its abilities: lazy imports, archiving, a restart, a switchover."""
+    """Purge the primary's package. Lazy imports, archiving, an agent's restart and a switchover
+    must still work there."""
     host = demo.primary()
     server = postmaster(host)
     with HeldSession(applications.dsn) as session:
@@ -122,7 +127,8 @@ def package_is_removed(demo: Demo, applications: Applications) -> None:
 
 
 def installation_by_hand_is_upgraded(demo: Demo, _: Applications) -> None:
-    """Earlier manuals had a virtual environment in /opt, and a copy of the unit in /etc."""
+    """Move a host to the package from the setup of earlier manuals: a virtual environment in /opt,
+    and a copy of the unit in /etc."""
     host, old, unit = demo.standby(), "/opt/pgregent-0.1.0", "systemd/system/pgregent.service"
     packaged, server = _release(host), postmaster(host)
     host.sh(f"""
@@ -138,7 +144,8 @@ def installation_by_hand_is_upgraded(demo: Demo, _: Applications) -> None:
 
 
 def check_patroni_names(host: Host) -> None:
-    """An installed Patroni stays, whether apt or pip installed it."""
+    """Check that pgregent-patroni provides Patroni's commands, but does not replace a Patroni that
+    apt or pip has installed."""
     install = "apt-get install -y ./pgregent-patroni_*.deb"
     host.sh(_STAND_IN)
     assert "Patroni is installed (/usr/bin/patroni)" in host.sh(f"! {install}")
@@ -159,7 +166,8 @@ def check_completion(host: Host) -> None:
 
 
 def check_purge(host: Host) -> None:
-    """Where nothing runs, the program is gone, and the operator's files are not."""
+    """Check that a purge on a stopped host removes the program, but not the data or
+    configuration."""
     host.sh("apt-get purge -y pgregent")
     host.sh("test ! -e /usr/lib/pgregent; test ! -L /usr/bin/pgregent; test ! -L /usr/bin/patroni")
     host.sh(f"test -s {DATA_DIR}/global/pg_control; test -s /etc/pgregent/agent.yml")

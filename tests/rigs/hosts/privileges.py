@@ -1,4 +1,4 @@
-"""Root runs nothing that postgres can change, also on a host of an earlier release."""
+"""Checks that root runs nothing that postgres can change, even on a host of an earlier release."""
 
 from tests.rigs.hosts.hosts import Host
 
@@ -29,7 +29,8 @@ def check(host: Host) -> None:
 
 
 def check_log_rotation(host: Host, home: str) -> None:
-    """PostgreSQL goes on writing to its log's name."""
+    """Rotate PostgreSQL's log, and check that the server keeps writing to the original file
+    name."""
     log = f"{home}/pgregent/log/postgresql.log"
     host.sh(f"""
         logrotate --force --state /root/logrotate.state /etc/logrotate.d/pgregent

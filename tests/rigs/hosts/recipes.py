@@ -1,5 +1,5 @@
-"""The manual's shorter recipes. Each function runs some on the cluster of docs/install.md, or on
-the spare host `db4`, and checks their result."""
+"""Runs the manual's shorter recipes. Each function runs some on the cluster of docs/install.md, or
+on the spare host `db4`, and checks their result."""
 
 from collections.abc import Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
@@ -35,7 +35,8 @@ def _wait_for(demo: Demo, query: str, result: str) -> None:
 
 
 def load_a_whole_cluster(demo: Demo) -> None:
-    """The old server has roles with the names of the agents' roles, and other passwords."""
+    """Load a dump of another server, which has the agents' role names with other passwords. The
+    agents' roles must not change."""
     host = demo.hosts["db2"]
     roles = "SELECT * FROM pg_authid WHERE rolname IN ('postgres', 'replicator') ORDER BY oid"
     before = _sql(demo, roles)
@@ -86,7 +87,7 @@ def use_the_rest_api(demo: Demo) -> None:
 
 
 def create_the_rewind_role(demo: Demo) -> None:
-    """pg_rewind can log in with it, and read the primary's control file."""
+    """Create the role, and check that pg_rewind can log in and read the primary's control file."""
     _sql(demo, recipe("configuration.md", "Roles and TLS").replace("…", "secret") + "CHECKPOINT")
     host = demo.standby()
     source = f"host={demo.primary().address} user=rewinder password=secret dbname=postgres"
@@ -179,7 +180,8 @@ def admit_a_host_with_its_own_haproxy(demo: Demo) -> None:
 
 @contextmanager
 def _trying(demo: Demo, up: str) -> Generator[Callable[[str], str]]:
-    """Yield a second terminal beside `pgregent up`. That cluster must survive a failover, too."""
+    """Run the command `up` on the spare host, and yield a function that runs commands beside it.
+    Afterwards, check that its cluster survives a failover."""
     host = _spare_host(demo)
 
     def terminal(commands: str) -> str:
@@ -202,7 +204,7 @@ def _trying(demo: Demo, up: str) -> Generator[Callable[[str], str]]:
 
 
 def try_the_pooler(demo: Demo) -> None:
-    """pgbench exits with an error if one of its transactions fails."""
+    """Switch over while pgbench runs through PgBouncer. pgbench fails if any transaction does."""
     up, pgbench, switchover = recipe("pgbouncer.md", "").splitlines()
     writes = """psql "$(pgregent dsn)" -Atc 'TABLE pgbench_history LIMIT 1' | grep ."""
     with _trying(demo, up) as terminal, ThreadPoolExecutor() as pool:

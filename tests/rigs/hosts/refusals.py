@@ -1,4 +1,4 @@
-"""What `pgregent install` must not do, on real hosts."""
+"""Checks on simulated hosts that `pgregent install` refuses to do harm."""
 
 from tests.rigs.hosts.demo import Demo
 from tests.rigs.hosts.hosts import Host
@@ -11,14 +11,14 @@ def _refusal(host: Host, folder: str) -> str:
 
 
 def start_debian_cluster(host: Host) -> None:
-    """Do what Debian's package of PostgreSQL does."""
+    """Create and start the cluster `main`, as Debian's package of PostgreSQL does."""
     major = host.debian.postgresql
     host.sh(f"pg_createcluster {major} main -- --no-sync")
     host.sh(f"systemctl enable --now postgresql@{major}-main")
 
 
 def check_before_installation(demo: Demo, host: Host) -> None:
-    """Leaves the host with the package and Debian's empty cluster."""
+    """Check the refusals on a new host. It is left with the package and Debian's empty cluster."""
     host.sh("apt-get install -y ./pgregent_*.deb")
     host.receive(demo.folders / "db1")
     assert "does not have the address 192.0.2.11" in _refusal(host, "db1")

@@ -1,4 +1,4 @@
-"""Passwords and the CA are changed, as docs/operations.md and docs/security.md say."""
+"""Changes passwords and the CA with the commands of docs/operations.md and docs/security.md."""
 
 import time
 
@@ -33,7 +33,8 @@ def _install(host: Host) -> None:
 
 
 def _log_in_through_pgbouncer(host: Host) -> str:
-    """First end the session in which PgBouncer looks up its users, so that it logs in again."""
+    """Log in through PgBouncer. Its session for looking up users is ended first, so that PgBouncer
+    itself has to log in again too."""
     console = "-h /var/run/postgresql -p 6432 -U pgbouncer pgbouncer"
     host.sh(f"runuser -u postgres -- psql -X {console} -c RECONNECT")
     app = "connect_timeout=5 port=6432 user=renewer password=secret dbname=postgres"
@@ -55,7 +56,7 @@ def _add_pgbouncer(demo: Demo) -> None:
 
 
 def passwords_are_changed(demo: Demo, applications: Applications) -> None:
-    """One host has all four new ones for a while, through a switchover."""
+    """Change all four passwords, with a switchover while only one host has the new ones."""
     _add_pgbouncer(demo)
     first, primary = demo.standby(), demo.primary()
     old = {name: demo.password(name) for name in ("superuser", "replication", "restapi", "key")}
@@ -79,7 +80,8 @@ def passwords_are_changed(demo: Demo, applications: Applications) -> None:
 
 
 def expired_certificates_are_renewed(demo: Demo, applications: Applications) -> None:
-    """All have expired, and the connections to and between the DCS servers have ended."""
+    """Renew the certificates after all of them have expired, and the connections to and between the
+    DCS servers have ended."""
     primary, timeline = demo.primary(), demo.timeline()
     demo.admin.sh(_EXPIRE)
     demo.copy_folders()
@@ -95,7 +97,8 @@ def expired_certificates_are_renewed(demo: Demo, applications: Applications) -> 
 
 
 def use_own_ca(demo: Demo) -> None:
-    """It has no keyUsage, which Python requires by default from 3.13 on."""
+    """Change to an operator's own CA without keyUsage, which Python 3.13 and later require by
+    default."""
     files = "-keyout pgregent-hosts/ca.key -out pgregent-hosts/ca.crt"
     demo.admin.sh(f"openssl req -x509 -newkey rsa:2048 -noenc -days 3650 -subj /CN=own {files}")
     for command in recipe("security.md", "Renew certificates").splitlines():

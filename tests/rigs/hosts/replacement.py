@@ -1,4 +1,4 @@
-"""A host is replaced, as docs/operations.md says."""
+"""Replaces a member's host with the commands of docs/operations.md."""
 
 from tests.rigs.hosts.demo import DATA_DIR, Applications, Demo
 
@@ -10,7 +10,8 @@ rm -r /etc/pgregent /etc/pgbackrest /var/lib/pgregent{,-etcd} /var/lib/postgresq
 
 
 def host_is_replaced(demo: Demo, _: Applications) -> None:
-    """The new host is cloned from the backup, and ends as the primary, which must archive."""
+    """Wipe and reinstall a standby's host. Check that it is cloned from the backup, and that it
+    archives WAL once it is the primary."""
     host = demo.standby()
     host.sh(AS_NEW)
     host.sh("cp -p /etc/pgbackrest.conf packaged; echo process-max=4 >> /etc/pgbackrest.conf")

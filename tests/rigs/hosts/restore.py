@@ -1,4 +1,4 @@
-"""The whole cluster is restored, as docs/backup.md says."""
+"""Restores the whole cluster with the commands of docs/backup.md."""
 
 import re
 import time
@@ -16,7 +16,8 @@ def _restore(demo: Demo, target: datetime) -> None:
 
 
 def cluster_is_restored_twice(demo: Demo, applications: Applications) -> None:
-    """The second target is on the timeline that the first restore has abandoned."""
+    """Restore to two points in time. The second is on the timeline that the first restore
+    abandons."""
     rows, since, first = backup.rows(demo), time.monotonic(), datetime.now(UTC)
     backup.insert(demo, 10)
     second = datetime.now(UTC)
@@ -30,7 +31,7 @@ def cluster_is_restored_twice(demo: Demo, applications: Applications) -> None:
 
 
 def all_hosts_are_lost(demo: Demo, applications: Applications) -> None:
-    """Only the backups and the folders of `init` are left."""
+    """Wipe all hosts, and restore the cluster from only the backups and the folders of `init`."""
     demo.primary().sh("pgregent edit-config --force --pg work_mem=12MB")
     backup.take(demo)
     backup.insert(demo, 10)

@@ -1,6 +1,7 @@
-"""What operators do after the installation: one job after the other, on three hosts, while
-applications write. After each job, an application connects anew, the primary is killed, and the
-newest row is restored from the archive.
+"""Runs the maintenance jobs that operators do after the installation, while applications write.
+
+The jobs run in turn on three hosts. After each job, an application connects again, the primary is
+killed, and the newest row is restored from the archive.
 
 `JOBS=name,name pytest -s tests/hosts/test_production.py -k jobs` does only these jobs.
 """

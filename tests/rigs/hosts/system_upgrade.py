@@ -1,4 +1,5 @@
-"""The hosts go from Debian 12 to 13, and then PostgreSQL from 15 to 17, as docs/upgrade.md says."""
+"""Upgrades the hosts from Debian 12 to 13, and PostgreSQL from 15 to 17, as docs/upgrade.md
+says."""
 
 import time
 
@@ -33,7 +34,7 @@ def upgrade_hosts(demo: Demo, applications: Applications, new: Packages) -> None
 
 
 def upgrade_postgresql(demo: Demo, applications: Applications) -> None:
-    """The first upgrade is rolled back."""
+    """Upgrade to PostgreSQL 17, roll that back, and then upgrade again and finish."""
     host = demo.hosts["db1"]
 
     def version_after(commands: str) -> int:

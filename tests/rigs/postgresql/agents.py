@@ -1,4 +1,4 @@
-"""Real agents, each with its guard and its server, observed from outside."""
+"""Runs real agents, each with its guard and its server, and observes them from outside."""
 
 import asyncio
 import contextlib
@@ -26,13 +26,14 @@ Section = dict[str, Any]
 
 
 def _leave_with_tests() -> None:
-    # Also when the tests are killed no server stays: PR_SET_PDEATHSIG, and the agent leaves.
+    # PR_SET_PDEATHSIG makes the agent stop its server and exit, even if the tests are killed.
     pg._libc.prctl(1, signal.SIGTERM)
 
 
 @dataclass
 class Agent:
-    """One agent's process. `pids`: it, its guard and its server, as far as it has reported them."""
+    """One agent's process. `pids` has the pids that it has reported for itself, its guard and
+    server."""
 
     file: Path
     log: Path
@@ -41,7 +42,8 @@ class Agent:
     pids: set[int] = field(default_factory=set[int])
 
     async def get(self, path: str) -> tuple[int, Any]:
-        """The status and the document; (0, None) while nobody answers."""
+        """Return the status code and the JSON of a GET request, or (0, None) if there is no
+        answer."""
         limit = aiohttp.ClientTimeout(total=10)
         url = f"http://127.0.0.1:{self.port}{path}"
         try:
@@ -55,7 +57,7 @@ class Agent:
             return 0, None
 
     async def post(self, path: str) -> tuple[int, str]:
-        """The status and the text."""
+        """Return the status code and the text of a POST request."""
         limit = aiohttp.ClientTimeout(total=LIMIT_S)
         async with (
             aiohttp.ClientSession(timeout=limit) as session,
@@ -70,7 +72,7 @@ class Agent:
         return document
 
     def levels(self) -> set[str]:
-        """Return those of the lines that the agent has logged."""
+        """Return the log levels that occur in the agent's log."""
         return set(re.findall(r"^[-0-9]+ [:.0-9]+ ([A-Z]+) ", self.log.read_text(), re.MULTILINE))
 
     async def replace(self, **postgresql: str) -> None:
@@ -96,7 +98,7 @@ class Agent:
 
 @dataclass
 class Agents:
-    """Agents in one folder."""
+    """Starts agents, each in its own directory below `root`."""
 
     root: Path
     bin_dir: Path

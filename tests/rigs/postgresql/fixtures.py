@@ -1,4 +1,8 @@
-"""Real PostgreSQL servers: plain ones, behind the port, with members' files, and with agents."""
+"""Provides the fixtures that run real PostgreSQL servers.
+
+`servers` runs plain servers, `trio` runs three through pgregent's PostgreSQL adapter, `members`
+configures them from members' files, and `agents` runs them under real agents.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Real servers that are configured from a member's file, as its agent would configure them."""
+"""Runs real servers that are configured from a member's file, as its agent would configure them."""
 
 import os
 import time
@@ -30,7 +30,7 @@ SMALL = {
 
 
 class Members:
-    """Servers as the agents of a cluster would run them; nothing runs at first."""
+    """Runs members' servers through the PostgreSQL adapter, without agents. It starts with none."""
 
     def __init__(self, root: Path, bin_dir: Path) -> None:
         self.bin_dir, self.template, self.owner = pg.template_of(bin_dir)
@@ -90,12 +90,12 @@ class Members:
         await server.ensure_roles()
 
     async def start_standby(self, server: LocalServer, of: LocalServer) -> None:
-        """Clone it and wait until it streams."""
+        """Clone `server` from the server `of`, start it, and wait until it streams."""
         await server.clone(upstream(of))
         await self.restart_standby(server, of)
 
     async def restart_standby(self, server: LocalServer, of: LocalServer) -> None:
-        """Start it and wait until it streams."""
+        """Start `server` as a standby of the server `of`, and wait until it streams."""
         await server.start(label(server.config.name), NOBODY, upstream(of), True, self.deadline)
         await streams(server)
 

@@ -1,4 +1,4 @@
-"""Throw-away PostgreSQL servers: real ones, each in a folder of its own, stopped by process id."""
+"""Runs real PostgreSQL servers for tests in temporary folders, without agents or guards."""
 
 import asyncio
 import atexit
@@ -42,13 +42,13 @@ SMALL: Mapping[str, conf_format.Value] = {
 }
 
 eventually = partial(waiting.eventually, ignoring=Unavailable)
-"""For conditions that ask a server, which may not answer yet."""
+"""Waits like `waiting.eventually`, but also retries while a server does not answer."""
 
 
 @contextmanager
 def folder(owner: Owner | None, prefix: str = "pg-") -> Generator[Path]:
-    """A folder that PostgreSQL reaches, removed at the end; in memory if possible: copying a
-    data directory is most of the work of a test."""
+    """Yield a temporary folder that PostgreSQL's user can access. It is in memory if possible,
+    because copying a data directory is most of a test's work."""
     path = Path(tempfile.mkdtemp(prefix=prefix, dir=fast_parent()))
     try:
         if owner is not None:
@@ -60,7 +60,7 @@ def folder(owner: Owner | None, prefix: str = "pg-") -> Generator[Path]:
 
 @contextmanager
 def small_disk(place: Path, megabytes: int) -> Generator[Path]:
-    """A disk of its own at `place`; takes root."""
+    """Mount a tmpfs of this size at `place` during the block. This needs root."""
     place.mkdir()
     options = f"size={megabytes}m,mode=755"
     mount = ["mount", "-t", "tmpfs", "-o", options, "none", str(place)]
@@ -72,7 +72,7 @@ def small_disk(place: Path, megabytes: int) -> Generator[Path]:
 
 
 def descendants(pid: int) -> list[int]:
-    """All processes below `pid`."""
+    """Return the pids of all descendants of a process."""
     parents: dict[int, list[int]] = {}
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
@@ -90,13 +90,13 @@ def descendants(pid: int) -> list[int]:
 
 
 def _stop_with_tests() -> None:
-    # Also when the tests are killed no server stays: PR_SET_PDEATHSIG, an immediate shutdown.
+    # PR_SET_PDEATHSIG causes an immediate shutdown, even if the tests are killed.
     _libc.prctl(1, signal.SIGQUIT)
 
 
 @dataclass
 class Pg:
-    """One server."""
+    """One PostgreSQL server, which the test configures, starts and stops directly."""
 
     name: str
     bin_dir: Path
@@ -118,7 +118,7 @@ class Pg:
         return self.data_dir.with_name(f"{self.name}.log")
 
     def upstream(self, other: "Pg") -> conf_format.Upstream:
-        """How this server reaches `other`, with a password file of its own."""
+        """Write this server's password file, and return its settings for streaming from `other`."""
         entry = conf_format.PassEntry(host="127.0.0.1", port="*", user=SUPERUSER, password=PASSWORD)
         write_file(self.passfile, conf_format.pass_file([entry]), self.owner)
         return conf_format.Upstream(
@@ -180,7 +180,8 @@ class Pg:
                     continue
 
     def stop(self, number: int = signal.SIGINT) -> None:
-        """SIGINT: fast, SIGQUIT: immediate, SIGKILL: all of it at once."""
+        """Stop the server. SIGINT is a fast shutdown, SIGQUIT is an immediate one, and SIGKILL
+        kills all its processes at once."""
         if self.process is None:
             return
         below = descendants(self.process.pid)
@@ -209,7 +210,7 @@ class Pg:
             await sql.close(conn)
 
     async def execute(self, query: LiteralString, *arguments: object) -> list[tuple[object, ...]]:
-        """Run one statement as a client would; rows as tuples."""
+        """Run one statement in a new session, and return its rows as tuples."""
         async with self.session({"search_path": "public"}) as conn:
             cursor = await conn.execute(query, arguments or None)
             rows = await cursor.fetchall() if cursor.description else []
@@ -236,7 +237,7 @@ class Servers:
         return pg
 
     async def primary(self, name: str, **parameters: conf_format.Value) -> Pg:
-        """A running primary made from the template."""
+        """Start a primary from a copy of the template."""
         pg = self._new(name)
         copy_tree(self.template, pg.data_dir)
         pg.configure(**parameters)
@@ -245,7 +246,8 @@ class Servers:
         return pg
 
     async def standby(self, name: str, of: Pg, **parameters: conf_format.Value) -> Pg:
-        """A running standby that streams from `of`, which has all its WAL still."""
+        """Start a standby from a copy of the template. Its upstream `of` must still have all its
+        WAL."""
         pg = self._new(name)
         copy_tree(self.template, pg.data_dir)
         await self.start_standby(pg, of, **parameters)
@@ -262,7 +264,7 @@ class Servers:
     def close(self) -> None:
         """Stop and remove all servers; the template stays."""
         for pg in self.made:
-            # Killed, it would leave its shared memory.
+            # SIGKILL would leave the server's shared memory behind.
             pg.signal_all(signal.SIGCONT)
             pg.stop(signal.SIGQUIT)
             shutil.rmtree(pg.data_dir, ignore_errors=True)
@@ -271,7 +273,8 @@ class Servers:
 
 
 async def streams(pg: Pg, of: Pg) -> bool:
-    """Whether `pg` receives WAL from `of` on its timeline."""
+    """Return whether `pg` streams from `of` on that server's timeline, and has replayed all its
+    WAL."""
     here, there = await pg.status(), await of.status()
     receiver = here.walreceiver
     return (
@@ -287,7 +290,7 @@ def copy_tree(source: Path, target: Path) -> None:
 
 
 async def make_template(bin_dir: Path, root: Path, owner: Owner | None) -> Path:
-    """A data directory fresh from initdb."""
+    """Run initdb, and return the new data directory."""
     pwfile, template = root / "pwfile", root / "template"
     write_file(pwfile, PASSWORD, owner)
     await tools.initdb(bin_dir, template, superuser=SUPERUSER, pwfile=pwfile, owner=owner)
@@ -296,7 +299,8 @@ async def make_template(bin_dir: Path, root: Path, owner: Owner | None) -> Path:
 
 @cache
 def template_of(bin_dir: Path) -> tuple[Path, Path, Owner | None]:
-    """Programs within reach, a template made with them, and the user; kept until the end."""
+    """Return a bin directory that the servers' user can access, a template data directory, and that
+    user. The directories are kept until this process exits."""
     owner = installation.service_owner()
     kept = folder(owner, KEPT)
     root = kept.__enter__()
@@ -307,7 +311,7 @@ def template_of(bin_dir: Path) -> tuple[Path, Path, Owner | None]:
 
 @contextmanager
 def servers_of(bin_dir: Path) -> Generator[Servers]:
-    """Servers of one installation in a folder of their own; all gone at the end."""
+    """Yield a factory for servers of this installation. Stop and remove them all afterwards."""
     reached, template, owner = template_of(bin_dir)
     with folder(owner) as root:
         made = Servers(reached, root, template, owner)

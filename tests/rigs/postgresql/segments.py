@@ -1,4 +1,4 @@
-"""The size of WAL segments, for tests that compute with it or have no real data directory."""
+"""Provides the WAL segment size to tests that compute with it or have no real data directory."""
 
 import struct
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Three servers behind the PostgreSQL port: real ones with their guards, or the simulator's."""
+"""Gives tests one interface to three servers: real ones with their guards, or simulated ones."""
 
 import asyncio
 import contextlib
@@ -38,12 +38,12 @@ from tests.rigs.waiting import LIMIT_S, eventually
 T = TypeVar("T")
 NAMES = ("n1", "n2", "n3")
 SERVERS_END_AFTER = 600.0
-"""Seconds; the guards then stop their servers, should the tests have been killed."""
+"""The seconds after which the guards stop their servers, in case the tests have been killed."""
 
 
 @dataclass
 class Write:
-    """A client's commit. `acked`: it was acknowledged without a warning."""
+    """A client's commit. `acked` is true once it was acknowledged without a warning."""
 
     number: int
     acked: bool = False
@@ -57,28 +57,29 @@ class Trio(ABC):
 
     @abstractmethod
     def upstream(self, name: str) -> Upstream:
-        """How the others reach it."""
+        """Return the address with which other servers replicate from this one."""
 
     @abstractmethod
     async def make_primary(self, name: str) -> None:
-        """A running primary that takes writes, from a data directory fresh from initdb."""
+        """Start this server as a writable primary, from a data directory fresh from initdb."""
 
     @abstractmethod
     async def prepare(self, name: str) -> None:
-        """Make a new primary, under empty names, ready for writes."""
+        """Create the roles and the table on a new primary, whose `synchronous_standby_names` is
+        empty."""
 
     @abstractmethod
     async def write(self, name: str) -> Write:
-        """Commit; returns once it is acknowledged, or in the WAL and waiting for standbys."""
+        """Commit a row. Return once it is acknowledged, or is in the WAL and waits for standbys."""
 
     @abstractmethod
     async def held(self, name: str) -> set[int]:
-        """Return the writes in a running server's WAL. Not for a primary with waiting commits,
-        which its readers do not see."""
+        """Return the numbers of the writes in a running server's WAL. Do not use this on a primary
+        with waiting commits, which its readers do not see."""
 
     @abstractmethod
     async def eventually(self, what: str, check: Callable[[], Awaitable[T]]) -> T:
-        """The first true result of `check`."""
+        """Repeat `check` until its result is true, and return that result."""
 
     async def has_all_of(self, name: str, other: str) -> None:
         """Wait until a standby that streams has received every write of the other server."""
@@ -89,7 +90,8 @@ class Trio(ABC):
         await self.eventually(f"{name} has all of {other}", same)
 
     async def acknowledged(self, name: str, count: int = 5) -> set[int]:
-        """The numbers of so many commits, once all are acknowledged: a standby may be busy."""
+        """Commit `count` rows, and return their numbers once all are acknowledged. That can take a
+        moment if a standby is busy."""
         writes = [await self.write(name) for _ in range(count)]
 
         async def all_are() -> bool:
@@ -99,11 +101,11 @@ class Trio(ABC):
         return {write.number for write in writes}
 
 
-# The real ones
+# Real servers
 
 
 class RealTrio(Trio):
-    """Use `real_trio`, which cleans up."""
+    """Three real servers with their guards. Create it with `real_trio`, which cleans up."""
 
     def __init__(self, root: Path, bin_dir: Path, template: Path) -> None:
         self._template = template
@@ -225,7 +227,7 @@ class RealTrio(Trio):
         await asyncio.gather(*(s.open(lambda why: None) for s in self._real.values()))
 
     async def close(self) -> None:
-        """End the guards and all that runs below them."""
+        """Stop the guards and their servers."""
         await asyncio.gather(*(end(server) for server in self._real.values()))
         if self._clients:
             await asyncio.wait(self._clients, timeout=5)
@@ -260,7 +262,7 @@ def _kill(pids: list[int]) -> None:
 
 @asynccontextmanager
 async def real_trio(bin_dir: Path) -> AsyncGenerator[RealTrio]:
-    """Real servers in a folder of their own; all gone at the end."""
+    """Yield three real servers in a temporary folder. Stop and remove them afterwards."""
     bin_dir, template, owner = await asyncio.to_thread(pg.template_of, bin_dir)
     with pg.folder(owner) as root:
         trio = RealTrio(root, bin_dir, template)
@@ -271,11 +273,12 @@ async def real_trio(bin_dir: Path) -> AsyncGenerator[RealTrio]:
             await trio.close()
 
 
-# The simulator's
+# Simulated servers
 
 
 class FakeServer:
-    """The simulator's port, with the real one's methods; virtual time goes on while one waits."""
+    """A simulated server with the methods of `LocalServer`. A call advances the simulated time
+    until its work is done."""
 
     def __init__(self, node: Node) -> None:
         self.node, self._port = node, Port(node)
@@ -356,7 +359,7 @@ class FakeServer:
 
 
 class FakeTrio(Trio):
-    """Nodes without agents."""
+    """Three simulated servers with their guards, but without running agents."""
 
     def __init__(self, seed: int) -> None:
         self.cluster = Cluster(seed)
@@ -402,13 +405,13 @@ class FakeTrio(Trio):
 
 @asynccontextmanager
 async def fake_trio(seed: int) -> AsyncGenerator[Trio]:
-    """The simulator's servers; its checker must have had no objection."""
+    """Yield three simulated servers. Afterwards, assert that no invariant was violated."""
     trio = FakeTrio(seed)
     yield trio
     assert trio.cluster.checker.violations == []
 
 
-# What the scenarios are made of
+# Helpers for the tests
 
 
 async def real_standbys(trio: Trio) -> tuple[LocalServer, LocalServer, LocalServer]:
@@ -432,11 +435,11 @@ async def real_standbys(trio: Trio) -> tuple[LocalServer, LocalServer, LocalServ
 
 
 def label(name: str) -> str:
-    """The application_name of a member's walreceiver."""
+    """Return the `application_name` of a member's walreceiver."""
     return Incarnation(name=name, id="a1B2").label
 
 
 def any_of(*names: str) -> str:
-    """synchronous_standby_names: any one of these members."""
+    """Return a `synchronous_standby_names` that waits for any one of these members."""
     listed = ", ".join(f'"{label(name)}"' for name in names)
     return f"ANY 1 ({listed})"

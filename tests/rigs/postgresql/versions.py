@@ -1,4 +1,5 @@
-"""The scenario's versions of PostgreSQL. All are conda-forge's, which have amcheck."""
+"""Provides the scenario's PostgreSQL versions. All are from conda-forge, whose builds have
+amcheck."""
 
 from pathlib import Path
 
@@ -13,5 +14,5 @@ LAST_FOR_PGBACKREST = 15
 
 
 def bin_dir_of(major: int) -> Path:
-    """Return the programs of that version. They are installed at the first call."""
+    """Return the bin directory of this major version, which the first call installs."""
     return conda.bin_dir((f"postgresql={RELEASES[major]}",))

@@ -1,4 +1,4 @@
-"""The areas of the tests, and the tests that `.ci/run` runs.
+"""Lists the areas of the tests, and the tests that `.ci/run` runs.
 
 `python -m tests.rigs.suites.areas` prints the names of the areas for the workflow.
 """
@@ -81,8 +81,8 @@ IN_CI = (
     "scenario/test_scenario.py::test_backup_and_consumers_survive_a_switchover",
     "tools/suites/test_plugins.py::test_a_failed_test_leaves_nothing_for_the_next",
 )
-"""The beginnings of node ids below tests/. Every other area has one. `.ci/run` leaves out their
-tests that are `exhaustive`, and those that `make test` has run."""
+"""The tests of `.ci/run`, as prefixes of node ids below tests/. Every area outside NOT_IN_CI has
+one. `.ci/run` leaves out the tests that are `exhaustive`, and those that `make test` has run."""
 
 
 def area_of(path: str) -> str | None:

@@ -1,6 +1,8 @@
-"""python -m tests.rigs.suites.install [OPTIONS OF PYTEST]: install what the selected tests need
-from Debian, conda-forge, PyPI and npm, and start a container engine if they need one. Run it as
-root."""
+"""Installs what the selected tests need from Debian, conda-forge, PyPI and npm.
+
+Run `python -m tests.rigs.suites.install [OPTIONS OF PYTEST]` as root. It also starts a container
+engine if the tests need one.
+"""
 
 import contextlib
 import io
@@ -40,7 +42,8 @@ def _new_services(packages: list[str]) -> list[str]:
 
 
 def install(packages: list[str]) -> None:
-    """Raises CalledProcessError."""
+    """Install Debian packages, and disable the services that they add. Raises
+    CalledProcessError."""
     services = _new_services(packages)
     if "postgresql-15" in packages and not _CREATECLUSTER.exists():
         # Otherwise Debian creates and starts a cluster of its own.
@@ -58,7 +61,7 @@ def install(packages: list[str]) -> None:
 
 
 def install_from_conda() -> None:
-    """A test would install these, too, but within its time limit."""
+    """Install conda-forge's programs now, so that no test spends its time limit on that."""
     for major in versions.RELEASES:
         versions.bin_dir_of(major)
     conda.bin_dir(conda.CONSUL)

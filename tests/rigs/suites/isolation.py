@@ -1,4 +1,4 @@
-"""A pytest plugin: a test depends neither on how pytest was started, nor on a test that failed.
+"""This pytest plugin isolates a test from pytest's environment, and from tests that failed.
 
 After a failure, the fixtures that tests share are torn down, too, and whatever is left is removed.
 The same happens at the end of each file; there, a process that is left is a failure.
@@ -22,7 +22,7 @@ _TMP_PATHS = pytest.StashKey[Path]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--no-preload", action="store_true", help="start each command anew; slower")
+    parser.addoption("--no-preload", action="store_true", help="do not use the fork server; slower")
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -14,14 +14,14 @@ from tests.rigs import places, preloaded
 from tests.rigs.cluster import processes
 
 MARK = "TEST_SCRATCH"
-"""The environment variable by which a process that lost its parent is still known as a test's."""
+"""The environment variable that identifies a test's process, even after its parent has exited."""
 _SEGMENT_BYTES = 56
 """The size of the shared memory segment by which a server sees that another one uses its data."""
 _IPC_RMID = 0
 _KILL_S = 60.0
 _libc = ctypes.CDLL(None)
 _OLDER = {(found.pid, found.started) for found in processes.all_processes().values()}
-"""What ran before any test, such as a `tee` that the shell made a child of this process."""
+"""The processes that ran before any test, such as a `tee` that the shell made our child."""
 
 
 @cache
@@ -36,8 +36,11 @@ def _reaper() -> int:
 
 
 def find_processes(scratch: Path, others: Sequence[Path]) -> set[int]:
-    """Return the processes that tests have started. An orphan is known by the mark in its
-    environment, or by working in one of these directories. Somebody's `tail -f` there is none."""
+    """Return the processes that tests have started.
+
+    An orphan is recognized by MARK in its environment, or by working in one of these directories. A
+    user's own process there, such as `tail -f`, is not included.
+    """
     reaper, marks = _reaper(), (f"\0{MARK}={scratch}\0", f"\0{MARK}={scratch}/")
     working = set[int]().union(*map(processes.belonging_to, (scratch, *others)))
     found: set[int] = set()
@@ -57,7 +60,8 @@ def find_processes(scratch: Path, others: Sequence[Path]) -> set[int]:
 
 
 def end_processes(scratch: Path, others: Sequence[Path], grace: float) -> list[str]:
-    """Kill those that do not end by themselves within `grace` seconds; return their commands."""
+    """Kill the tests' processes that do not exit within `grace` seconds, and return their
+    commands."""
     deadline = time.monotonic() + grace
     killed: dict[int, str] = {}
     while left := find_processes(scratch, others):
@@ -70,7 +74,7 @@ def end_processes(scratch: Path, others: Sequence[Path], grace: float) -> list[s
 
 
 def empty(scratch: Path) -> None:
-    """Unmount and remove everything in the directory, but what is kept until pytest ends."""
+    """Unmount and remove everything in the directory, except the folders with the prefix KEPT."""
     mounts = (line.split()[1] for line in Path("/proc/self/mounts").read_text().splitlines())
     for place in reversed([place for place in mounts if place.startswith(f"{scratch}/")]):
         subprocess.run(["umount", "--lazy", place], check=True, timeout=60)
@@ -82,7 +86,7 @@ def empty(scratch: Path) -> None:
 
 
 def remove(directory: Path) -> None:
-    """Also where a test took permissions away."""
+    """Remove a directory tree, even if a test has taken away its permissions."""
     directory.chmod(0o700)
     for parent, folders, _ in os.walk(directory):
         for folder in (Path(parent, name) for name in folders):
@@ -92,8 +96,8 @@ def remove(directory: Path) -> None:
 
 
 def free_segments() -> None:
-    """Remove the segments of dead servers. The kernel has room for 4096, and a server removes an
-    old one only if it starts in the same data directory."""
+    """Remove the shared memory segments of dead servers. The kernel has room for 4096, and a server
+    removes an old one only if it starts in the same data directory."""
     for line in Path("/proc/sysvipc/shm").read_text().splitlines()[1:]:
         _, segment, _, size, creator, _, attached, *_ = line.split()
         dead = attached == "0" and not Path("/proc", creator).exists()

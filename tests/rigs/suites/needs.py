@@ -1,5 +1,7 @@
-"""What a test can need beyond what `make up` needs. `make test` leaves out a test that names an
-entry with `@pytest.mark.needs(NAME)`."""
+"""Lists the programs and privileges that a test can need beyond those of `make up`.
+
+`make test` leaves out a test that names an entry with `@pytest.mark.needs(NAME)`.
+"""
 
 import os
 import shutil
@@ -17,17 +19,18 @@ BASIC_PROGRAMS = frozenset(
     | {"cat", "chmod", "chown", "cp", "env", "false", "head", "ls", "sleep", "tail", "true"}
     | {"diff3", "find", "grep", "install", "ln", "mkdir", "mv", "sed", "setpriv", "tar"}
 )
-"""What a test may start without a need, besides Python: every Linux distribution has these."""
+"""The programs besides Python that any test may start, because every Linux distribution has
+them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Need:
     files: Mapping[str, str] = field(default_factory=dict[str, str])
-    """Programs by name, and other files by absolute path, each with its Debian package; "" if
-    Debian has none: then `problem` has to tell that it is missing."""
+    """The Debian package of each program (by name) or other file (by absolute path). It is "" if
+    Debian has none, and `problem` must then report a missing file."""
     root: bool = False
     problem: Callable[[], str] = str
-    """Returns what else is wrong, or ""."""
+    """Returns any other reason why the need is not met, or ""."""
 
 
 def _engine_problem() -> str:

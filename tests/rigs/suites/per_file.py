@@ -1,5 +1,5 @@
-"""Servers that the tests of one file share without a fixture. They end with that file, or with a
-test that fails."""
+"""Keeps the servers that the tests of one file share without a fixture. They are stopped at the end
+of that file, or when a test fails."""
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack

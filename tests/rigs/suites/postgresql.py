@@ -1,4 +1,4 @@
-"""A pytest plugin: the fixture `bin_dir`, and the versions of PostgreSQL on which a test runs.
+"""This pytest plugin provides the fixture `bin_dir`, and chooses a test's PostgreSQL versions.
 
 `@pytest.mark.postgresql(15, 18)` runs a test once for each version. 16 and 18 are embedded. A run
 on Debian's 15, or on conda-forge's 14 or 17, gets the mark `needs`. `@pytest.mark.every_version`
@@ -49,8 +49,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 @cache
 def reachable(version: int) -> Path:
-    """Return the programs of that version. If the servers' user cannot enter the checkout, these
-    are a copy."""
+    """Return this version's bin directory, or a copy if the servers' user cannot enter the
+    checkout."""
     place = places.make_directory(places.KEPT)
     owner = installation.service_owner()
     return installation.reachable_bin_dir(servers.bin_dir_of(version), owner, place)

@@ -1,4 +1,4 @@
-"""A pytest plugin: a test that starts a program without the mark for it fails, also on a machine
+"""This pytest plugin fails a test that starts a program without the mark for it, even on a machine
 that has the program."""
 
 import os

@@ -1,4 +1,4 @@
-"""A pytest plugin: which tests a run has, and which it leaves out.
+"""This pytest plugin selects the tests of a run, and reports how many it left out.
 
 `--suite` selects the tests of `make test`, those of `.ci/run`, or an area. No test is skipped: one
 whose needs are not met fails.
@@ -58,7 +58,8 @@ def _is_in(suite: str, item: pytest.Item) -> bool:
 
 
 def _check_ci(items: list[pytest.Item]) -> None:
-    """A test that was renamed must not drop out of `.ci/run` unnoticed."""
+    """Check that each entry of IN_CI selects a test, and that the areas are covered. Otherwise a
+    renamed test would drop out of `.ci/run` unnoticed."""
     chosen = [item for item in items if _is_in("ci", item)]
     untested = set(AREAS) - NOT_IN_CI - set(map(_area, chosen))
     problems = [
@@ -93,7 +94,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """An area does not spend time on importing the tests of the others."""
+    """When one area is selected, save the time of importing the other areas' tests."""
     suite = config.getoption("suite")
     if suite in AREAS and collection_path.match("test_*.py"):
         path = collection_path.relative_to(config.rootpath).as_posix().removeprefix("tests/")
@@ -127,7 +128,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_testnodedown(node: Any) -> None:
-    """With xdist only the workers collect. One that crashed has no output."""
+    """Take the counts of left-out tests from an xdist worker, because only workers collect tests. A
+    worker that crashed has no output."""
     if left_out := getattr(node, "workeroutput", {}).get("left_out"):
         node.config.stash[_LEFT_OUT] = left_out
 
@@ -159,7 +161,7 @@ def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest
 
 
 def _refuse_skip(report: pytest.TestReport | pytest.CollectReport) -> None:
-    """An expected failure is no skip: it has run, and pytest's summary names it."""
+    """Turn a skip into a failure. An xfail is left alone: it has run, and the summary names it."""
     if report.skipped and not hasattr(report, "wasxfail"):
         reason = report.longrepr
         report.outcome = "failed"
@@ -173,7 +175,7 @@ def _refuse_skip(report: pytest.TestReport | pytest.CollectReport) -> None:
 def pytest_terminal_summary(
     terminalreporter: pytest.TerminalReporter, config: pytest.Config
 ) -> Generator[None, None, None]:
-    """Just above pytest's own last line, which has the total."""
+    """Print the counts of left-out tests just above pytest's last line, which has the total."""
     yield
     if left_out := config.stash[_LEFT_OUT]:
         terminalreporter.section(f"{sum(left_out.values())} tests left out")

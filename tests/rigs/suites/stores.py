@@ -1,4 +1,4 @@
-"""Parameters for tests that run on each DCS."""
+"""Builds the pytest parameters for tests that run on each DCS."""
 
 from collections.abc import Iterable
 from typing import Any

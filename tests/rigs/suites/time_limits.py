@@ -1,4 +1,4 @@
-"""A pytest plugin: the time limit of each test, which pytest-timeout enforces.
+"""This pytest plugin sets the time limit of each test, which pytest-timeout enforces.
 
 pytest-timeout alone interrupts a test once, and stops its timer at the first failure. A test could
 then still hang in a `finally`, in the end of `with Popen(...)`, or in a fixture's teardown.
@@ -12,7 +12,7 @@ from pytest_timeout import Settings
 
 _LIMIT_S = 600.0
 _EXHAUSTIVE_S = 3600.0
-"""With the set-up. `pytest.mark.timeout` gives a test another limit."""
+"""Both limits include the test's setup. `pytest.mark.timeout` gives a test another limit."""
 _AGAIN_S = 20.0
 _SETTINGS = pytest.StashKey[Settings]()
 
@@ -38,7 +38,7 @@ def pytest_timeout_set_timer(item: pytest.Item, settings: Settings) -> Generator
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, None, None]:
-    """The teardown gets the same limit again."""
+    """Restart the timer, so that the teardown gets the full time limit too."""
     if settings := item.stash.get(_SETTINGS, None):
         item.config.hook.pytest_timeout_cancel_timer(item=item)
         item.config.hook.pytest_timeout_set_timer(item=item, settings=settings)

@@ -1,4 +1,8 @@
-"""What must hold of a history, besides what `pgregent drill` checks. [] means: it holds."""
+"""Checks the history of clients' operations for anomalies, beyond what `pgregent drill` checks.
+
+A checker returns a description of each violation, so an empty list means that the history is
+correct.
+"""
 
 from tests.rigs.cluster.checkers.appends import not_serializable
 from tests.rigs.cluster.checkers.bank import Balances, Entry, Transfer, wrong_sums

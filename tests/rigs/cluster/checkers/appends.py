@@ -1,9 +1,9 @@
-"""Lists that transactions append to and read: serializable, or the anomaly has a name.
+"""Checks that transactions which append to lists and read them are serializable.
 
-The order of the versions of a key is the longest list that anybody read. The names are Adya's:
-G0 (writes in a cycle), G1a (an aborted append was read), G1b (an intermediate one was), G1c (a
-cycle of information), G-single and G2 (cycles with one read that was overwritten, or more).
-Real time is not looked at here: the registers do.
+The longest list that was read for a key gives the order of that key's versions. Anomalies have
+Adya's names: G0 (a cycle of writes), G1a (an aborted append was read), G1b (an intermediate append
+was read), G1c (a cycle of information flow), G-single (a cycle with one overwritten read) and G2 (a
+cycle with several). The order in real time is checked by registers.py, not here.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -16,7 +16,7 @@ Final = Mapping[int, Sequence[int]]
 
 
 def not_serializable(history: Iterable[Transaction], final: Final) -> list[str]:
-    """Return the anomalies. `final`: the lists of all keys, read on the primary at the end."""
+    """Return the anomalies. `final` has the list of each key, as read on the primary at the end."""
     history = list(history)
     writers = {append.value: txn for txn in history for append in txn.appends()}
     committed = [txn for txn in history if txn.outcome == "ok"]
@@ -61,7 +61,7 @@ def _orders(
 
 
 def _inside(txn: Transaction) -> list[str]:
-    """A transaction sees its own appends, after what it had read of the list before."""
+    """Check that each read shows what the transaction read before, followed by its own appends."""
     expected: dict[int, tuple[int, ...]] = {}
     pending: dict[int, tuple[int, ...]] = {}
     found: list[str] = []
@@ -103,7 +103,8 @@ def _gone(
     writers: Mapping[int, Transaction],
     orders: Mapping[int, tuple[int, ...]],
 ) -> str:
-    """What a standby showed is there at the end, in that order, but for what is in doubt."""
+    """Check that the acknowledged appends which a standby showed exist at the end, in that
+    order."""
     order = orders.get(read.key, ())
     common = next(
         (n for n, pair in enumerate(zip(read.values, order, strict=False)) if pair[0] != pair[1]),

@@ -1,4 +1,4 @@
-"""Which acknowledged rows a cluster with asynchronous replication may lose."""
+"""Decides which acknowledged rows a cluster with asynchronous replication may lose."""
 
 from collections.abc import Iterable, Set
 

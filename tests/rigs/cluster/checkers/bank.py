@@ -1,4 +1,5 @@
-"""A bank: transfers move money, nobody ever sees another sum, and the ledger explains the rest."""
+"""Checks the bank workload: every read shows the same total, and the ledger explains the
+balances."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -10,7 +11,7 @@ from tests.rigs.cluster.checkers.history import Op
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One transfer; `number` is its own."""
+    """The ledger's row for one transfer. `number` is unique."""
 
     number: int
     source: int
@@ -20,14 +21,14 @@ class Entry:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Transfer(Op):
-    """Two balances changed and one row of the ledger written, in one transaction."""
+    """A transaction that changes two balances and writes one row of the ledger."""
 
     entry: Entry
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Balances(Op):
-    """All balances by account, as one snapshot showed them, on a standby or not."""
+    """A read of all accounts' balances in one snapshot, on the primary or on a standby."""
 
     balances: tuple[tuple[int, int], ...]
     standby: bool = False

@@ -1,4 +1,4 @@
-"""Who depends on whom among transactions on lists, and the cycles in that."""
+"""Builds the dependency graph of transactions on lists, and describes its cycles."""
 
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
@@ -16,10 +16,10 @@ _SHOWN = 3
 def cycles(
     readers: Sequence[Transaction], history: Sequence[Transaction], orders: Orders
 ) -> list[str]:
-    """Return the cycles of the gravest kind that there is.
+    """Describe the cycles of the most serious kind that occurs.
 
-    `readers`: whose reads count. `orders`: the versions of each key; who wrote one of them has
-    committed, whatever its client knows.
+    Only the reads of `readers` count. `orders` has the versions of each key. A transaction that
+    wrote one of them has committed, even if its client does not know that.
     """
     edges = dependencies(readers, history, orders)
     plain = _only(edges, "ww", "wr")
@@ -45,7 +45,8 @@ def _with_rw(
 def dependencies(
     readers: Sequence[Transaction], history: Sequence[Transaction], orders: Orders
 ) -> Edges:
-    """Return the edges between positions in `history`: from, to, kinds."""
+    """Return the kinds of each dependency as `edges[source][target]`, with indexes into
+    `history`."""
     writer = {a.value: n for n, txn in enumerate(history) for a in txn.appends()}
     place = {id(txn): n for n, txn in enumerate(history)}
     following: dict[tuple[int, int | None], int] = {}
@@ -94,7 +95,8 @@ def _cycle(graph: Mapping[int, Sequence[int]], component: set[int]) -> Sequence[
 
 
 def _one_rw(edges: Edges, plain: Mapping[int, Sequence[int]], component: set[int]) -> Sequence[int]:
-    """Return a cycle with one rw; there is none without, so that any way back by `plain` is it."""
+    """Return a cycle with exactly one rw edge, or (). The graph `plain` has no cycle, so any edge
+    whose target has a path back in `plain` closes such a cycle."""
     for source in sorted(component):
         for target in edges[source]:
             way = shortest_path(plain, target, source, component)

@@ -1,4 +1,4 @@
-"""Cycles in a graph of transactions."""
+"""Finds strongly connected components and shortest paths in a graph of transactions."""
 
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,4 +1,4 @@
-"""What a client of a workload saw: one record for each thing that it tried."""
+"""Defines the records of a history: one for each operation that a workload's client tried."""
 
 from dataclasses import dataclass
 from typing import Protocol
@@ -7,9 +7,10 @@ from pgregent.drill.history import Outcome
 
 
 class Answered(Protocol):
-    """What every record tells. Times are time.monotonic() seconds of the one client clock.
+    """The fields that all records have. Times come from `time.monotonic()` on the clients' machine.
 
-    `timeline` and `node`: who acknowledged, and where the WAL went; None and "" unless `ok`.
+    `node` is the server that acknowledged the operation, and `timeline` is the timeline of its WAL.
+    They are "" and None unless the outcome is `ok`.
     """
 
     @property
@@ -26,10 +27,11 @@ class Answered(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Op:
-    """One transaction. `start`: when its decisive statement was sent: COMMIT, or a lone SELECT.
+    """The record of one transaction.
 
-    So an `ok` write became visible between `start` and `end`; an `unknown` one after `start` or
-    never. `end` is when the client had its answer or gave up.
+    `start` is when the client sent the decisive statement: COMMIT, or a single SELECT. `end` is
+    when it got the answer or gave up. So an `ok` write became visible between `start` and `end`,
+    and an `unknown` write after `start` or never.
     """
 
     client: int

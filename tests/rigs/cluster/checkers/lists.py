@@ -1,4 +1,4 @@
-"""Transactions on lists: what they appended and read."""
+"""Defines the records of transactions that append to lists and read them."""
 
 from dataclasses import dataclass
 
@@ -7,7 +7,7 @@ from tests.rigs.cluster.checkers.history import Op
 
 @dataclass(frozen=True, slots=True)
 class Append:
-    """`value` is used once in the whole history."""
+    """An append to the list of `key`. Each `value` occurs only once in the whole history."""
 
     key: int
     value: int
@@ -15,7 +15,7 @@ class Append:
 
 @dataclass(frozen=True, slots=True)
 class ReadList:
-    """What the list of `key` was; () where it did not exist."""
+    """A read of the list of `key`. `values` is empty if the list did not exist."""
 
     key: int
     values: tuple[int, ...]
@@ -23,20 +23,21 @@ class ReadList:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Transaction(Op):
-    """Steps in their order. On a `standby`: one snapshot that was read there, any age."""
+    """A transaction's appends and reads, in order. If `standby` is set, it read one snapshot on a
+    standby, which may be of any age."""
 
     steps: tuple[Append | ReadList, ...]
     standby: bool = False
 
     def reads(self) -> list[ReadList]:
-        """Return what was read."""
+        """Return the transaction's reads."""
         return [step for step in self.steps if isinstance(step, ReadList)]
 
     def appends(self) -> list[Append]:
-        """Return what was appended, or tried to be."""
+        """Return the transaction's appends, whether or not it committed."""
         return [step for step in self.steps if isinstance(step, Append)]
 
     def others(self) -> list[ReadList]:
-        """Return what was read, without what this transaction had appended itself."""
+        """Return the transaction's reads, without the values that it had appended itself."""
         mine = {append.value for append in self.appends()}
         return [ReadList(r.key, tuple(v for v in r.values if v not in mine)) for r in self.reads()]

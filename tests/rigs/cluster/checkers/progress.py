@@ -1,4 +1,4 @@
-"""Whether clients got on after a fault was healed, and kept what they had seen."""
+"""Checks that writes resume after a fault is healed, and that rows seen on a standby are kept."""
 
 from collections.abc import Iterable
 
@@ -6,7 +6,8 @@ from pgregent.drill.history import Attempt
 
 
 def progress(acked_times: Iterable[float], healed_at: float, within: float = 2.0) -> list[str]:
-    """Something must be acknowledged after `healed_at` and within `within` seconds of it."""
+    """Return a violation unless an operation was acknowledged `within` seconds after
+    `healed_at`."""
     after = [moment - healed_at for moment in acked_times if moment > healed_at]
     if after and min(after) <= within:
         return []
@@ -17,9 +18,10 @@ def progress(acked_times: Iterable[float], healed_at: float, within: float = 2.0
 def seen_and_gone(
     history: Iterable[Attempt], seen: Iterable[int], keys: Iterable[int]
 ) -> list[str]:
-    """A key that a standby showed is there at the end, unless its insert is in doubt.
+    """Check that each key in `seen`, which a standby showed, is among the final `keys`.
 
-    In doubt it may go: a standby shows a commit before it is acknowledged.
+    A key whose insert has an unknown outcome may vanish, because a standby shows a commit before it
+    is acknowledged.
     """
     outcomes = {attempt.key: attempt.outcome for attempt in history}
     there = set(keys)

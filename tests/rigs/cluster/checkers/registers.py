@@ -1,7 +1,8 @@
-"""A register per key is linearizable: some order of its operations respects real time.
+"""Checks that the reads and writes of each key (a register) are linearizable.
 
-The search of Wing and Gong with the memo of Lowe: a state is the set of operations done so far and
-the value they left. A register of 0 was never written.
+They are if some valid order of the operations respects real time. The search is Wing and Gong's,
+with Lowe's memoization: a state is the set of operations done so far and the value that they left.
+A register with the value 0 was never written.
 """
 
 from collections.abc import Iterable, Sequence
@@ -16,7 +17,8 @@ _SHOWN = 6
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Read(Op):
-    """A SELECT. `locked`: FOR UPDATE, whose COMMIT had to be acknowledged: it is never stale."""
+    """A SELECT of one key. A `locked` read used FOR UPDATE, so its COMMIT had to be acknowledged,
+    and it is never stale."""
 
     key: int
     value: int
@@ -25,7 +27,8 @@ class Read(Op):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CompareAndSet(Op):
-    """`ok`: the key had `expected`, and now has `new`. A mismatch is recorded as a locked Read."""
+    """A conditional update. If it is `ok`, the key had the value `expected`, and now has `new`. An
+    attempt that found another value is recorded as a locked Read instead."""
 
     key: int
     expected: int
@@ -48,7 +51,8 @@ class _Step:
 
 
 def not_linearizable(history: Iterable[Read | CompareAndSet], stale_s: float = 0.0) -> list[str]:
-    """Return a text for each key without such an order; reads not `locked` may be `stale_s` old."""
+    """Describe each key whose operations are not linearizable. A read that is not `locked` may be
+    `stale_s` seconds out of date."""
     keys: dict[int, list[_Step]] = {}
     for op in history:
         if (step := _step(op, stale_s)) is not None:
@@ -92,7 +96,8 @@ def _search(steps: Sequence[_Step]) -> str:
 
 
 def _next(steps: Sequence[_Step], done: int, value: int) -> list[int]:
-    """Return what can come next: it has begun before anything else that is due had ended."""
+    """Return the indexes of the steps that can come next: those that expect `value`, and began
+    before any remaining `due` step ended."""
     horizon = min(s.end for n, s in enumerate(steps) if s.due and not done >> n & 1)
     found: list[int] = []
     for number, step in enumerate(steps):

@@ -1,9 +1,9 @@
-"""Who acknowledged when: never two nodes in one term, never an older term after a newer one.
+"""Checks that one node acknowledges writes in each term, and no older term does after a newer one.
 
-A term is a timeline. Sound for writes: a COMMIT that is sent after somebody had an answer from a
-newer term reaches a node that can get no acknowledgement any more. Not checked, since it is lawful:
-an old term's *answer* that arrives late, and what a cut-off primary still lets people read (see
-`stale_reads` for how long).
+A term is a timeline. The check is sound for writes: once any client has an answer from a newer
+term, the old primary can get no confirmation for a COMMIT that is sent later. Two things are
+allowed: an old term's answer may arrive late, and a cut-off primary may still serve reads.
+`stale_reads` checks for how long it does.
 """
 
 from collections.abc import Iterable, Sequence
@@ -19,9 +19,10 @@ def terms(writes: Iterable[Answered]) -> list[str]:
 
 
 def late_acknowledgements(history: Iterable[Answered]) -> list[str]:
-    """No attempt that began after an acknowledgement in a newer term may be acknowledged.
+    """Report each acknowledged attempt that began after an acknowledgement in a newer term.
 
-    A reply that was under way when the newer term began is lawful: it began earlier.
+    A reply that was in transit when the newer term began is allowed, because its attempt began
+    earlier.
     """
     acks = sorted((a for a in history if a.outcome == "ok"), key=lambda a: a.end)
     first_end = _first_ends(acks)
@@ -38,7 +39,7 @@ def late_acknowledgements(history: Iterable[Answered]) -> list[str]:
 
 
 def writers_of_terms(history: Iterable[Answered]) -> list[str]:
-    """A term has one writer: all its acknowledgements name the same node."""
+    """Report each term in which more than one node acknowledged writes."""
     writers: dict[int, set[str]] = {}
     for ack in history:
         if ack.outcome == "ok" and ack.timeline is not None:
@@ -47,7 +48,8 @@ def writers_of_terms(history: Iterable[Answered]) -> list[str]:
 
 
 def shared_terms(history: Iterable[Attempt], *through_entry: str) -> list[str]:
-    """A term has one writer: two nodes reached directly never acknowledge in one timeline."""
+    """Report each term in which direct connections to more than one node got acknowledgements.
+    `through_entry` names the paths to ignore, because they go through an entry point."""
     writers: dict[int, set[str]] = {}
     for ack in acknowledged(history):
         if ack.path not in through_entry and ack.timeline is not None:
@@ -58,9 +60,10 @@ def shared_terms(history: Iterable[Attempt], *through_entry: str) -> list[str]:
 def stale_reads(
     reads: Iterable[Answered], writes: Iterable[Answered], lease_s: float
 ) -> tuple[list[str], list[str]]:
-    """Reads that an older term answered after a newer one had acknowledged a write.
+    """Find the reads that an older term answered after a newer term had acknowledged a write.
 
-    Return those within `lease_s` of that, which a cut-off primary may serve, and those beyond it.
+    Return two lists: the reads within `lease_s` of that write, which a cut-off primary may serve,
+    and the later reads, which are violations.
     """
     acks = sorted((a for a in writes if a.outcome == "ok"), key=lambda a: a.end)
     first_end = _first_ends(acks)

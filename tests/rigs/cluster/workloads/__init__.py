@@ -1,4 +1,4 @@
-"""Clients that put a cluster to work and judge what became of it."""
+"""Provides workloads: clients that run transactions on a cluster, and checks of their results."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,4 @@
-"""Lists: serializable transactions that append to some and read others."""
+"""Runs serializable transactions that append to some lists and read others."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -16,7 +16,8 @@ Step = Append | ReadList
 
 
 class Appends(Workload):
-    """Serializable on the primary. What a standby shows is there at the end, or in doubt."""
+    """Checks that the transactions on the primary are serializable. An append that a standby showed
+    must exist at the end, unless its outcome is unknown."""
 
     def __init__(
         self,
@@ -54,7 +55,8 @@ class Appends(Workload):
         return [*found, self.repeat(self.connect_ro, DIRECT, stop, look, standby=True)]
 
     def _keys(self) -> range:
-        """Return the keys in use: few at once for conflicts, new ones soon for short lists."""
+        """Return the keys in use. They are few, to cause conflicts, and change often, to keep the
+        lists short."""
         generation = self._last_value // (_APPENDS_PER_KEY * _KEYS_AT_ONCE)
         return range(generation * _KEYS_AT_ONCE, (generation + 1) * _KEYS_AT_ONCE)
 
@@ -68,7 +70,7 @@ class Appends(Workload):
                     steps.append(await self._step(session, step))
 
             done = await client.transact("SERIALIZABLE", body)
-            # What was not reached was not appended, but nor may anybody ever see it.
+            # Appends that were never sent are recorded too, because no read may ever show them.
             steps += [step for step in plan[len(steps) :] if isinstance(step, Append)]
             txn = Transaction(client=number, steps=tuple(steps), **done.facts)
             self.transactions.append(txn)

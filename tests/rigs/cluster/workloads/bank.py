@@ -1,4 +1,4 @@
-"""A bank: transfers between accounts, and people who add up all of them."""
+"""Runs transfers between bank accounts, and reads that add up all balances."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -14,7 +14,8 @@ _ISOLATION = ("REPEATABLE READ", "SERIALIZABLE")
 
 
 class Bank(Workload):
-    """The sum never changes, on standbys neither; the ledger explains the balances at the end."""
+    """Checks that the total never changes, even on standbys, and that the ledger explains the final
+    balances."""
 
     def __init__(
         self,

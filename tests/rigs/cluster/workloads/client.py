@@ -1,4 +1,4 @@
-"""A client: transactions one after another, on a session that is reopened when it breaks."""
+"""Runs a client's transactions one after another, and reconnects when its session breaks."""
 
 import asyncio
 import time
@@ -37,7 +37,8 @@ class Facts(TypedDict):
 
 @dataclass(frozen=True, slots=True)
 class Done(Generic[T]):
-    """How a transaction went. `value`: what its body returned; None where it did not get there."""
+    """The result of a transaction. `value` is what its body returned, or None if the body
+    failed."""
 
     facts: Facts
     value: T | None
@@ -49,10 +50,10 @@ class Done(Generic[T]):
 
 
 class Client:
-    """Use as an async context manager, by one task.
+    """One client of a workload. A single task uses it, as an async context manager.
 
-    `standby`: who answers does not matter; else a session that a standby answers is refused.
-    `stop`: once it is set, nothing waits for a connection any more.
+    Unless `standby` is set, an operation fails if the server is a standby. Once `stop` is set, the
+    client no longer waits for a connection.
     """
 
     def __init__(
@@ -71,7 +72,7 @@ class Client:
         await self._close()
 
     async def transact(self, isolation: str, body: Callable[[Session], Awaitable[T]]) -> Done[T]:
-        """Run `body` between BEGIN and COMMIT; what it raises of FAILURES rolls back."""
+        """Run `body` between BEGIN and COMMIT. If it raises one of FAILURES, roll back."""
         start, value = time.monotonic(), None
         try:
             session = await self._ready()
@@ -89,7 +90,7 @@ class Client:
         return _ok(session, start, value)
 
     async def select(self, text: str, *arguments: object) -> Done[list[Row]]:
-        """Run one SELECT as a transaction of its own: it is ok or it fails."""
+        """Run one SELECT as its own transaction. The outcome is "ok" or "fail", never "unknown"."""
         start = time.monotonic()
         try:
             session = await self._ready()

@@ -1,4 +1,4 @@
-"""Unique inserts: client n inserts n:i once. Also straight to each node, where that is possible."""
+"""Inserts unique keys through the entry point, and also directly on each node that is given."""
 
 import asyncio
 import itertools
@@ -18,7 +18,8 @@ _LOOK_BACK = 20
 
 
 class Inserts(Workload):
-    """Acknowledged: there once. In doubt: at most once. Failed, or seen nowhere: not at all."""
+    """Checks that an acknowledged row exists exactly once, a row in doubt at most once, and a row
+    whose insert failed or was never tried not at all."""
 
     def __init__(
         self,
@@ -78,7 +79,7 @@ class Inserts(Workload):
         return turn
 
     async def _look(self, client: Client) -> bool:
-        # Where a row lies tells its age: the newest ones are those that may be lost.
+        # The highest ctids belong to the newest rows, which are the ones that may be lost.
         done = await client.select(
             f"SELECT key FROM {self.table} ORDER BY ctid DESC LIMIT {_LOOK_BACK}"
         )

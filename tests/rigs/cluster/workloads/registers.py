@@ -1,4 +1,4 @@
-"""A register per key: compare-and-set, and reads at the read-write entry point."""
+"""Runs reads and compare-and-set operations on keys (registers), at the read-write entry point."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -22,9 +22,10 @@ _FINAL = -1
 
 
 class Registers(Workload):
-    """Each key is linearizable; a cut-off primary may show old values for as long as its lease.
+    """Checks that the operations on each key are linearizable.
 
-    Reads that only the lease makes lawful are reported in `stale`.
+    A cut-off primary may serve old values until its lease ends. Reads that are only allowed for
+    this reason are listed in `stale`.
     """
 
     def __init__(

@@ -1,7 +1,7 @@
-"""One session of a client: every call bounded, every outcome classified as ok, fail or unknown.
+"""Wraps a client's connection, so that each call has a timeout and is ok, failed or unknown.
 
-Past its bound a call is abandoned and never cancelled: psycopg's cancellation waits for a server
-that may be frozen, and cancelling a commit would make it visible without its standbys.
+A call that times out is abandoned, never cancelled. psycopg's cancellation waits for a server that
+may be frozen, and cancelling a commit would make it visible without its standbys.
 """
 
 import asyncio
@@ -45,8 +45,8 @@ class Timeouts:
 
 
 class Session:
-    """A connection, and who is at its other end. All answers between two calls of `renew` have
-    `answer_s` seconds together."""
+    """A connection, with the name and the timeline of its server. All statements between two calls
+    of `renew` share one timeout of `answer_s` seconds."""
 
     def __init__(self, conn: Connection, answer_s: float) -> None:
         self._conn = conn
@@ -67,14 +67,15 @@ class Session:
         self._deadline = time.monotonic() + self._answer_s
 
     async def greet(self) -> None:
-        """Learn who is there: a primary stays one, on its timeline, until the session ends."""
+        """Read the server's name and timeline. Once is enough, because a primary keeps its role and
+        its timeline until the session ends."""
         self.renew()
         await self._conn.set_autocommit(True)
         ((timeline, self.node),) = await self.query(_WHERE)
         self.timeline = None if timeline is None else int(timeline, 16)
 
     async def query(self, text: str, *arguments: object) -> list[Row]:
-        """Run one statement. Raises psycopg.Error, and TimeoutError past the bound."""
+        """Run one statement, and return its rows. Raises psycopg.Error or TimeoutError."""
 
         async def work() -> list[Row]:
             cursor = await self._conn.execute(text.encode(), arguments or None)
@@ -83,7 +84,8 @@ class Session:
         return await self._bounded(work())
 
     async def commit(self) -> None:
-        """End the transaction. DefiniteError: rolled back. InDoubtError: nobody can tell."""
+        """Commit. Raise DefiniteError after a rollback, and InDoubtError if the outcome is
+        unknown."""
         self._warnings.clear()
         self.renew()
 
@@ -102,7 +104,7 @@ class Session:
             raise InDoubtError(self._warnings[0])
 
     def status(self) -> TransactionStatus:
-        """Return in what state the session is; UNKNOWN: it is gone."""
+        """Return the session's transaction status, which is UNKNOWN if the connection is lost."""
         return self._conn.info.transaction_status
 
     async def close(self) -> None:
@@ -127,7 +129,7 @@ class Session:
 
 
 async def open_session(connect: Connect, timeouts: Timeouts, stop: asyncio.Event) -> Session:
-    """Return a session that has greeted. Raises one of FAILURES; `stop` ends the waiting."""
+    """Connect and identify the server, or raise one of FAILURES. Setting `stop` ends the wait."""
     attempt = asyncio.ensure_future(connect())
     stopped = asyncio.ensure_future(stop.wait())
     both: set[asyncio.Future[Any]] = {attempt, stopped}
@@ -157,7 +159,7 @@ def describe(error: Exception) -> str:
 
 
 def _discard(task: "asyncio.Future[Any]") -> None:
-    # Errors of what was abandoned concern nobody; a connection that came too late is closed.
+    # Ignore the error of an abandoned call, and close a connection that was opened too late.
     if task.cancelled() or task.exception() is not None:
         return
     if isinstance(conn := task.result(), psycopg.AsyncConnection):

@@ -1,4 +1,4 @@
-"""What a workload is: clients that work until they are told to stop, then a verdict."""
+"""Defines a workload: clients that run until they are stopped, and a check of their history."""
 
 import asyncio
 import contextlib
@@ -16,8 +16,8 @@ from tests.rigs.cluster.workloads.session import Connect, Session, Timeouts
 T = TypeVar("T")
 Turn = Callable[[Client], Awaitable[bool]]
 Work = Coroutine[Any, Any, None]
-# The impatient ones notice soon that a fault has healed: a packet that was lost with the old path
-# is sent again only after seconds. The patient one is held by the entry point as long as it likes.
+# Clients with short timeouts soon notice that a fault has healed, whereas TCP resends a lost packet
+# only after seconds. The last client waits for as long as the entry point holds it.
 TIMEOUTS = (
     Timeouts(connect_s=1.0, answer_s=1.0),
     Timeouts(connect_s=1.3, answer_s=1.3),
@@ -35,10 +35,11 @@ _PAUSE_S = 0.02
 
 
 class Workload(ABC):
-    """`connect_rw` and `connect_ro` lead through the entry points, `direct` to each node by name.
+    """The base class of the workloads. Each instance has tables with unique names.
 
-    They return a new connection, or raise psycopg.Error or OSError; how long they may take is
-    bounded here. What a workload keeps in PostgreSQL has a name of its own.
+    `connect_rw` and `connect_ro` connect through the entry points, and `direct` has such a function
+    for each node. They return a new connection, or raise psycopg.Error or OSError. They need no
+    timeouts of their own.
     """
 
     def __init__(
@@ -58,12 +59,13 @@ class Workload(ABC):
     @property
     @abstractmethod
     def history(self) -> Sequence[Answered]:
-        """Return a record of each thing that a client tried, in the order in which they ended."""
+        """Return a record of each operation that a client tried, in the order in which they
+        ended."""
 
     @property
     @abstractmethod
     def writes(self) -> Sequence[Answered]:
-        """Return those of them that wrote, or tried to."""
+        """Return the records of the operations that wrote, or tried to."""
 
     @property
     def acked_times(self) -> list[float]:
@@ -72,38 +74,40 @@ class Workload(ABC):
 
     @property
     def unknown(self) -> int:
-        """Return how many ended in doubt."""
+        """Return the number of operations whose outcome is unknown."""
         return sum(op.outcome == "unknown" for op in self.history)
 
     async def setup(self) -> None:
-        """Make the tables. AssertionError if that cannot be done within 30 s."""
+        """Create the tables. Raise AssertionError if that does not succeed within 30 s."""
         await self._insist("setup", self.connect_rw, self.prepare)
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Keep the clients at work, once; they end within 12 s of `stop`, mostly at once."""
+        """Run the clients until `stop` is set. They then end within 12 s, and usually at once. Call
+        this only once."""
         async with asyncio.TaskGroup() as group:
             for client in self.clients(stop):
                 group.create_task(client)
 
     async def finish(self, connect_primary: Connect) -> list[str]:
-        """Read what there is on the primary, and return what is wrong.
+        """Read the final data on the primary, and return the violations.
 
-        Call it once, after the heal. AssertionError if it cannot be read within 30 s.
+        Call this once, after the faults are healed. It raises AssertionError if the data cannot be
+        read within 30 s.
         """
         found = await self._insist("the last reads", connect_primary, self.verdict)
         return terms(self.writes) + found
 
     @abstractmethod
     async def prepare(self, session: Session) -> None:
-        """Make the tables; may be called again, also when it had succeeded."""
+        """Create the tables. This may be called again, even after it has succeeded."""
 
     @abstractmethod
     def clients(self, stop: asyncio.Event) -> Sequence[Work]:
-        """Return the clients' work, to be run at once."""
+        """Return a coroutine for each client. They are run concurrently."""
 
     @abstractmethod
     async def verdict(self, session: Session) -> list[str]:
-        """Read what there is at the end, and compare it with the history."""
+        """Compare the final data with the history, and return the violations."""
 
     async def repeat(
         self,
@@ -113,7 +117,8 @@ class Workload(ABC):
         turn: Turn,
         standby: bool = False,
     ) -> None:
-        """One client: take turns until `stop`; `turn` says whether it was served."""
+        """Run one client, which calls `turn` until `stop` is set. `turn` returns whether its
+        operation succeeded, and the client pauses longer after a failure."""
         async with Client(connect, timeouts, stop, standby) as client:
             while not stop.is_set():
                 served = await turn(client)
@@ -138,7 +143,7 @@ class Workload(ABC):
 
 
 def final_moment(session: Session) -> Facts:
-    """Return the facts of a read that was answered just now, after all that the clients did."""
+    """Return the outcome fields for a successful read just now, after all clients' operations."""
     now = time.monotonic()
     return Facts(
         start=now,
