@@ -16,7 +16,7 @@ from tests.rigs.chaos.net import Host, processes_in, run
 from tests.rigs.cluster.command import COMMAND
 from tests.rigs.cluster.plain import own
 from tests.rigs.cluster.processes import send
-from tests.rigs.patience import cluster_timing
+from tests.rigs.timeouts import cluster_timing
 
 APPLICATIONS = Host("applications", f"{NETWORK}.100", "applications")
 USER = "app"

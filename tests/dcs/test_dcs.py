@@ -29,7 +29,7 @@ from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs, ZookeeperOptions
 from pgregent.agent.open_dcs import consul_options, kubernetes_options
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.ports.dcs import CasConflict, CasDone, CasUnknown, Dcs, Versioned
-from tests.rigs import patience
+from tests.rigs import timeouts
 from tests.rigs.dcs import consul_servers, etcd_servers, kubernetes_servers, zookeeper_servers
 from tests.rigs.dcs.memory_dcs import Landing, MemoryDcs, MemoryStore
 from tests.rigs.suites.stores import each_store
@@ -673,10 +673,10 @@ async def test_local_waits_longer_for_a_lock_with_the_timeout_factor(
     """The patient call begins first, and is answered after the other one has given up."""
     other = await LocalDcs.open(path)
     with held_write_lock(path):
-        monkeypatch.setenv(patience.VARIABLE, "100")
+        monkeypatch.setenv(timeouts.VARIABLE, "100")
         patient = asyncio.ensure_future(cas_must_succeed(local, KEY, 0, b"patient"))
         await asyncio.sleep(0)
-        monkeypatch.delenv(patience.VARIABLE)
+        monkeypatch.delenv(timeouts.VARIABLE)
         with pytest.raises(Unavailable):
             await other.put("/other", b"x")
     await patient

@@ -14,7 +14,7 @@ from pgregent.core.errors import Unavailable
 from pgregent.ports.dcs import CasConflict, CasUnknown, Dcs, Versioned
 from tests.dcs.dcs_faults import limit_calls, read_when_back, until_refused, until_stored
 from tests.dcs.test_dcs import KEY, cas_must_succeed, next_of
-from tests.rigs import patience
+from tests.rigs import timeouts
 from tests.rigs.dcs import etcd_servers, zookeeper_servers
 from tests.rigs.dcs.etcd_servers import EtcdServer
 from tests.rigs.dcs.zookeeper_servers import Proxy, ZookeeperServer
@@ -130,11 +130,11 @@ async def test_a_slow_server_is_waited_for_with_the_timeout_factor(
     one, two = await connect(), await connect()
     await cas_must_succeed(one, KEY, 0, b"x")
     with server.frozen():
-        monkeypatch.setenv(patience.VARIABLE, "100")
+        monkeypatch.setenv(timeouts.VARIABLE, "100")
         patient = asyncio.ensure_future(one.read(KEY))
         await asyncio.sleep(0)
         with monkeypatch.context() as patch:
-            patch.delenv(patience.VARIABLE)
+            patch.delenv(timeouts.VARIABLE)
             with pytest.raises(Unavailable, match="no answer"):
                 await two.read(KEY)
     assert (await patient)[KEY].value == b"x"

@@ -38,7 +38,7 @@ from tests.dcs.dcs_faults import (
 )
 from tests.dcs.test_dcs import cas_must_succeed, next_of
 from tests.etcd.test_etcd_config import LOCAL
-from tests.rigs import patience
+from tests.rigs import timeouts
 from tests.rigs.dcs import etcd_servers
 from tests.rigs.dcs.etcd_servers import EtcdServer, Peers, delete_below, put, to_base64
 from tests.rigs.waiting import LIMIT_S, eventually
@@ -558,7 +558,7 @@ async def test_outcomes_are_true_whatever_happens_to_the_leader(
     fault: Callable[[list[EtcdServer], Peers, list[Writer]], Awaitable[None]],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.delenv(patience.VARIABLE)  # Any call may time out, and many have to.
+    monkeypatch.delenv(timeouts.VARIABLE)  # Any call may time out, and many have to.
     async with etcd_servers.ensemble() as (servers, peers):
         hosts = [server.host for server in servers]
         async with client(*hosts, name="a") as one, client(*hosts, name="b") as two:
@@ -593,7 +593,7 @@ async def test_leader_fails_during_a_cas(
             writing = asyncio.ensure_future(dcs.cas(KEY, version, b"new"))
             if is_stored:
                 await next_of(changes)
-            monkeypatch.delenv(patience.VARIABLE)  # From now on, any call may time out.
+            monkeypatch.delenv(timeouts.VARIABLE)  # From now on, any call may time out.
             with struck(leader, others, peers):
                 assert isinstance(await writing, CasUnknown)
                 assert await read_value(other) == (b"new" if is_stored else b"old")
@@ -613,7 +613,7 @@ async def test_leader_cut_off_in_the_middle_of_a_cas(monkeypatch: pytest.MonkeyP
             peers.partition(leader.name, [server.name for server in others])
             limit_calls(dcs)
             assert isinstance(await dcs.cas(KEY, version, b"lost"), CasUnknown)
-            monkeypatch.delenv(patience.VARIABLE)  # From now on, any call may time out.
+            monkeypatch.delenv(timeouts.VARIABLE)  # From now on, any call may time out.
             # It is not taken for a member of the majority, so nothing more is sent to it.
             for _ in range(5):
                 with pytest.raises(Unavailable):

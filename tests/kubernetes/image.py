@@ -21,7 +21,7 @@ from packaging.requirements import Requirement
 
 import pgregent
 from tests.kubernetes.files import REPOSITORY, TAG
-from tests.rigs import patience
+from tests.rigs import timeouts
 from tests.rigs.cluster import servers
 
 _DOCKERFILE = Path(__file__).parents[2] / "deploy/compose/Dockerfile"
@@ -43,7 +43,7 @@ def write_archive(file: Path) -> None:
         with layer.open("rb") as content:
             digest = hashlib.file_digest(content, "sha256").hexdigest()
         postgres = servers.bin_dir_of(servers.DEBIAN)
-        patient = [f"{name}={value}" for name, value in patience.environment().items()]
+        patient = [f"{name}={value}" for name, value in timeouts.environment().items()]
         config = {
             "os": "linux",
             "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()],

@@ -12,7 +12,7 @@ import pytest
 from tests.kubernetes import faults, maintenance, manual
 from tests.kubernetes.cluster import NODE_NEEDS, SLOW_S, Cluster, running
 from tests.kubernetes.release import ROWS, Release
-from tests.rigs import patience
+from tests.rigs import timeouts
 from tests.rigs.cluster.writers import TABLE
 from tests.rigs.waiting import until
 
@@ -36,7 +36,7 @@ def install(cluster: Cluster, namespace: str) -> Release:
     release = Release(cluster, namespace, "pg")
     release.write_secret("own-passwords", maintenance.new_passwords())
     release.install(
-        agent=patience.cluster_timing(),
+        agent=timeouts.cluster_timing(),
         backup=BACKUP,
         passwords={"existingSecret": "own-passwords"},
     )
@@ -274,7 +274,7 @@ def test_new_releases_begin_from_the_backup_alone(pg: Release) -> None:
 
     # Under the same name, the stanza belongs to another cluster until the restore.
     manual.delete_all(copy)
-    manual.install(copy, replicas=3, agent=patience.cluster_timing(), backup=BACKUP)
+    manual.install(copy, replicas=3, agent=timeouts.cluster_timing(), backup=BACKUP)
     maintenance.back_up(copy, "test", outcome="Failed")
     copy.pgregent("restore", "--original-is-gone", "--force")
     copy.uninstall()

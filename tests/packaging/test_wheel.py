@@ -14,7 +14,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 
-from tests.rigs import patience
+from tests.rigs import timeouts
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.faults import kill_postgres
 from tests.rigs.cluster.trial import Trials
@@ -40,7 +40,7 @@ def run(*command: str | Path, timeout: float = LIMIT_S) -> subprocess.CompletedP
     return subprocess.run(
         [*map(str, command)],
         cwd="/",
-        env=kept | patience.environment(),
+        env=kept | timeouts.environment(),
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,

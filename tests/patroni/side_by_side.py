@@ -18,7 +18,7 @@ from typing import Any
 import psycopg
 import yaml
 
-from tests.rigs import patience
+from tests.rigs import timeouts
 from tests.rigs.cluster.command import clean_environment
 from tests.rigs.cluster.plain import as_servers_user, own
 from tests.rigs.cluster.processes import kill_all_of
@@ -165,7 +165,7 @@ class Story:
             "name": name,
             "restapi": {"listen": rest, "connect_address": rest},
             "etcd3": {"hosts": self._etcd.host},
-            "pgregent": patience.cluster_timing(),
+            "pgregent": timeouts.cluster_timing(),
             "watchdog": {"mode": "off"},
             "bootstrap": {
                 "dcs": {"loop_wait": 1, "postgresql": {"parameters": logging}},
@@ -320,5 +320,5 @@ class Story:
 
     def _variables(self, kind: str, at: str, lines: Sequence[str]) -> None:
         for variable, _, value in (line.partition("=") for line in lines):
-            if variable != patience.VARIABLE:
+            if variable != timeouts.VARIABLE:
                 self._seen[kind, variable][at] = value

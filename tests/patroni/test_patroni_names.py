@@ -24,7 +24,7 @@ from pgregent.cli.patroni_names import patroni, patronictl
 from pgregent.cli.patroni_names.remove_cluster import check_recreatable
 from pgregent.config.client import load_client
 from pgregent.core.errors import Refused
-from tests.rigs import patience
+from tests.rigs import timeouts
 from tests.rigs.certificates import Authority
 from tests.rigs.cluster.command import Finished, clean_environment, run_command
 from tests.rigs.cluster.plain import own
@@ -89,7 +89,7 @@ class Cluster:
             own(place)
             member = self.members[name] = member_file(name, place, pair, self.etcd.host)
             member["restapi"] |= tls
-            member["pgregent"] = patience.cluster_timing()
+            member["pgregent"] = timeouts.cluster_timing()
             member["postgresql"]["bin_dir"] = str(bin_dir)
         self.file = self.write("n1/patroni.yml", **self.members["n1"])
         self.dcs = {"etcd3": {"hosts": self.etcd.host}}

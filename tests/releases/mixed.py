@@ -6,7 +6,7 @@ from pathlib import Path
 
 import yaml
 
-from tests.rigs import patience, preloaded
+from tests.rigs import preloaded, timeouts
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.command import COMMAND, clean_environment
 from tests.rigs.cluster.nodes import Event
@@ -34,7 +34,7 @@ class Mixed(Cluster):
         for name in self.members:
             file = self._agent_file(name)
             content = yaml.safe_load(file.read_text())
-            content["pgregent"] |= patience.cluster_timing()
+            content["pgregent"] |= timeouts.cluster_timing()
             file.write_text(yaml.safe_dump(content))
         done = self.cli("reload", "--force")
         assert done.code == 0, done.message

@@ -14,7 +14,7 @@ from contextlib import suppress
 
 from pgregent.adapters import faults
 from pgregent.drill.writers import Writers
-from tests.rigs import patience
+from tests.rigs import timeouts
 from tests.rigs.cluster import sickness
 from tests.rigs.cluster.processes import belonging_to, send, working_in
 from tests.rigs.waiting import until
@@ -96,7 +96,7 @@ class Operations:
             return any(cluster.get(other, "/leader")[0] == 200 for other in others)
 
         with suppress(AssertionError):
-            lease = patience.cluster_timing().get("lease", 0.0)
+            lease = timeouts.cluster_timing().get("lease", 0.0)
             wait_through_errors("another leader", led, _FAILOVER_S + lease)
 
     def _kill(self, cluster: Cluster, *names: str) -> None:

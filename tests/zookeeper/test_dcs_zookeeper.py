@@ -34,7 +34,7 @@ from tests.dcs.dcs_faults import (
     until_stored,
 )
 from tests.dcs.test_dcs import cas_must_succeed, next_of
-from tests.rigs import patience
+from tests.rigs import timeouts
 from tests.rigs.dcs import zookeeper_servers
 from tests.rigs.dcs.zookeeper_servers import ZookeeperServer, operator
 from tests.rigs.ports import free_port
@@ -374,7 +374,7 @@ def certify(folder: Path, name: str, extension: str) -> None:
 def secure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Secure]:
     """A server with TLS. Its clients get long timeouts: on a busy machine, a new JVM needs seconds
     for its first handshakes and encrypted requests."""
-    monkeypatch.setenv(patience.VARIABLE, "15")
+    monkeypatch.setenv(timeouts.VARIABLE, "15")
     ca = "req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -days 2 -subj /CN=test-ca"
     openssl(tmp_path, *ca.split())
     certify(tmp_path, "zookeeper", "subjectAltName = IP:127.0.0.1")

@@ -19,7 +19,7 @@ import pytest
 from pgregent.up.cluster_dir import DEFAULT_DIR
 from pgregent.up.plan import UpOptions
 from pgregent.up.prepare import prepare
-from tests.rigs import patience
+from tests.rigs import timeouts
 from tests.rigs.cluster.processes import belonging_to, kill_all_of
 from tests.rigs.hosts.page import DOCS, output_differences, unmarked_blocks
 from tests.rigs.waiting import LIMIT_S, until
@@ -37,7 +37,7 @@ class Terminals:
         (programs := place / "bin").mkdir()
         for name in ("make", "sleep"):
             (programs / name).symlink_to(shutil.which(name) or name)
-        self._environment = {"PATH": str(programs), "HOME": str(place), **patience.environment()}
+        self._environment = {"PATH": str(programs), "HOME": str(place), **timeouts.environment()}
 
     def start(self, *lines: str) -> tuple["subprocess.Popen[bytes]", Path]:
         """Return the shell, which leads a process group, and the file with its output."""

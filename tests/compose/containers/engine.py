@@ -14,7 +14,7 @@ from types import TracebackType
 
 import yaml
 
-from tests.rigs.patience import member_environment
+from tests.rigs.timeouts import member_environment
 
 ROOT = Path(__file__).resolve().parents[3]
 DEPLOY = ROOT / "deploy" / "compose"
@@ -81,7 +81,7 @@ class Project:
         self.directory = directory
         self._files = files or (directory / "docker-compose.yml",)
         self._folder = TemporaryDirectory(prefix="pgregent-compose-")
-        self._override = Path(self._folder.name, "patience.yml")
+        self._override = Path(self._folder.name, "timeouts.yml")
         named = [part for file in (*self._files, self._override) for part in ("-f", str(file))]
         self._compose = ["docker-compose", "-p", name, *named]
 

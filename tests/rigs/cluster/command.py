@@ -4,7 +4,7 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.rigs import patience, preloaded
+from tests.rigs import preloaded, timeouts
 from tests.rigs.waiting import LIMIT_S
 
 COMMAND = preloaded.PGREGENT
@@ -30,7 +30,7 @@ def clean_environment(**added: str) -> dict[str, str]:
     """Return the environment for a child process, without the inherited variables of PostgreSQL,
     Patroni and pgregent, which could point it at another cluster."""
     kept = {k: v for k, v in os.environ.items() if not k.startswith(_DROPPED)}
-    return kept | {"LC_ALL": "C.UTF-8"} | patience.environment() | added
+    return kept | {"LC_ALL": "C.UTF-8"} | timeouts.environment() | added
 
 
 def run_command(

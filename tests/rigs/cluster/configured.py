@@ -17,7 +17,7 @@ from kazoo.exceptions import NoNodeError
 from psycopg.conninfo import make_conninfo
 
 from pgregent.ports.time_limits import time_limit
-from tests.rigs import patience, preloaded
+from tests.rigs import preloaded, timeouts
 from tests.rigs.cluster.command import COMMAND, Finished, clean_environment, run_cli
 from tests.rigs.cluster.nodes import Member, NodeProcesses, Nodes
 from tests.rigs.cluster.plain import as_servers_user, own
@@ -107,7 +107,7 @@ class ConfiguredCluster(Nodes):
         place.mkdir(exist_ok=True)
         own(place)
         document = self._document(name, place) | sections
-        if timing := patience.cluster_timing():
+        if timing := timeouts.cluster_timing():
             document["pgregent"] = timing | document.get("pgregent", {})
         self.file(name).write_text(yaml.safe_dump(document))
         own(self.file(name))

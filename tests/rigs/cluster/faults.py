@@ -8,7 +8,7 @@ import psycopg
 
 from pgregent.adapters.faults import frozen, kill_at_once
 from pgregent.config.schema import Pgregent
-from tests.rigs import patience
+from tests.rigs import timeouts
 from tests.rigs.cluster.cluster import Cluster
 from tests.rigs.cluster.nodes import Nodes
 from tests.rigs.cluster.processes import titled
@@ -116,7 +116,7 @@ class HeldSession:
 
 def longer_than_the_lease() -> float:
     """Return the seconds after which a fault has outlasted the lease and the election's timers."""
-    return patience.cluster_timing().get("lease", Pgregent().lease) + 7.0
+    return timeouts.cluster_timing().get("lease", Pgregent().lease) + 7.0
 
 
 def wait_new_agent(cluster: Nodes, name: str, old: int) -> int:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.rigs.chaos.net import run
 from tests.rigs.hosts.debian import Debian
-from tests.rigs.patience import member_environment
+from tests.rigs.timeouts import member_environment
 
 UNITS = (
     *("etcd.service", "haproxy.service", "nftables.service", "postgresql@.service"),

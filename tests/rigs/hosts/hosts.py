@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.rigs import patience, places
+from tests.rigs import places, timeouts
 from tests.rigs.chaos import leftovers, net
 from tests.rigs.chaos.disks import remove_base
 from tests.rigs.cluster.processes import alive
@@ -145,7 +145,7 @@ class Host:
         enter = ("nsenter", f"--target={self._init}", "--all", "--")
         done = subprocess.run(
             [*enter, "bash", "-euo", "pipefail", "-c", script],
-            env=_ENVIRONMENT | patience.environment(),
+            env=_ENVIRONMENT | timeouts.environment(),
             input=typed,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

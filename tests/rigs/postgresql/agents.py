@@ -14,7 +14,7 @@ from typing import Any
 import aiohttp
 import yaml
 
-from tests.rigs import patience
+from tests.rigs import timeouts
 from tests.rigs.ports import free_port
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.trio import _kill as kill
@@ -123,7 +123,7 @@ class Agents:
             "restapi": {"listen": f"127.0.0.1:{rest}"},
             "bootstrap": {"dcs": {"synchronous_mode": True}},
             **sections,
-            "pgregent": patience.cluster_timing() | sections.get("pgregent", {}),
+            "pgregent": timeouts.cluster_timing() | sections.get("pgregent", {}),
             "postgresql": {
                 "listen": f"127.0.0.1:{free_port()}",
                 "data_dir": str(place / "data"),

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.rigs import patience, places, preloaded
+from tests.rigs import places, preloaded, timeouts
 from tests.rigs.suites import leftovers, per_file
 
 _GRACE_S = 30.0
@@ -35,7 +35,7 @@ def pytest_configure(config: pytest.Config) -> None:
     # These are meant for the user's own servers.
     for name in [name for name in os.environ if name.startswith(("PG", "PATRONI"))]:
         del os.environ[name]
-    patience.set_patient(True)
+    timeouts.set_patient(True)
     os.environ["no_proxy"] = ",".join(filter(None, (os.environ.get("no_proxy"), "127.0.0.1")))
     # A worker's directory is inside its controller's, which cleans up after a worker that crashed.
     parent = os.environ.get(leftovers.MARK) or places.memory()
@@ -64,7 +64,7 @@ def _is_about_timing(item: pytest.Item) -> bool:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    patience.set_patient(not _is_about_timing(item))
+    timeouts.set_patient(not _is_about_timing(item))
 
 
 @pytest.hookimpl(wrapper=True)
