@@ -1,4 +1,5 @@
-"""The command line: resuming, who is refused, and that secrets stay secret."""
+"""Tests the commands on a real cluster of `pgregent up`: their output and effects, the input that
+they refuse, and that they reveal no passwords."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""A cluster whose agents use TLS with client certificates, driven with curl as people do it."""
+"""Tests the REST API with curl, on a real cluster whose agents use TLS with client certificates."""
 
 import json
 import os

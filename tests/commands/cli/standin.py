@@ -1,4 +1,4 @@
-"""Processes for `up` to supervise: `agent FILE` and `gate DIR` with their locks, REST and signals.
+"""Provides stand-ins for the processes that `up` supervises: `agent FILE` and `gate DIR`.
 
 `python standin.py up DIR [options]` is `pgregent up --json` with these in place of the real ones.
 A file `refuse` in an agent's directory makes it exit with code 2, and a file `die` with code 7.

@@ -1,4 +1,4 @@
-"""What the processes that `up` starts inherit."""
+"""Tests that a real child process of `up` inherits no settings from the environment."""
 
 import json
 import sys

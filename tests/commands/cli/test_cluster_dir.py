@@ -1,4 +1,4 @@
-"""cluster.json and the choice of the directory."""
+"""Tests how commands choose a cluster's directory and read its cluster.json. No server runs."""
 
 import json
 from pathlib import Path

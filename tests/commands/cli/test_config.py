@@ -1,4 +1,4 @@
-"""`pgregent config check`."""
+"""Tests the errors and warnings of `pgregent config check` on example files and faulty files."""
 
 import os
 from pathlib import Path

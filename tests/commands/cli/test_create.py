@@ -1,4 +1,5 @@
-"""The files of a new cluster directory, their permissions, and what a resume preserves."""
+"""Tests the files of a new cluster directory, their permissions, and which of them are preserved
+when the cluster is resumed."""
 
 import shutil
 from dataclasses import replace

@@ -1,4 +1,5 @@
-"""The forms of `pgregent dsn`. commands/api/test_commands.py compares them with the manual."""
+"""Tests the output formats of `pgregent dsn`. commands/api/test_commands.py compares them with the
+manual."""
 
 from urllib.parse import parse_qs, urlsplit
 

@@ -1,4 +1,4 @@
-"""`pgregent edit-config`: parsing of KEY=VALUE and of files, without any agent."""
+"""Tests how `pgregent edit-config` parses KEY=VALUE arguments and files. No agent runs."""
 
 import io
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Following the agents' events, and printing them."""
+"""Tests how `up` follows the agents' event files and prints the events. No agent runs."""
 
 import io
 import json

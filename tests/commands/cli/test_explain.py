@@ -1,4 +1,4 @@
-"""`pgregent config check --explain`."""
+"""Tests that `pgregent config check --explain` shows where each setting of a file comes from."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""The messages of a `pgregent failover` that does not succeed, against a mock agent."""
+"""Tests what `pgregent failover` reports when it does not succeed, against a mock agent."""
 
 import json
 import threading

@@ -1,4 +1,4 @@
-"""The list of commands in `--help` is cheap, and agrees with the commands."""
+"""Tests that `--help` lists each command with its own summary, without importing the commands."""
 
 import subprocess
 import sys

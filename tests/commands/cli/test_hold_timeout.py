@@ -1,4 +1,4 @@
-"""pgregent.hold_timeout is how long both entry points hold a connection."""
+"""Tests that pgregent.hold_timeout sets how long both entry points hold a connection."""
 
 from dataclasses import replace
 from pathlib import Path

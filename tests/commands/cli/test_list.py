@@ -1,4 +1,4 @@
-"""The rows of `pgregent list`, built from the agents' statuses."""
+"""Tests the rows that `pgregent list` builds from given statuses. No agent runs."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,5 @@
-"""Commands understand the sentences in the source of earlier releases, and no others."""
+"""Tests that commands recognize the messages of older agents, and no other messages. The messages
+come from the source of the earlier releases."""
 
 import ast
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""What `up` refuses before it changes anything."""
+"""Tests what `up` refuses before it changes anything."""
 
 import os
 import socket

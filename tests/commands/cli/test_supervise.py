@@ -1,4 +1,4 @@
-"""A real supervised process: started, adopted, restarted, abandoned and stopped."""
+"""Tests how `up` starts, adopts, restarts, abandons and stops a real child process."""
 
 import asyncio
 import os

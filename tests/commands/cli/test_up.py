@@ -1,4 +1,4 @@
-"""`pgregent up` with stand-ins for the agents and the entry point (standin.py)."""
+"""Tests `pgregent up` with the stand-ins of standin.py for the agents and the entry point."""
 
 import json
 import os

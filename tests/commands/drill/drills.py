@@ -1,4 +1,4 @@
-"""Synthetic drills, for testing the reports."""
+"""Builds the results of imaginary drills, for the tests of the reports."""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""`pgregent drill` on a cluster that `pgregent up` runs."""
+"""Tests `pgregent drill` on a real cluster that `pgregent up` runs."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""`pgregent drill` on members with hosts of their own, where it can cut the primary off."""
+"""Tests `pgregent drill` on members that have separate hosts, where it can cut the primary off."""
 
 import asyncio
 import subprocess

@@ -1,4 +1,5 @@
-"""A host that is cut off from another: in a network of its own, where 127.0.0.2 is that other."""
+"""Tests how a drill cuts a host off from another one. The tests run in a separate network, in which
+127.0.0.2 stands for the other host."""
 
 import subprocess
 import sys

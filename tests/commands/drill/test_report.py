@@ -1,4 +1,4 @@
-"""The report of a drill: its figures, its JSON file, and its page."""
+"""Tests the figures, the JSON file and the page of a drill's report, on imaginary drills."""
 
 import json
 import os
