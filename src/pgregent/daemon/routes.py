@@ -14,7 +14,7 @@ from pgregent.api.signed.operations import SignedOperations
 from pgregent.backups.restore.service import SignedRestore
 from pgregent.backups.service import SignedBackup
 from pgregent.doctor import endpoints
-from pgregent.upgrade.service import SignedUpgrade
+from pgregent.upgrade.endpoints import SignedUpgrade
 from pgregent.web_page.site import Site
 
 

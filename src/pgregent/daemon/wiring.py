@@ -69,7 +69,7 @@ from pgregent.doctor.probes.start import find_obstacle
 from pgregent.messages.status import ProcessIds
 from pgregent.ports import dcs as port
 from pgregent.ports.peers import Introduction
-from pgregent.upgrade.service import SignedUpgrade, fetch_bundle
+from pgregent.upgrade.endpoints import SignedUpgrade, fetch_bundle
 from pgregent.web_page.site import Site
 
 log = logging.getLogger("pgregent")

@@ -15,7 +15,7 @@ from pgregent.backups.restore.service import SignedRestore
 from pgregent.backups.service import SignedBackup
 from pgregent.daemon import routes as app
 from pgregent.ports.dcs import CasDone, CasResult
-from pgregent.upgrade.service import SignedUpgrade
+from pgregent.upgrade.endpoints import SignedUpgrade
 from pgregent.web_page.site import Site
 from tests.commands.api.test_switchover import operations as signed_operations
 from tests.rigs.api.members import node, primary
