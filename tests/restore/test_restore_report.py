@@ -3,6 +3,9 @@
 import pytest
 
 from pgregent.api.client import Statuses
+from pgregent.backups.restore.messages import (
+    RestorePlan,
+)
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.cli.restore_report import print_plan
 
@@ -14,10 +17,8 @@ from pgregent.cli.restore_report import print_plan
 def test_a_shared_archive_is_pointed_out(
     system_id: str, timeline: int, remedies: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    plan = dict.fromkeys(("backup", "backup_time", "source", "last_archived_commit"), "")
+    plan = RestorePlan(request=RestoreRequest(), source="", system_id=system_id, timeline=timeline)
     statuses = Statuses({"n1": {"register": {"system_id": "1", "term": 3, "seq": 1}}})
-    print_plan(
-        "n1", RestoreRequest(), {**plan, "system_id": system_id, "timeline": timeline}, statuses
-    )
+    print_plan("n1", RestoreRequest(), plan, statuses)
     shown = capsys.readouterr().out
     assert [text for text in ("--original-is-gone", "--timeline 3") if text in shown] == remedies

@@ -68,16 +68,12 @@ class SignedClient:
 
     async def send(self, api_url: str, request: Request[object]) -> Reply:
         """Sign and send a request, and return the response. Raises Unavailable."""
-        return await self.post(api_url, request.path, write_request(request))
-
-    async def post(self, api_url: str, path: str, fields: Mapping[str, object]) -> Reply:
-        """Send a signed request and return the response. Raises Unavailable."""
-        body = json.dumps(fields).encode()
-        url = URL(api_url).with_path(path)
+        body = json.dumps(write_request(request)).encode()
+        url = URL(api_url).with_path(request.path)
         await dns.resolve_first([url.raw_host or ""])
         reply = Reply(status=401, headers={}, body=b"", key=b"")
         for key in accepted(self.key):
-            headers = {HEADER: sign(key, path, body)}
+            headers = {HEADER: sign(key, request.path, body)}
             try:
                 async with (
                     http.session(self.tls, TIMEOUT_S) as session,

@@ -15,8 +15,10 @@ from functools import partial
 from pgregent.adapters.postgres.own_thread import in_own_loop
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.api.node import Node, is_silent
+from pgregent.backups.endpoints import SignedBackup
+from pgregent.backups.messages import VerifyBackup
 from pgregent.backups.repositories.stanza import TYPES, Stanza, read_own_stanza, uses_pgbackrest
-from pgregent.backups.service import SignedBackup
+from pgregent.backups.service import BackupService
 from pgregent.config.sections.backup import BackupSchedule
 from pgregent.core.errors import Refused, Unavailable
 
@@ -35,6 +37,10 @@ class BackupScheduler:
     server: LocalServer
     jobs: SignedBackup
     schedule: Callable[[], BackupSchedule]
+
+    @property
+    def _service(self) -> BackupService:
+        return self.jobs.service
 
     async def run(self) -> None:
         try:
@@ -77,28 +83,29 @@ class BackupScheduler:
                 delay = min(2 * delay, _LAST_RETRY_S)
 
     async def _stanza(self) -> Stanza:
-        read = partial(read_own_stanza, self.server.config, self.jobs.system_id)
+        read = partial(read_own_stanza, self.server.config, self._service.system_id)
         return await in_own_loop(self.server.config.data_dir, read)
 
     async def _back_up(self, due: DueTimes) -> None:
         if kind := (await self._stanza()).due_backup(due):
-            await self.jobs.back_up(kind, lambda _: None)
+            await self._service.back_up(kind, lambda _: None)
 
     async def _test(self, due: DueTimes) -> None:
-        last = (await self.jobs.exchange_results()).last
+        last = (await self._service.exchange_results()).last
         if last is not None and last.finished_at >= due["test"]:
             return
-        if not (await self._stanza()).backups_of(self.jobs.system_id):
+        if not (await self._stanza()).backups_of(self._service.system_id):
             raise Refused("there is no backup yet")
         standbys = [p for p in self.node.peer_records if not is_silent(self.node.state, p)]
         if not standbys:
             raise Refused("no standby answers")
-        await self.jobs.run_on(max(standbys, key=lambda p: p.incarnation.name).api_url, "test")
+        tester = max(standbys, key=lambda p: p.incarnation.name)
+        await self._service.run_on(tester.api_url, VerifyBackup)
 
     async def _supervise_tests(self) -> None:
         """End a test when its standby is promoted, and fetch what other members know of backups."""
         try:
-            await self.jobs.remove_leftovers()
+            await self._service.remove_leftovers()
         except (Refused, Unavailable, OSError) as error:
             log.warning("could not remove the copy of an interrupted backup test: %s", error)
         was_primary = True
@@ -111,5 +118,5 @@ class BackupScheduler:
             if time.monotonic() >= exchange_at and uses_pgbackrest(self.server.config):
                 exchange_at = time.monotonic() + _EXCHANGE_S
                 with suppress(Refused):
-                    await self.jobs.exchange_results()
-                await self.jobs.fetch_directories()
+                    await self._service.exchange_results()
+                await self._service.fetch_directories()

@@ -1,21 +1,31 @@
 """`pgregent backup`: list, take and test pgBackRest's backups."""
 
-from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Any
+from typing import TypeVar
 
 import click
 
+from pgregent.backups.messages import (
+    TAKE_BACKUP,
+    BackupJob,
+    CancelBackupJob,
+    FetchTicket,
+    ListBackups,
+    StoredBackup,
+    VerifyBackup,
+)
 from pgregent.cli.options import format_option, print_json, print_table
 from pgregent.cli.target import target_options
-from pgregent.client.agent_requests import call_agent
 from pgregent.client.members import require_member
 from pgregent.client.output import Steps, say, warn
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.messages.signing import BACKUP
+from pgregent.jobs.follower import Follower
+from pgregent.jobs.messages import JobState
+from pgregent.messages.json_format import write_answer
 
-_ANSWER_S = 30.0
+T = TypeVar("T")
+
 _COLUMNS = ("Backup", "Type", "Finished", "TL", "Database size", "Note")
 
 
@@ -29,22 +39,22 @@ def command() -> None:
 @format_option("pretty", "json")
 def list_backups(target: Target, form: str) -> None:
     """Show the backups, the spans of time that can be restored, and the last test."""
-    found = _run_job(target, poll_agents_or_fail(target).best_name or "", "list")
+    found = _run_job(target, poll_agents_or_fail(target).best_name or "", ListBackups, quiet=True)
     if form == "json":
-        print_json(found)
+        print_json(write_answer(found))
         return
-    rows = [_row(backup, found["system_id"]) for backup in found["backups"]]
-    print_table(f"Stanza: {found['stanza']}", _COLUMNS, rows)
-    for span in found["restorable"]:
-        end = span["last_commit"] or f"LSN {span['end_lsn']}"
-        say(f"Timeline {span['timeline']} can be restored from {span['start']} to {end}.")
-        if span["gap"]:
-            say(f"After that, the archive has a gap: it lacks {span['gap']}.")
-    if not found["restorable"]:
+    rows = [_row(backup, found.system_id) for backup in found.backups]
+    print_table(f"Stanza: {found.stanza}", _COLUMNS, rows)
+    for span in found.restorable:
+        end = span.last_commit or f"LSN {span.end_lsn}"
+        say(f"Timeline {span.timeline} can be restored from {span.start} to {end}.")
+        if span.gap:
+            say(f"After that, the archive has a gap: it lacks {span.gap}.")
+    if not found.restorable:
         say("Nothing can be restored: take a backup with `pgregent backup run`.")
-    if last := found["tests"]["last"]:
-        outcome = f"failed: {last['failure']}" if last["failure"] else "succeeded."
-        say(f"The last test, at {_time(last['finished_at'])} on {last['member']}, {outcome}")
+    if last := found.tests.last:
+        outcome = f"failed: {last.failure}" if last.failure else "succeeded."
+        say(f"The last test, at {_time(last.finished_at)} on {last.member}, {outcome}")
     elif rows:
         say("No backup has been tested: run `pgregent backup test`.")
 
@@ -54,7 +64,7 @@ def list_backups(target: Target, form: str) -> None:
 @click.option(
     "--type",
     "kind",
-    type=click.Choice(("full", "diff", "incr")),
+    type=click.Choice(tuple(TAKE_BACKUP)),
     default="diff",
     show_default=True,
     help="The first backup is always full. A full backup can make the oldest one expire.",
@@ -63,13 +73,13 @@ def run(target: Target, kind: str) -> None:
     """Take a backup on the primary now, and create the stanza in a new repository."""
     if (primary := poll_agents_or_fail(target).primary) is None:
         raise Unavailable("backup", "the cluster has no primary: see `pgregent why`")
-    backup = _run_job(target, primary, kind)
-    if backup["has_checksum_errors"]:
+    backup = _run_job(target, primary, TAKE_BACKUP[kind])
+    if backup.has_checksum_errors:
         raise Unavailable(
-            f"backup {backup['label']}",
+            f"backup {backup.label}",
             f"it was stored, but {primary} has damaged pages: see `pgbackrest info --set`",
         )
-    say(f"The {backup['type']} backup {backup['label']} is complete.")
+    say(f"The {backup.type} backup {backup.label} is complete.")
 
 
 @command.command("test")
@@ -89,36 +99,33 @@ def test(target: Target, member: str | None) -> None:
         raise Refused(
             f"no standby answers: to test on the primary, add --member {statuses.primary}"
         )
-    result = _run_job(target, member or max(standbys), "test")
-    if result["failure"]:
-        raise Unavailable(f"the backup test on {result['member']} failed", result["failure"])
-    say(f"The backup {result['backup']} was restored in {result['restore_seconds']} s.")
-    say(f"Its last commit is from {result['last_commit']}, and pg_amcheck found no corruption.")
+    result = _run_job(target, member or max(standbys), VerifyBackup)
+    if result.failure:
+        raise Unavailable(f"the backup test on {result.member} failed", result.failure)
+    say(f"The backup {result.backup} was restored in {result.restore_seconds} s.")
+    say(f"Its last commit is from {result.last_commit}, and pg_amcheck found no corruption.")
 
 
-def _run_job(target: Target, name: str, action: str) -> dict[str, Any]:
+def _run_job(
+    target: Target, name: str, kind: type[BackupJob[JobState[T]]], *, quiet: bool = False
+) -> T:
     """Show the steps of an agent's job, and return its result. Ctrl-C cancels the job."""
-    ticket = call_agent(target, name, BACKUP, {"action": "ticket"}, _ANSWER_S)
-    steps = Steps()
-    asked = {**ticket, "action": action}
+    jobs = Follower(target=target, show=(lambda _name, _step: None) if quiet else Steps().show_of)
+    ticket = jobs.ask(name, FetchTicket()).ticket
     try:
-        while "result" not in (answer := call_agent(target, name, BACKUP, asked, _ANSWER_S)):
-            if action != "list":
-                steps.show_of(name, answer["step"])
+        with jobs.on_interrupt([name], CancelBackupJob(ticket=ticket)):
+            return jobs.run(name, kind(ticket=ticket))
     except KeyboardInterrupt:
-        with suppress(Refused):
-            call_agent(target, name, BACKUP, {**ticket, "action": "cancel"}, _ANSWER_S)
         warn("\nCancelled.")
         raise SystemExit(1) from None
-    return answer["result"]
 
 
-def _row(backup: dict[str, Any], system_id: str) -> dict[str, object]:
-    note = "page checksum errors" if backup["has_checksum_errors"] else ""
-    note = note if backup["system_id"] == system_id else "another cluster or major version"
-    finished = _time(backup["finished_at"])
-    size = f"{backup['size'] >> 20:,} MB"
-    values = (backup["label"], backup["type"], finished, backup["timeline"], size, note)
+def _row(backup: StoredBackup, system_id: str) -> dict[str, object]:
+    note = "page checksum errors" if backup.has_checksum_errors else ""
+    note = note if backup.system_id == system_id else "another cluster or major version"
+    finished = _time(backup.finished_at)
+    size = f"{backup.size >> 20:,} MB"
+    values = (backup.label, backup.type, finished, backup.timeline, size, note)
     return dict(zip(_COLUMNS, values, strict=True))
 
 

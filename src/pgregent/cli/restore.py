@@ -153,9 +153,9 @@ def command(
     confirm(f"{target.scope}: replace the data of all members?", force)
     prepared = restore.prepare(name)
     restore.archive_old_wal(checkpoint=True)
-    restore.cut_over(name, prepared["timeline"])
+    restore.cut_over(name, prepared.timeline)
     restore_report.print_result(
-        name, prepared, restore.old_data(), undo, prepared["system_id"] != restore.old_system_id
+        name, prepared, restore.old_data(), undo, prepared.system_id != restore.old_system_id
     )
     failure = restore.archive(name)
     restore_report.print_archiving(failure)

@@ -6,6 +6,11 @@ from typing import Any
 import click
 
 from pgregent.api.client import Statuses
+from pgregent.backups.restore.messages import (
+    PreparedData,
+    RestorePlan,
+    UndoPlan,
+)
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.client.output import listed
 
@@ -13,29 +18,29 @@ from pgregent.client.output import listed
 def print_plan(
     name: str,
     request: RestoreRequest,
-    plan: Mapping[str, Any],
+    plan: RestorePlan | UndoPlan,
     statuses: Statuses,
     original_is_gone: bool = False,
 ) -> None:
     """Say what would be restored, and what that means."""
-    if "old_data" in plan:
-        click.echo(f"{name} would go back to {plan['old_data']}")
+    if isinstance(plan, UndoPlan):
+        click.echo(f"{name} would go back to {plan.old_data}")
         later = "commits since the restore"
     else:
         target = request.time or request.lsn or request.name or "the end of the archive"
-        backup = f"the backup {plan['backup']} of {plan['backup_time']}"
+        backup = f"the backup {plan.backup} of {plan.backup_time}"
         click.echo(
-            f"{name} would restore {backup if plan['backup'] else 'a backup'} "
-            f"from {plan['source']}, and recover to {target}"
+            f"{name} would restore {backup if plan.backup else 'a backup'} "
+            f"from {plan.source}, and recover to {target}"
         )
-        if plan["last_archived_commit"]:
-            click.echo(f"The last archived commit is from {plan['last_archived_commit']}")
+        if plan.last_archived_commit:
+            click.echo(f"The last archived commit is from {plan.last_archived_commit}")
         later = "later commits, also those made during the restore,"
     notes = [
         f"{later} are only in the data that each member sets aside",
         "each member needs room for both its old and its new data",
         "all sessions end, and there is no standby until the first clone is complete",
-        *plan.get("warnings", ()),
+        *plan.warnings,
         *_archive_notes(plan, (statuses.best or {}).get("register") or {}, original_is_gone),
         *([f"{name} becomes the primary"] if name != statuses.primary else []),
     ]
@@ -45,7 +50,7 @@ def print_plan(
 
 
 def _archive_notes(
-    plan: Mapping[str, Any], register: Mapping[str, Any], original_is_gone: bool
+    plan: RestorePlan | UndoPlan, register: Mapping[str, Any], original_is_gone: bool
 ) -> list[str]:
     """Two clusters that write to one archive restore each other's timelines."""
     if original_is_gone:
@@ -53,16 +58,16 @@ def _archive_notes(
             "THE ORIGINAL CLUSTER MUST NEVER RUN AGAIN: this one takes over its archive, unless "
             "it has an archive_command for another place"
         ]
-    if "old_data" in plan:
+    if isinstance(plan, UndoPlan):
         return []
-    if plan["system_id"] != register.get("system_id"):
+    if plan.system_id != register.get("system_id"):
         return [
             "this cluster keeps its own archive settings, and only reads another cluster's "
             "backups: to replace a lost cluster and take over its archive, add --original-is-gone"
         ]
-    if plan["timeline"] > register["term"]:
+    if plan.timeline > register["term"]:
         return [
-            f"THIS CLUSTER HAS NEVER USED TIMELINE {plan['timeline']}, so another server has "
+            f"THIS CLUSTER HAS NEVER USED TIMELINE {plan.timeline}, so another server has "
             f"archived it: for this cluster's commits, add --timeline {register['term']}"
         ]
     return []
@@ -70,22 +75,22 @@ def _archive_notes(
 
 def print_result(
     name: str,
-    prepared: Mapping[str, Any],
+    prepared: PreparedData,
     old_data: Mapping[str, str],
     undo: bool,
     is_other_cluster: bool,
 ) -> None:
     """Say what was recovered, and what the operator has yet to do."""
-    click.echo(f"{name} is the primary, and takes writes on timeline {prepared['timeline']}.")
-    if prepared["last_commit"] or not undo:
-        last = prepared["last_commit"] or "none since the backup began"
-        click.echo(f"Last recovered commit: {last} (WAL ends at {prepared['end_lsn']})")
+    click.echo(f"{name} is the primary, and takes writes on timeline {prepared.timeline}.")
+    if prepared.last_commit or not undo:
+        last = prepared.last_commit or "none since the backup began"
+        click.echo(f"Last recovered commit: {last} (WAL ends at {prepared.end_lsn})")
     if old_data:
         way_back = "" if undo else "; `pgregent restore --undo` goes back to it"
         places = (f"{member}: {path}" for member, path in old_data.items())
         click.echo(listed(f"The old data stays until you delete it{way_back}:", places))
     notes = [
-        *prepared["warnings"],
+        *prepared.warnings,
         "logical consumers have received changes that this cluster lacks, and may skip new ones: "
         "recreate their slots and subscriptions, and copy their data again",
         "subscriptions in this cluster miss what their publishers have sent since: recreate them",
@@ -93,7 +98,7 @@ def print_result(
         "the roles of applications have the passwords that they had then",
         "take a new base backup",
     ]
-    if is_other_cluster and prepared["has_dynamic_config"]:
+    if is_other_cluster and prepared.has_dynamic_config:
         notes.append(
             "the dynamic configuration is the backup's, except for pg_hba, pg_ident, TLS, and "
             "archiving: check `pgregent show-config`"

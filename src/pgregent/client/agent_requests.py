@@ -1,7 +1,6 @@
 """Sends signed requests to agents."""
 
 import json
-from collections.abc import Mapping
 from functools import cache
 from typing import Any, TypeVar, cast
 
@@ -29,25 +28,26 @@ def ask_agent(target: Target, name: str, request: Request[A], limit: float = TIM
     """Send a request to the agent of member `name`, and return its answer within `limit` seconds.
     Without the cluster's secret, use Patroni's route if there is one. Raises Refused with the
     agent's reason, or if the agent would ignore an option, and Unavailable."""
-    request = without_ignored_options(request, cache(lambda: _fetch_status(target, name)))
+    request = without_ignored_options(request, cache(lambda: _fetch_status(target, name, limit)))
     document = None if target.has_secret else call_patroni_route(target, name, request, limit)
     if document is None:
-        document = call_agent(target, name, request.path, write_request(request), limit)
+        document = _send_signed(target, name, request, limit)
     try:
         return read_answer(request.answer_type(), document)
     except Malformed as error:
         raise Unavailable(f"agent {name}", f"invalid answer to {request.path}: {error}") from None
 
 
-def _fetch_status(target: Target, name: str) -> Status:
-    reply = call_rest(target, name, "GET", "/pgregent/status", limit=TIMEOUT_S)
+def _fetch_status(target: Target, name: str, limit: float) -> Status:
+    reply = call_rest(target, name, "GET", "/pgregent/status", limit=limit)
     return cast(Status, reply.document)
 
 
-def call_agent(
-    target: Target, name: str, path: str, payload: Mapping[str, object], limit: float = TIMEOUT_S
+def _send_signed(
+    target: Target, name: str, request: Request[object], limit: float
 ) -> dict[str, Any]:
-    body = json.dumps(payload).encode()
+    path = request.path
+    body = json.dumps(write_request(request)).encode()
     header = f"{HEADER}: {sign(target.key(), path, body)}\r\n"
     reply = send(target, name, "POST", path, body=body, headers=header, limit=limit)
     if reply.code == 401 and not target.has_secret:

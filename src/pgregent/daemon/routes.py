@@ -11,8 +11,8 @@ from pgregent.api.shared import Work
 from pgregent.api.signed import drill, passwords, storage, wal
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.signed.operations import SignedOperations
-from pgregent.backups.restore.service import SignedRestore
-from pgregent.backups.service import SignedBackup
+from pgregent.backups.endpoints import SignedBackup
+from pgregent.backups.restore.endpoints import SignedRestore
 from pgregent.doctor import endpoints
 from pgregent.upgrade.endpoints import SignedUpgrade
 from pgregent.web_page.site import Site

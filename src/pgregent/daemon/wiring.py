@@ -49,11 +49,11 @@ from pgregent.api.signed.operations import SignedOperations
 from pgregent.api.signed.wal import fetch_wal
 from pgregent.api.switchover import SwitchoverService
 from pgregent.api.tls import client_context, server_context
+from pgregent.backups.endpoints import SignedBackup
 from pgregent.backups.restore import cut_over
-from pgregent.backups.restore.service import SignedRestore
+from pgregent.backups.restore.endpoints import SignedRestore
 from pgregent.backups.saved_config import BackupConfig
 from pgregent.backups.schedule import BackupScheduler
-from pgregent.backups.service import SignedBackup
 from pgregent.backups.watch import BackupWatch
 from pgregent.config.load import Loaded
 from pgregent.config.schema import AgentConfig

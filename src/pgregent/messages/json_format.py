@@ -5,6 +5,7 @@ has all its fields, because scripts and older commands read them, and may have u
 """
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import MISSING, Field, field, fields, is_dataclass
 from functools import cache
 from types import NoneType, UnionType
@@ -92,11 +93,10 @@ def _read(kind: Any, value: Any, where: str, *, is_request: bool) -> Any:
     arguments = get_args(kind)
     if kind is Any or kind is object:
         return value
-    if is_dataclass(kind):
+    if is_dataclass(origin or kind):
         return _read_dataclass(kind, _require(dict, value, where), where, is_request=is_request)
     if origin in (UnionType, Union):
-        (inner,) = (argument for argument in arguments if argument is not NoneType)
-        return None if value is None else _read(inner, value, where, is_request=is_request)
+        return _read_union(arguments, value, where, is_request=is_request)
     if origin is Literal:
         if value not in arguments:
             raise Malformed(f"{where}: expected one of {', '.join(arguments)}")
@@ -117,7 +117,20 @@ def _read(kind: Any, value: Any, where: str, *, is_request: bool) -> Any:
     return _require(kind, value, where)
 
 
+def _read_union(kinds: tuple[Any, ...], value: Any, where: str, *, is_request: bool) -> Any:
+    """Read the value as the first of these types that it fits."""
+    if value is None and NoneType in kinds:
+        return None
+    *others, last = (kind for kind in kinds if kind is not NoneType)
+    for kind in others:
+        with suppress(Malformed):
+            return _read(kind, value, where, is_request=is_request)
+    return _read(last, value, where, is_request=is_request)
+
+
 def _read_dataclass(kind: Any, document: dict[str, Any], where: str, *, is_request: bool) -> Any:
+    hints = _hints(kind)
+    kind = get_origin(kind) or kind
     prefix = f"{where}." if where else ""
     unknown = document.keys() - {declared.name for declared in fields(kind)}
     if is_request and unknown:
@@ -126,7 +139,7 @@ def _read_dataclass(kind: Any, document: dict[str, Any], where: str, *, is_reque
     for declared in fields(kind):
         name = declared.name
         if document.get(name) is not None or default_of(declared) is MISSING:
-            hint = _hints(kind)[name]
+            hint = hints[name]
             values[name] = _read(hint, document.get(name), prefix + name, is_request=is_request)
     return kind(**values)
 
@@ -142,5 +155,10 @@ def _require(kind: object, value: object, where: str) -> Any:
 
 
 @cache
-def _hints(kind: type) -> dict[str, Any]:
-    return get_type_hints(kind)
+def _hints(kind: Any) -> dict[str, Any]:
+    """Return the types of a dataclass's fields. A generic dataclass may have one type variable,
+    within types such as `T | None`."""
+    return {
+        name: hint[get_args(kind)] if getattr(hint, "__parameters__", ()) else hint
+        for name, hint in get_type_hints(get_origin(kind) or kind).items()
+    }

@@ -6,7 +6,6 @@ give it a code.
 """
 
 import re
-from collections.abc import Mapping
 
 from pgregent.core.reasons import Reason
 from pgregent.messages.status import LossStatus, Status
@@ -36,12 +35,11 @@ def is_loss_needed(loss: LossStatus, state_message: str) -> bool:
     return loss.get("is_needed", "`pgregent failover --accept-loss`" in state_message)
 
 
-def archive_failure(answer: Mapping[str, str]) -> Reason:
+def archive_failure(text: str, *, code: str | None) -> Reason:
     """Why an agent has not archived its newest WAL; empty if it has."""
-    text = answer["failure"]
-    return Reason(
-        answer.get("code", "archiving_off" if text == "archive_mode is off" else ""), text
-    )
+    if code is None:
+        code = "archiving_off" if text == "archive_mode is off" else ""
+    return Reason(code, text)
 
 
 def is_forecast(succession: str) -> bool:

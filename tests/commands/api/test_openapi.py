@@ -11,8 +11,8 @@ from pgregent.api.events import Events
 from pgregent.api.forward import SignedClient
 from pgregent.api.route_stream import RouteStream
 from pgregent.api.signed.config import SignedConfig
-from pgregent.backups.restore.service import SignedRestore
-from pgregent.backups.service import SignedBackup
+from pgregent.backups.endpoints import SignedBackup
+from pgregent.backups.restore.endpoints import SignedRestore
 from pgregent.daemon import routes as app
 from pgregent.ports.dcs import CasDone, CasResult
 from pgregent.upgrade.endpoints import SignedUpgrade

@@ -1,4 +1,5 @@
-"""A cluster with some of everything that pg_upgrade treats specially, and its operator."""
+"""Runs a real cluster for the tests of upgrades. It contains the kinds of objects that pg_upgrade
+treats specially."""
 
 import subprocess
 from collections.abc import Mapping
@@ -8,9 +9,11 @@ from typing import Any
 
 import psycopg
 
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.target import find_target
-from pgregent.messages.signing import UPGRADE
+from pgregent.upgrade.messages import (
+    StartMajorUpgrade,
+)
 from tests.rigs.cluster.configured import ConfiguredCluster
 from tests.rigs.cluster.processes import belonging_to, command_line
 from tests.rigs.cluster.writers import CREATE, TABLE
@@ -72,8 +75,8 @@ class UpgradeCluster(ConfiguredCluster):
         primary, target = self.wait_healthy(), find_target(None, str(self.file("a")))
         version = subprocess.run([to / "postgres", "-V"], capture_output=True, check=True).stdout
         upgrade_id = self.status(primary)["register"]["seq"] + 1
-        asked = {"id": upgrade_id, "bin_dir": str(to), "major": int(version.split()[2][:2])}
-        call_agent(target, primary, UPGRADE, {"action": "start", **asked})
+        major = int(version.split()[2][:2])
+        ask_agent(target, primary, StartMajorUpgrade(id=upgrade_id, bin_dir=str(to), major=major))
         until("the upgrade is stored", lambda: self.upgrade(primary).get("id") == upgrade_id)
         return primary
 

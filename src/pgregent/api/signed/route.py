@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, Generic, TypeVar, cast, get_origin
 
 from aiohttp import web
 
@@ -15,15 +15,9 @@ from pgregent.messages.json_format import (
     UnknownField,
     read_request,
 )
-from pgregent.messages.request import Request, Started
+from pgregent.messages.request import Request
 from pgregent.messages.signing import HEADER, is_signed
 from pgregent.ports.keyring import Key, reload_key
-
-_KINDS = {int: "an integer", str: "a string", dict: "an object", list: "a list"}
-
-Action = Callable[[Body], Awaitable[web.Response | None]]
-"""Returns the response; None if it has started an operation. Raises Refused, Unavailable."""
-
 
 R = TypeVar("R", bound=Request[object])
 
@@ -66,7 +60,8 @@ async def respond(served: Served[R], body: Body) -> web.Response:
     answer = await served.answer(request)
     if isinstance(answer, web.Response):
         return answer
-    if not isinstance(answer, request.answer_type()):
+    expected = request.answer_type()
+    if not isinstance(answer, get_origin(expected) or expected):
         raise Bug(f"{served.kind.__name__} was answered with {type(answer).__name__}")
     return answer_response(answer)
 
@@ -81,27 +76,3 @@ async def _read_signed(key: Key, path: str, request: web.Request) -> Body:
         raise web.HTTPUnauthorized(reason="the request is not signed with the cluster's key")
     document = await parse(data, "a JSON object")
     return cast(Body, document) if isinstance(document, dict) else {}
-
-
-def untyped_route(
-    key: Key, path: str, action: Action, refused: int = 409, /, **expected: type
-) -> web.RouteDef:
-    """Return a POST route that calls `action` with the JSON object in the body. It responds 401 if
-    the request is not signed with `key`, 400 without the `expected` fields, and with the errors of
-    `read` and `json_errors`."""
-
-    async def handle(request: web.Request) -> web.Response:
-        body = await _read_signed(key, path, request)
-        require_fields(body, **expected)
-        response = await action(body)
-        return answer_response(Started()) if response is None else response
-
-    return web.post(path, json_errors(handle, refused))
-
-
-def require_fields(body: Body, /, **expected: type) -> None:
-    """Raise HTTPBadRequest (400) unless the body has these keys, with values of these types."""
-    # Not isinstance: true and false would count as integers.
-    if any(type(body.get(name)) is not kind for name, kind in expected.items()):
-        descriptions = (f"{name} ({_KINDS[kind]})" for name, kind in expected.items())
-        raise web.HTTPBadRequest(reason=f"expected JSON with {', '.join(descriptions)}")

@@ -3,23 +3,33 @@
 import secrets
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import asdict
-from typing import Any
+from typing import Any, TypedDict
 
 from pgregent.api.client import Status, Statuses
+from pgregent.backups.restore.messages import (
+    ArchiveWal,
+    CancelPreparation,
+    CheckMember,
+    DiscardLeftovers,
+    FetchMemberState,
+    MemberState,
+    PlanRestore,
+    PreparedData,
+    PrepareRestore,
+    RestorePlan,
+    StartCutOver,
+    UndoPlan,
+)
 from pgregent.backups.restore.request import RestoreRequest
-from pgregent.client.agent_requests import call_agent
 from pgregent.client.follow import Operation, leads_or_may_lead, polls
 from pgregent.client.members import find_member, require_member, require_status, state_message
 from pgregent.client.output import Steps, say, warn
 from pgregent.client.target import Target, poll_agents
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import code_of
+from pgregent.jobs.follower import Follower
 from pgregent.messages.older_agents import archive_failure
-from pgregent.messages.signing import RESTORE
 
-_ANSWER_S = 30.0
-"""Seconds to wait for an agent's answer. A restore takes hours, and no request is repeated."""
 _NO_ANSWER_S = 60.0
 """Seconds for which the new primary's agent may be away, as in a restart."""
 _POLL_S = 0.2
@@ -67,10 +77,26 @@ def standbys_to_prefer(statuses: Statuses) -> list[str]:
     return sorted(m["name"] for m in own if (m.get("state"), m.get("site")) == ("streaming", site))
 
 
-def _has_same_source(plan: Mapping[str, Any], earlier: Mapping[str, Any]) -> bool:
+def _has_same_source(plan: RestorePlan | UndoPlan, earlier: RestorePlan | UndoPlan) -> bool:
     """A directory that the members do not share can have older backups or WAL on one of them."""
-    same = all(plan[key] == earlier[key] for key in ("system_id", "backup_time", "timeline"))
-    return same and plan["last_archived_commit"] >= earlier["last_archived_commit"]
+    if isinstance(plan, UndoPlan) or isinstance(earlier, UndoPlan):
+        return False  # Each member has its own old data.
+    return (
+        plan.system_id == earlier.system_id
+        and plan.backup_time == earlier.backup_time
+        and plan.timeline == earlier.timeline
+        and plan.last_archived_commit >= earlier.last_archived_commit
+    )
+
+
+class _CommonFields(TypedDict):
+    """The arguments that all requests of one command share; see `RestoreStep`."""
+
+    run: str
+    after: int
+    stopped: tuple[str, ...]
+    undo: bool
+    original_is_gone: bool
 
 
 class Restore:
@@ -88,44 +114,39 @@ class Restore:
     ) -> None:
         self._request = request
         self._original_is_gone = original_is_gone
-        self._agents: dict[str, Mapping[str, Any]] = {}
+        self._agents: dict[str, MemberState] = {}
         self._target = target
         self._steps = Steps()
         self._members = sorted(name for name, status in statuses.by_node.items() if status)
         self.old_system_id = _register(statuses.best).get("system_id")
         self._has_target = undo or bool(request.time or request.lsn or request.name)
-        self._asked: dict[str, object] = {
-            "run": secrets.token_hex(8),
-            "after": _last_restore(statuses.best).get("id", 0),
-            "wanted": asdict(request),
-            "stopped": stopped,
-            "undo": undo,
-            "original_is_gone": original_is_gone,
-        }
+        self._jobs = Follower(target=target, show=self._show_step)
+        self._common = _CommonFields(
+            run=secrets.token_hex(8),
+            after=_last_restore(statuses.best).get("id", 0),
+            stopped=stopped,
+            undo=undo,
+            original_is_gone=original_is_gone,
+        )
 
-    def _call(self, name: str, action: str, **more: object) -> Mapping[str, Any]:
-        asked = {**self._asked, "action": action, **more}
-        return call_agent(self._target, name, RESTORE, asked, _ANSWER_S)
+    def _show_step(self, name: str, step: str) -> None:
+        self._steps.show(f"{name}: {step}")
 
-    def run(self, name: str, action: str, **more: object) -> Mapping[str, Any]:
-        """Show the steps of an agent's long work, and return its result."""
-        while "result" not in (answer := self._call(name, action, **more)):
-            if answer["step"]:
-                self._steps.show(f"{name}: {answer['step']}")
-        return answer["result"]
+    def _state_of(self, name: str) -> MemberState:
+        return self._jobs.ask(name, FetchMemberState(**self._common))
 
     def require_no_other(self) -> None:
         for name in self._members:
-            self._agents[name] = self._call(name, "status")
-            if self._agents[name]["busy"]:
+            self._agents[name] = self._state_of(name)
+            if self._agents[name].busy:
                 raise Refused(f"another restore is in progress on {name}", "restore_in_progress")
 
-    def plan(self, usual: str, standbys: list[str]) -> tuple[str, Mapping[str, Any]]:
+    def plan(self, usual: str, standbys: list[str]) -> tuple[str, RestorePlan | UndoPlan]:
         """Return the member that restores, and its plan: the first of `standbys` that sees the
         same backups as `usual`, or else that one. One with an earlier attempt comes first."""
         planned = self._plan(usual)
-        order = [*(name for name in standbys if self._agents[name].get("checks")), usual]
-        for name in sorted(order, key=lambda name: not self._agents[name].get("has_leftovers")):
+        order = [*(name for name in standbys if self._agents[name].checks), usual]
+        for name in sorted(order, key=lambda name: not self._agents[name].has_leftovers):
             if name == usual:
                 break
             try:
@@ -136,24 +157,26 @@ class Restore:
                 self._steps.show(f"passing over {error}")
         return usual, planned
 
-    def _plan(self, name: str) -> Mapping[str, Any]:
+    def _plan(self, name: str) -> RestorePlan | UndoPlan:
         has_new_options = self._request.label or self._request.ignored_databases
-        if has_new_options and not self._agents[name].get("checks"):
+        if has_new_options and not self._agents[name].checks:
             raise Refused(
                 f"for --set and --ignore-database, first upgrade pgregent on {name}", "old_release"
             )
-        return self.run(name, "plan")
+        return self._jobs.run(name, PlanRestore(**self._common, wanted=self._request))
 
-    def check_members(self, restoring: str, data: Mapping[str, Any]) -> None:
+    def check_members(self, restoring: str, data: RestorePlan | UndoPlan | PreparedData) -> None:
         """Have each member check the planned or prepared data: all others will clone it, and any
         of them may archive its WAL after a failover."""
-        system_id = data.get("system_id", "")
+        system_id = data.system_id
+        archiver = None if isinstance(data, RestorePlan) else data.archiver
         for name in self._members:
-            if self._agents[name].get("checks"):
-                size = 0 if name == restoring else data.get("size", 0)
-                self.run(
-                    name, "check", system_id=system_id, size=size, archiver=data.get("archiver")
+            if self._agents[name].checks:
+                size = 0 if name == restoring else data.size
+                check = CheckMember(
+                    **self._common, system_id=system_id, size=size, archiver=archiver
                 )
+                self._jobs.run(name, check)
             elif system_id not in ("", self.old_system_id) and not self._original_is_gone:
                 # An older agent always acts as if the original were gone.
                 raise Refused(
@@ -164,10 +187,12 @@ class Restore:
 
     def archive(self, name: str, *, checkpoint: bool = False, before: bool = False) -> str:
         """Have a primary archive its newest WAL. Return why it has not; empty if it has."""
+        request = ArchiveWal(**self._common, checkpoint=checkpoint, before=before)
         try:
-            return archive_failure(self.run(name, "archive", checkpoint=checkpoint, before=before))
+            outcome = self._jobs.run(name, request)
         except (Refused, Unavailable) as error:
             return str(error)
+        return archive_failure(outcome.failure, code=outcome.code)
 
     def archive_old_wal(self, *, checkpoint: bool = False) -> None:
         statuses = poll_agents(self._target)
@@ -177,40 +202,40 @@ class Restore:
             if why and code_of(why) != "archiving_off":
                 self._steps.show(f"the archive lacks the newest WAL of {primary['name']}: {why}")
 
-    def prepare(self, name: str) -> Mapping[str, Any]:
+    def prepare(self, name: str) -> PreparedData:
         for other in self._members:
             if other != name:
-                self._call(other, "cancel")
-                if self._agents[other].get("has_leftovers"):
+                self._jobs.ask(other, CancelPreparation(**self._common))
+                if self._agents[other].has_leftovers:
                     self._steps.show(f"{other}: removing what an earlier attempt has left")
-                    self.run(other, "discard")
+                    self._jobs.run(other, DiscardLeftovers(**self._common))
         try:
-            if not self._has_target:
-                self.archive_old_wal()  # The operator may have taken long to confirm.
-            prepared = self.run(name, "prepare")
-            self.check_members(name, prepared)
+            with self._jobs.on_interrupt([name], CancelPreparation(**self._common)):
+                if not self._has_target:
+                    self.archive_old_wal()  # The operator may have taken long to confirm.
+                request = PrepareRestore(**self._common, wanted=self._request)
+                prepared = self._jobs.run(name, request)
+                self.check_members(name, prepared)
             return prepared
         except Refused:
             with suppress(Refused, Unavailable):
-                if self._call(name, "status").get("has_leftovers"):
+                if self._state_of(name).has_leftovers:
                     warn(f"{name} keeps the recovered data, *.restoring-*, until the next restore.")
             raise
         except KeyboardInterrupt:
-            with suppress(Refused, Unavailable):
-                self._call(name, "cancel")
             warn("\nCancelled; the cluster is unchanged.")
             raise SystemExit(1) from None
 
     def cut_over(self, name: str, timeline: int) -> None:
         """Replace the cluster, and wait until its new primary takes writes."""
-        self._call(name, "cut-over", timeline=timeline)
+        self._jobs.ask(name, StartCutOver(**self._common, timeline=timeline))
         self._steps.show(
             "replacing the cluster; from here on the agents finish without this command"
         )
         change = Operation(self._target, name)
         for status in change.answers(_NO_ANSWER_S, _POLL_S):
             if (last := _last_restore(status)).get("term") == timeline:
-                self._asked["after"] = last["id"]
+                self._common["after"] = last["id"]
                 if find_member(status, name)["serving"]:
                     return
                 self._steps.show(f"{name}: {state_message(status)}")
@@ -225,7 +250,7 @@ class Restore:
         found: dict[str, str] = {}
         for name in self._members:
             with suppress(Refused, Unavailable):
-                found[name] = self._call(name, "status")["old_data"]
+                found[name] = self._state_of(name).old_data
         return {name: path for name, path in found.items() if path}
 
     def wait_for_standbys(self) -> None:

@@ -4,12 +4,16 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from pgregent.backups.restore.request import RestoreRequest
+from pgregent.core.errors import Refused
+from pgregent.jobs.messages import Done, JobState
+from pgregent.messages import signing
+from pgregent.messages.request import A_co, Request, Started, old_option
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestorePlan:
-    """What a restore would do. `dataclasses.asdict` gives JSON. With a bootstrap method, what is
-    not known before its command has run is empty or 0."""
+    """What a restore would do. With a bootstrap method, what is not known before its command has
+    run is empty or 0."""
 
     request: RestoreRequest
     source: str
@@ -30,3 +34,136 @@ class RestorePlan:
     warnings: tuple[str, ...] = ()
     damaged: Mapping[str, str] = field(default_factory=dict[str, str])
     """The backups that are passed over, each with its message."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UndoPlan:
+    """The directory `old_data` is what an undo would go back to. Release 0.3 tells no more."""
+
+    old_data: str
+    system_id: str = ""
+    size: int = 0
+    archiver: str | None = None
+    """See `CheckMember.archiver`."""
+    warnings: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PreparedData:
+    """Describes the recovered data directory. Release 0.3 leaves out `size` and `archiver`."""
+
+    size: int = 0
+    archiver: str | None = None
+    """See `CheckMember.archiver`."""
+    system_id: str
+    timeline: int
+    end_lsn: str
+    last_commit: str | None
+    has_dynamic_config: bool
+    warnings: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MemberState:
+    busy: bool
+    """Another command is waiting for a preparation on this member."""
+    old_data: str
+    """The directory that the last restore has set aside; empty if there is none."""
+    has_leftovers: bool = False
+    checks: bool = False
+    """The agent serves `CheckMember`, as releases since 0.4 do."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ArchiveOutcome:
+    """`failure` is empty if the WAL is archived. Release 0.3 leaves out the failure's `code`."""
+
+    failure: str
+    code: str | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class RestoreStep(Request[A_co]):
+    """The base class of the requests. An option that chooses the backup or the recovery target
+    belongs in `RestoreRequest`."""
+
+    path = signing.RESTORE
+
+    run: str
+    """Identifies the command."""
+    after: int
+    """The ID of the cluster's last restore, or 0. The request is refused once that has changed."""
+    stopped: tuple[str, ...]
+    """The unreachable members on which PostgreSQL is stopped, according to the operator."""
+    undo: bool = old_option(False)
+    original_is_gone: bool = old_option(False, since=(0, 4), is_dispensable=True)
+    """Earlier releases always act as if the original cluster were gone."""
+    wanted: RestoreRequest | None = old_option(None)
+    """Only a `RecoveryStep` uses it, but the commands up to 0.4.0 send it with every request."""
+
+
+class RecoveryStep(RestoreStep[A_co]):
+    """The base class of the requests that need `wanted`."""
+
+    def backup_request(self) -> RestoreRequest | None:
+        """Return what to restore, or None for an undo. Raises Refused."""
+        if self.wanted is None:
+            raise Refused('the request lacks the field "wanted"')
+        return None if self.undo else self.wanted
+
+
+class PlanRestore(RecoveryStep[JobState[RestorePlan | UndoPlan]]):
+    action = "plan"
+
+
+class PrepareRestore(RecoveryStep[JobState[PreparedData]]):
+    """Recover the data beside the member's data directory."""
+
+    action = "prepare"
+
+
+class FetchMemberState(RestoreStep[MemberState]):
+    action = "status"
+
+
+class CancelPreparation(RestoreStep[Started]):
+    """End the preparation of this command, or one that no command waits for."""
+
+    action = "cancel"
+
+
+class DiscardLeftovers(RestoreStep[JobState[Done]]):
+    action = "discard"
+
+
+@dataclass(frozen=True, kw_only=True)
+class ArchiveWal(RestoreStep[JobState[ArchiveOutcome]]):
+    action = "archive"
+
+    checkpoint: bool = old_option(False)
+    before: bool = old_option(False, since=(0, 4), is_dispensable=True)
+    """The cut-over is still to come, so pgBackRest's stanza stays as it is."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class CheckMember(RestoreStep[JobState[Done]]):
+    """The job fails if the member has no room for a clone of `size` bytes, or would archive its
+    WAL into another cluster's archive once it has this `system_id`."""
+
+    action = "check"
+
+    system_id: str
+    size: int
+    archiver: str | None = old_option(None)
+    """A digest of the way in which the restored data archived its WAL. It is empty if the data
+    does not tell, and None before the backup is restored."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class StartCutOver(RestoreStep[Started]):
+    """Replace the cluster by the data that is prepared on `timeline`. No other request changes
+    data that is in use."""
+
+    action = "cut-over"
+
+    timeline: int

@@ -1,13 +1,16 @@
-"""What the operator asks for. `dataclasses.asdict` gives JSON, and `from_json` reads it."""
+"""The backup and the recovery target that the operator asks for.
+
+A new option is a plain field of `RestoreRequest` with a default, and an option of the same name in
+`cli/restore.py`. `old_option` is only for those that release 0.4.0 had.
+"""
 
 import re
-from collections.abc import Mapping
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from datetime import UTC, datetime, timezone
-from typing import Any, cast
 from zoneinfo import ZoneInfo, available_timezones
 
 from pgregent.core.errors import Refused
+from pgregent.messages.request import old_option
 from pgregent.utilities.wal_names import format_lsn, parse_lsn
 
 # Stricter than `fromisoformat`, which reads 07.49 as a fraction of a second after 07:00.
@@ -22,21 +25,21 @@ class RestoreRequest:
     """At most one target, and one source. No target means the end of the archive; no source means
     the one that the member's configuration names. Raises Refused if a value is invalid."""
 
-    time: str = ""
+    time: str = old_option("")
     """With a time zone. It is converted to UTC."""
-    lsn: str = ""
+    lsn: str = old_option("")
     """A number of bytes, as `pgregent history` prints it, is converted to PostgreSQL's form."""
-    name: str = ""
-    stanza: str = ""
-    backups: tuple[str, ...] = ()
+    name: str = old_option("")
+    stanza: str = old_option("")
+    backups: tuple[str, ...] = old_option(())
     """Directories of pg_basebackup, or directories that contain such directories."""
-    archive: str = ""
-    method: str = ""
-    timeline: int = 0
+    archive: str = old_option("")
+    method: str = old_option("")
+    timeline: int = old_option(0)
     """The timeline to recover along; 0 means the one that was live at the target."""
-    label: str = ""
+    label: str = old_option("", since=(0, 4))
     """The only backup to use: pgBackRest's label, or the name or path of a directory."""
-    ignored_databases: tuple[str, ...] = ()
+    ignored_databases: tuple[str, ...] = old_option((), since=(0, 4))
     """Those that need not accept a connection after the recovery."""
 
     def __post_init__(self) -> None:
@@ -57,18 +60,6 @@ class RestoreRequest:
         for path in filter(None, (*self.backups, self.archive)):
             if not path.startswith("/"):
                 raise Refused(f"{path} is a relative path: give its absolute path on the member")
-
-    @staticmethod
-    def from_json(found: Mapping[str, Any]) -> "RestoreRequest":
-        given: dict[str, Any] = {}
-        for field in fields(RestoreRequest):
-            value: object = found.get(field.name, field.default)
-            if field.default == () and isinstance(value, list):
-                value = tuple(map(str, cast(list[object], value)))
-            elif not isinstance(value, type(field.default)):
-                raise Refused(f"{field.name}: found {value!r}, expected another type of value")
-            given[field.name] = value
-        return RestoreRequest(**given)
 
 
 def parse_time(text: str) -> datetime:

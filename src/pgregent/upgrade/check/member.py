@@ -15,7 +15,7 @@ from pgregent.adapters.postgres.conf import dry_run
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, LogicalSlotConfig, ServerConfig
 from pgregent.backups.repositories import stanza_upgrade
-from pgregent.core.errors import Bug, Refused, Unavailable
+from pgregent.core.errors import Refused, Unavailable
 from pgregent.upgrade.check import logins, rehearsal
 from pgregent.upgrade.check.report import Report
 from pgregent.upgrade.steps import directories, facts
@@ -55,7 +55,7 @@ async def check(
     report = Report()
     try:
         await _Check(config, bin_dir, members, on_step, report).run()
-    except (Refused, Unavailable, Bug, OSError) as error:
+    except (Refused, Unavailable, OSError) as error:
         report.blockers.append(str(error))
     return report
 

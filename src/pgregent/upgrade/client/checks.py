@@ -2,27 +2,25 @@
 
 import math
 import secrets
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
 
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import TIMEOUT_S
 from pgregent.client.output import Steps, listed, say
-from pgregent.client.rest import NoAnswer
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused
-from pgregent.messages.signing import UPGRADE_CHECK
+from pgregent.jobs.follower import Follower
 from pgregent.messages.status import Status
-from pgregent.ports.time_limits import time_limit
+from pgregent.upgrade.check.report import Report
+from pgregent.upgrade.messages import (
+    CancelCheck,
+    CheckUpgrade,
+)
 
 _OVERHEAD_S = 3.0
 """Seconds of downtime besides pg_upgrade: the shutdown, the standbys' links, and the start."""
 _NETWORK_FAULT_S = 30.0
 """Seconds for which a request without an answer is repeated."""
-_AGAIN_S = 0.5
-
-Report = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,38 +39,21 @@ def check_members(target: Target, bin_dir: str) -> Plan:
     if unfit := [why for name, s in statuses.by_node.items() if (why := _why_unfit(name, s))]:
         raise _blocked(unfit)
     run = secrets.token_hex(8)
-    steps = Steps()
-    reports = dict[str, Report]()
-    while waiting := sorted(statuses.by_node.keys() - reports.keys()):
-        for name in waiting:
-            started_at = (statuses.by_node[name] or {})["started_at"]
-            asked = {"run": run, "bin_dir": bin_dir, "started_at": started_at}
-            answer = _poll_check(target, name, asked, steps)
-            if "report" in answer:
-                reports[name] = answer["report"]
-            else:
-                steps.show_of(name, answer["step"])
-    plan = _judge(dict(sorted(reports.items())), bin_dir)
+    requests = {
+        name: CheckUpgrade(run=run, bin_dir=bin_dir, started_at=status["started_at"])
+        for name, status in statuses.by_node.items()
+        if status is not None
+    }
+    jobs = Follower(
+        target=target, show=Steps().show_of, answer_s=TIMEOUT_S, repeat_s=_NETWORK_FAULT_S
+    )
+    with jobs.on_interrupt(requests, CancelCheck(run=run)):
+        reports = jobs.run_all(requests)
+    plan = _judge(reports, bin_dir)
     best = statuses.best or {}
     if not plan.is_major and statuses.primary in plan.members and not best["candidates"]:
         say(f"The primary will restart instead of switching over: {best['succession']}")
     return plan
-
-
-def _poll_check(
-    target: Target, name: str, asked: Mapping[str, object], steps: Steps
-) -> dict[str, Any]:
-    """A check can take minutes, and outlasts a short network fault: the agent recognises a repeated
-    request by its `run`."""
-    deadline = time.monotonic() + time_limit(_NETWORK_FAULT_S)
-    while True:
-        try:
-            return call_agent(target, name, UPGRADE_CHECK, asked)
-        except NoAnswer as error:
-            if time.monotonic() > deadline:
-                raise
-            steps.show(f"{name}: {error.reason}; asking again")
-            time.sleep(_AGAIN_S)
 
 
 def _why_unfit(name: str, status: Status | None) -> str:
@@ -91,14 +72,14 @@ def _why_unfit(name: str, status: Status | None) -> str:
 
 
 def _judge(reports: Mapping[str, Report], bin_dir: str) -> Plan:
-    blockers = _merged(reports, "blockers")
-    notes = _merged(reports, "notes")
+    blockers = _merged({name: report.blockers for name, report in reports.items()})
+    notes = _merged({name: report.notes for name, report in reports.items()})
     first = next(iter(reports.values()))
-    if not blockers and len({r["version"] for r in reports.values()}) > 1:
-        found = ", ".join(f"{r['version']} on {name}" for name, r in reports.items())
+    if not blockers and len({r.version for r in reports.values()}) > 1:
+        found = ", ".join(f"{r.version} on {name}" for name, r in reports.items())
         blockers.append(f"{bin_dir} contains {found}: install the same version on every host")
-    with_checksums = [name for name, r in reports.items() if r["checksums"]]
-    if not blockers and first["is_major"] and 0 < len(with_checksums) < len(reports):
+    with_checksums = [name for name, r in reports.items() if r.checksums]
+    if not blockers and first.is_major and 0 < len(with_checksums) < len(reports):
         blockers.append(
             f"only {', '.join(with_checksums)} use data checksums: make all members alike with "
             "pg_checksums, or `pgregent reinit`"
@@ -106,16 +87,14 @@ def _judge(reports: Mapping[str, Report], bin_dir: str) -> Plan:
     print_notes(notes)
     if blockers:
         raise _blocked(blockers)
-    members = tuple(n for n, r in reports.items() if r["running"] != r["version"] or r["moves"])
-    plan = Plan(
-        version=first["version"], is_major=first["is_major"], members=members, notes=tuple(notes)
-    )
+    members = tuple(n for n, r in reports.items() if r.running != r.version or r.moves)
+    plan = Plan(version=first.version, is_major=first.is_major, members=members, notes=tuple(notes))
     if not members:
         say(f"All members already run PostgreSQL {plan.version} from {bin_dir}")
     elif plan.is_major:
-        seconds = math.ceil(max(r["seconds"] for r in reports.values()) + _OVERHEAD_S)
+        seconds = math.ceil(max(r.seconds for r in reports.values()) + _OVERHEAD_S)
         say(
-            f"Ready to upgrade from PostgreSQL {first['running']} to {plan.version}; writes will "
+            f"Ready to upgrade from PostgreSQL {first.running} to {plan.version}; writes will "
             f"wait for about {seconds} s"
         )
     else:
@@ -128,11 +107,11 @@ def print_notes(notes: Sequence[str]) -> None:
         say(listed("Needs your attention:", notes))
 
 
-def _merged(reports: Mapping[str, Report], key: str) -> list[str]:
+def _merged(by_member: Mapping[str, Sequence[str]]) -> list[str]:
     """Return each sentence once, after the members that have reported it."""
     names: dict[str, list[str]] = {}
-    for name, report in reports.items():
-        for text in report[key]:
+    for name, texts in by_member.items():
+        for text in texts:
             names.setdefault(text, []).append(name)
     return [f"{', '.join(members)}: {text}" for text, members in names.items()]
 

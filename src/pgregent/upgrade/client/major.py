@@ -4,16 +4,20 @@ import time
 from collections.abc import Callable, Iterator
 
 from pgregent.api.client import Status, Statuses
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import IdleClock, polls, require_commits
 from pgregent.client.members import find_member
 from pgregent.client.output import Steps, say
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import ANALYZING, CANCELLED, FINISHED, PREPARING, UPGRADED
-from pgregent.messages.signing import UPGRADE
 from pgregent.messages.status import MemberStatus, UpgradeStatus
 from pgregent.ports.time_limits import time_limit
+from pgregent.upgrade.messages import (
+    AbortMajorUpgrade,
+    FinishMajorUpgrade,
+    StartMajorUpgrade,
+)
 
 _POLL_S = 0.2
 _STORED_WITHIN_S = 10.0
@@ -27,10 +31,10 @@ def run(target: Target, bin_dir: str, version: str, terminate: bool, keep: str) 
     status = poll_agents_or_fail(target).judged
     upgrade_id = status["register"]["seq"] + 1
     major = int(version.partition(".")[0])
-    asked = {"bin_dir": bin_dir, "major": major, "terminate": terminate, "keep": keep}
-    call_agent(
-        target, str(status["primary"]), UPGRADE, {"action": "start", "id": upgrade_id, **asked}
+    request = StartMajorUpgrade(
+        id=upgrade_id, bin_dir=bin_dir, major=major, terminate=terminate, keep=keep
     )
+    ask_agent(target, str(status["primary"]), request)
     _report_end(target, _follow(target, upgrade_id))
 
 
@@ -43,9 +47,7 @@ def abort(target: Target) -> None:
     """Cancel the running upgrade, and wait until the old version accepts writes."""
     status, upgrade = _last_upgrade(target)
     if upgrade["pending"]:
-        call_agent(
-            target, str(status["primary"]), UPGRADE, {"action": "abort", "id": upgrade["id"]}
-        )
+        ask_agent(target, str(status["primary"]), AbortMajorUpgrade(id=upgrade["id"]))
         status = _follow(target, upgrade["id"], until_decided=True)
         upgrade = _upgrade_of(status)
     if upgrade.get("is_rollback"):
@@ -72,9 +74,7 @@ def finish(target: Target, confirm: Callable[[str], None]) -> None:
         if kept := upgrade.get("kept"):
             say(f"{kept} will be cloned, and `--rollback` will no longer be possible")
         confirm(f"{target.scope}: remove the old version's data directories?")
-        call_agent(
-            target, str(status["primary"]), UPGRADE, {"action": "finish", "id": upgrade["id"]}
-        )
+        ask_agent(target, str(status["primary"]), FinishMajorUpgrade(id=upgrade["id"]))
     steps = Steps()
     for statuses in _polls(target):
         own = {n: one for n, s in statuses.by_node.items() if s and (one := s.get("upgrade"))}

@@ -1,7 +1,7 @@
 """A minor update: a rolling restart of the standbys, and one switchover."""
 
 from pgregent.api.client import Statuses
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import Operation, require_commits
 from pgregent.client.members import find_member, require_status, state_message
 from pgregent.client.output import say
@@ -10,9 +10,11 @@ from pgregent.client.switchover import switch_over
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.client.unlogged import warn_of_unlogged_tables
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.messages.signing import BIN_DIR
 from pgregent.messages.status import MemberStatus, Status
 from pgregent.upgrade.client.checks import Plan
+from pgregent.upgrade.messages import (
+    UseBinDir,
+)
 from pgregent.utilities.wal_names import parse_lsn
 
 _TIMEOUT_S = 86400.0
@@ -63,7 +65,7 @@ def _require_others(statuses: Statuses, name: str, counted: set[str]) -> None:
 
 def _update(target: Target, name: str, statuses: Statuses, bin_dir: str, terminate: bool) -> None:
     status = require_status(name, statuses.by_node.get(name))
-    call_agent(target, name, BIN_DIR, {"bin_dir": bin_dir, "started_at": status["started_at"]})
+    ask_agent(target, name, UseBinDir(bin_dir=bin_dir, started_at=status["started_at"]))
     if name == statuses.primary and status["candidates"]:
         # Its PostgreSQL comes back as a standby, from the new directory.
         switch_over(target, status, "", "switched over", terminate=terminate)

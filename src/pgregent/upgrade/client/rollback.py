@@ -3,16 +3,19 @@
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 
-from pgregent.client.agent_requests import call_agent
+from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import Operation
 from pgregent.client.members import require_member, require_status
 from pgregent.client.output import say
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import ANALYZING, UPGRADED
-from pgregent.messages.signing import UPGRADE
 from pgregent.messages.status import UpgradeStatus
 from pgregent.upgrade.client import major
+from pgregent.upgrade.messages import (
+    CheckKeptMember,
+    RollBackMajorUpgrade,
+)
 
 _TIMEOUT_S = 86400.0
 """The agent gives up earlier, after primary_start_timeout."""
@@ -26,7 +29,7 @@ def check_kept(target: Target, name: str) -> list[str]:
         raise Refused(f"--keep: first upgrade pgregent on {', '.join(older)}", "old_release")
     if statuses.primary is None:
         raise Refused("--keep: there is no primary: see `pgregent why`", "no_primary")
-    call_agent(target, statuses.primary, UPGRADE, {"action": "check", "id": 0, "keep": name})
+    ask_agent(target, statuses.primary, CheckKeptMember(id=0, keep=name))
     notes = [f"{name} stays stopped until --finish; then it needs room for a clone"]
     if len(statuses.by_node) == 2:
         notes.append("until then there is no standby: new commits are on one disk only")
@@ -61,7 +64,7 @@ def run(target: Target, confirm: Callable[[str], None]) -> None:
         )
     _print_loss(name, upgrade, statuses.unreachable)
     confirm(f"{target.scope}: give up these commits, and go back to the old version?")
-    call_agent(target, name, UPGRADE, {"action": "rollback", "id": upgrade["id"]})
+    ask_agent(target, name, RollBackMajorUpgrade(id=upgrade["id"]))
     rollback = Operation(target, name, _TIMEOUT_S)
     for status in rollback:
         if status["upgrade"] and status["upgrade"]["is_rollback"]:

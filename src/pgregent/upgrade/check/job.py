@@ -1,0 +1,31 @@
+"""The job that checks an upgrade on one member."""
+
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from pgregent.adapters.postgres.own_thread import in_own_loop
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.core.state import State
+from pgregent.core.types.problem_kinds import ARCHIVE_FAILING
+from pgregent.core.upgrade.primary import upgrade_refusal
+from pgregent.upgrade.check.member import check
+from pgregent.upgrade.check.report import Report
+
+
+async def run_check(
+    state: State, config: ServerConfig, bin_dir: Path, on_step: Callable[[str], None]
+) -> Report:
+    """Check the member's server. The leader adds the obstacles in the cluster's state."""
+    members = sorted({state.me.name, *state.peers})
+    work = partial(check, config, bin_dir, members, on_step)
+    report = await in_own_loop(config.data_dir, work)
+    if report.is_major and (state.is_primary or state.is_standby_leader):
+        failing = (p.text for p in state.postgres.problems if p.kind == ARCHIVE_FAILING)
+        report.blockers += filter(None, (upgrade_refusal(state), *failing))
+        if report.uses_tls and not state.settings.api_url.startswith("https:"):
+            report.notes.append(
+                "the standbys fetch the catalogs, with the passwords in them, without TLS: "
+                "set restapi.certfile first if others can read that network"
+            )
+    return report
