@@ -1,4 +1,5 @@
-"""A cluster whose members run different releases, each started manually as by a service manager."""
+"""Runs a real cluster whose members have different releases. The test starts each agent, as a
+service manager would."""
 
 import os
 import signal

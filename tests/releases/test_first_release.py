@@ -1,5 +1,5 @@
-"""Compatibility with the first release: its files can be read, and it can read what the current
-code writes. Members of both releases run side by side during an upgrade."""
+"""Tests that the current code and the first release can read what the other writes. Members of both
+releases run side by side during an upgrade."""
 
 import dataclasses
 import inspect

@@ -1,4 +1,5 @@
-"""The agent learns of each suspension, also from a guard of an earlier release."""
+"""Tests that the agent learns of each time that its guard has suspended PostgreSQL, even if the
+guard is of an earlier release."""
 
 from pathlib import Path
 

@@ -1,4 +1,5 @@
-"""An earlier release and today's in one cluster: upgraded one member after the other, and back."""
+"""Tests a rolling upgrade from each earlier release to the current one, and the way back, on a real
+cluster."""
 
 from collections.abc import Iterator
 from functools import partial

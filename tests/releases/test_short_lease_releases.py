@@ -1,4 +1,5 @@
-"""The leases of an asynchronous cluster with members or guards of earlier releases."""
+"""Tests the primary's lease in an asynchronous cluster that has members or guards of earlier
+releases."""
 
 import signal
 import time

@@ -1,4 +1,4 @@
-"""Sites in a cluster with a member of the last release that ignored them."""
+"""Tests a cluster with sites in which one member runs the last release that ignored sites."""
 
 from pathlib import Path
 

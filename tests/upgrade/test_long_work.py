@@ -1,4 +1,5 @@
-"""A primary's agent goes on with its heartbeats while a check waits for a file."""
+"""Tests that the agent of a real primary keeps sending heartbeats while a check waits for a
+file."""
 
 import os
 import subprocess

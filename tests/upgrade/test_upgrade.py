@@ -1,4 +1,4 @@
-"""`pgregent upgrade` on a cluster that is in use."""
+"""Tests `pgregent upgrade` on a real cluster while clients use it."""
 
 import json
 import time

@@ -1,10 +1,13 @@
-"""`pgregent upgrade --check`, from PostgreSQL 14 to 18."""
+"""Tests `pgregent upgrade --check` on a real cluster, from PostgreSQL 14 to 18."""
 
 import shutil
 from pathlib import Path
 
 import pytest
 
+from pgregent.client.output import Steps
+from pgregent.client.target import find_target
+from pgregent.upgrade.client.checks import check_members
 from tests.rigs.cluster.upgrades import UpgradeCluster
 from tests.rigs.suites.postgresql import reachable
 
@@ -62,3 +65,20 @@ def test_the_check_names_each_obstacle_and_changes_nothing(bin_dir: Path) -> Non
         cluster.sql(primary, "CREATE TABLE callbacks (name regproc)")  # Only pg_upgrade knows this.
         assert "public.callbacks.name" in refusal()
         assert cluster.leftovers() == []
+
+
+def test_ctrl_c_cancels_the_check(bin_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def press_ctrl_c(*_: object) -> None:
+        if cluster.leftovers():
+            raise KeyboardInterrupt
+
+    new = str(reachable(18))
+    with UpgradeCluster(bin_dir) as cluster:
+        cluster.start().wait_healthy()
+        target = find_target(None, str(cluster.file("a")))
+        with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
+            patch.setattr(Steps, "show_of", press_ctrl_c)
+            check_members(target, new)
+        # A check that was still running would make its member refuse this one.
+        assert not check_members(target, str(bin_dir)).is_major
+        assert not cluster.leftovers()

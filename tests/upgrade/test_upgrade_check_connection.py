@@ -1,4 +1,5 @@
-"""`pgregent upgrade --check` when a connection to an agent breaks."""
+"""Tests that `pgregent upgrade --check` survives a lost response. A small HTTP server takes the
+place of the agent."""
 
 import json
 import threading

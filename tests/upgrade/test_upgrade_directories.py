@@ -1,4 +1,5 @@
-"""An upgrade's directories survive an interruption between any two renames or removals."""
+"""Tests on real files that the directories of a major upgrade survive an interruption between any
+two renames or removals."""
 
 import itertools
 import os

@@ -1,4 +1,5 @@
-"""Whatever is killed during a major upgrade, the cluster goes back or finishes."""
+"""Kills processes of a real cluster during a major upgrade, and tests that the cluster either
+returns to the old version or completes the upgrade."""
 
 import os
 import signal

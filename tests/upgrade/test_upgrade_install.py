@@ -1,4 +1,4 @@
-"""The step of a major upgrade that replaces the data directory."""
+"""Tests the step of a major upgrade that replaces one member's data directory."""
 
 from pathlib import Path
 

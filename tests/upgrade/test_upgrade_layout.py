@@ -1,4 +1,5 @@
-"""A major upgrade of an asynchronous cluster that differs from the defaults wherever it can."""
+"""Tests a major upgrade on a real asynchronous cluster whose settings and directories differ from
+the defaults."""
 
 import shutil
 from pathlib import Path

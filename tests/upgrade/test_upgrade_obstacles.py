@@ -1,5 +1,6 @@
-"""A major upgrade with a long query on a standby, a table that cannot be analyzed, an index that
-pg_upgrade warns of, a login trigger, a third-party plugin, and what pg_dumpall leaves out."""
+"""Tests a major upgrade on a real cluster with obstacles. These are a long query on a standby, a
+table that cannot be analyzed, an index that pg_upgrade warns of, a login trigger, a third-party
+plugin, and objects that pg_dumpall leaves out."""
 
 import subprocess
 from collections.abc import Generator

@@ -1,5 +1,5 @@
-"""What members do between the start of an upgrade and its finish, with a tablespace and with WAL on
-another disk. The old and the new version share the files of the tables."""
+"""Tests real members between the start of a major upgrade and `--finish`, while both versions share
+the files of the tables. The members have a tablespace, and keep their WAL on another disk."""
 
 import hashlib
 import os

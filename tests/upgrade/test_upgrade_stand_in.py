@@ -1,4 +1,5 @@
-"""A minor update in which another standby takes the place of a synchronous one."""
+"""Tests a minor update in which another standby takes the place of the synchronous standby that is
+being restarted."""
 
 from pathlib import Path
 from typing import Any

@@ -1,4 +1,4 @@
-"""One member's check and steps of an upgrade, on servers without agents."""
+"""Tests one member's check and steps of an upgrade, on real servers without agents."""
 
 import asyncio
 import os

@@ -1,0 +1,89 @@
+"""Tests backups, restores and the check of an upgrade between releases: the commands of an earlier
+release with today's agents, and the reverse. Two real members archive with pgBackRest."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pgregent.client.agent_requests import ask_agent
+from pgregent.client.target import find_target
+from pgregent.core.errors import Refused
+from pgregent.upgrade.messages import CancelCheck
+from tests.rigs.cluster.command import COMMAND, run_command
+from tests.rigs.cluster.configured import ConfiguredCluster
+from tests.rigs.cluster.plain import own
+from tests.rigs.releases import source_of
+
+pytestmark = [pytest.mark.postgresql(15), pytest.mark.needs("git", "pgbackrest")]
+
+TODAY = Path(__file__).resolve().parents[2] / "src"
+RELEASE_0_4 = "dff01be7"
+LONG_S = 400
+
+
+class WithRepository(ConfiguredCluster):
+    """The members share a repository, and each has its own file for pgBackRest."""
+
+    def _document(self, name: str, place: Path) -> dict[str, Any]:
+        repository = self.base / "repository"
+        repository.mkdir(exist_ok=True)
+        own(repository)
+        file = place / "pgbackrest.conf"
+        file.write_text(
+            f"[global]\nrepo1-path={repository}\nrepo1-bundle=y\ncompress-type=lz4\nstart-fast=y\n"
+            f"lock-path={place}/lock\nlog-level-file=off\n[main]\npg1-user=postgres\n"
+            f"pg1-path={place}/data\npg1-socket-path={place}\npg1-port={self.ports[name]}\n"
+        )
+        hosts = (f"host {what} all 127.0.0.1/32 scram-sha-256" for what in ("all", "replication"))
+        self.postgresql = {
+            "pg_hba": ["local all all trust", *hosts],
+            "parameters": {
+                "unix_socket_directories": str(place),
+                "archive_mode": "on",
+                "archive_command": f"pgbackrest --config={file} --stanza=main archive-push %p",
+            },
+        }
+        return super()._document(name, place)
+
+    def run(self, release: Path, *arguments: str) -> str:
+        """Run a command of this release, which must succeed, and return its output."""
+        command = ("env", f"PYTHONPATH={release}", *COMMAND, *arguments, "-c", "a/agent.yml")
+        done = run_command(*command, timeout=LONG_S, cwd=self.base)
+        assert done.code == 0, done.message
+        return done.message
+
+    def rows(self) -> list[int]:
+        return [row for (row,) in self.sql(self.wait_healthy(), "SELECT i FROM t ORDER BY i")]
+
+
+@pytest.mark.parametrize("older", ["commands", "agents"])
+def test_jobs_work_between_releases(bin_dir: Path, tmp_path: Path, older: str) -> None:
+    old = source_of(RELEASE_0_4, tmp_path)
+    commands = old if older == "commands" else TODAY
+    agents = old if older == "agents" else TODAY
+    with WithRepository(bin_dir, ("a", "b")) as cluster:
+        cluster.start("a", release=agents).wait_passing("/primary")
+        # The standby has the other release, so that the agents' own requests cross releases too.
+        cluster.start("b", release=commands).wait_healthy()
+        cluster.run(commands, "upgrade", "--check", "--to", str(bin_dir))
+        if older == "agents":
+            with pytest.raises(Refused):
+                ask_agent(find_target(None, str(cluster.file("a"))), "a", CancelCheck(run="run"))
+
+        cluster.run(commands, "backup", "run")
+        cluster.sql("a", "CREATE TABLE t AS SELECT 1 AS i")
+        cluster.sql("a", "SELECT pg_create_restore_point('one row')")
+        cluster.sql("a", "INSERT INTO t VALUES (2)")
+        cluster.run(commands, "backup", "test")
+        assert len(list(cluster.base.glob("*/*/backup-tests.json"))) == 2
+        listing = json.loads(cluster.run(commands, "backup", "list", "-f", "json"))
+        assert listing == json.loads(cluster.run(agents, "backup", "list", "-f", "json"))
+        (backup,) = listing["backups"]
+
+        wanted = ("--name", "one row", "--set", backup["label"])
+        cluster.run(commands, "restore", *wanted, "--member", "a", "--force")
+        assert cluster.rows() == [1]
+        cluster.run(commands, "restore", "--undo", "--force")
+        assert cluster.rows() == [1, 2]
