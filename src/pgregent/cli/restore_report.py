@@ -1,7 +1,6 @@
 """What `pgregent restore` tells the operator before and after it replaces the cluster."""
 
 from collections.abc import Mapping
-from typing import Any
 
 import click
 
@@ -13,6 +12,7 @@ from pgregent.backups.restore.messages import (
 )
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.client.output import listed
+from pgregent.messages.register import RegisterDocument
 
 
 def print_plan(
@@ -41,7 +41,9 @@ def print_plan(
         "each member needs room for both its old and its new data",
         "all sessions end, and there is no standby until the first clone is complete",
         *plan.warnings,
-        *_archive_notes(plan, (statuses.best or {}).get("register") or {}, original_is_gone),
+        *_archive_notes(
+            plan, statuses.best["register"] if statuses.best else None, original_is_gone
+        ),
         *([f"{name} becomes the primary"] if name != statuses.primary else []),
     ]
     if statuses.unreachable:
@@ -50,7 +52,7 @@ def print_plan(
 
 
 def _archive_notes(
-    plan: RestorePlan | UndoPlan, register: Mapping[str, Any], original_is_gone: bool
+    plan: RestorePlan | UndoPlan, register: RegisterDocument | None, original_is_gone: bool
 ) -> list[str]:
     """Two clusters that write to one archive restore each other's timelines."""
     if original_is_gone:
@@ -60,7 +62,7 @@ def _archive_notes(
         ]
     if isinstance(plan, UndoPlan):
         return []
-    if plan.system_id != register.get("system_id"):
+    if register is None or plan.system_id != register["system_id"]:
         return [
             "this cluster keeps its own archive settings, and only reads another cluster's "
             "backups: to replace a lost cluster and take over its archive, add --original-is-gone"

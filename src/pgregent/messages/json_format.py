@@ -25,9 +25,10 @@ _NAMES: Mapping[object, str] = {
     list: "a list",
     dict: "an object",
 }
-_BOOLEANS = dict.fromkeys(("true", "on", "yes", "1"), True) | dict.fromkeys(
-    ("false", "off", "no", "0"), False
-)
+_BOOLEANS: Mapping[str, bool] = {
+    **dict.fromkeys(("true", "on", "yes", "1"), True),
+    **dict.fromkeys(("false", "off", "no", "0"), False),
+}
 """Scripts may spell an option's value as they would for Patroni."""
 
 
@@ -144,7 +145,7 @@ def _read_dataclass(kind: Any, document: dict[str, Any], where: str, *, is_reque
     return kind(**values)
 
 
-def _require(kind: object, value: object, where: str) -> Any:
+def _require(kind: Any, value: object, where: str) -> Any:
     if kind not in _NAMES:
         raise Bug(f"{where}: a message cannot have the type {kind}")
     # With isinstance, true and false would count as integers.

@@ -1,9 +1,8 @@
 """Has the agents replace the cluster by a backup, or undo that."""
 
 import secrets
-from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any, TypedDict
+from typing import TypedDict
 
 from pgregent.api.client import Status, Statuses
 from pgregent.backups.restore.messages import (
@@ -29,18 +28,20 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import code_of
 from pgregent.jobs.follower import Follower
 from pgregent.messages.older_agents import archive_failure
+from pgregent.messages.register import RegisterDocument, RestoreDocument
 
 _NO_ANSWER_S = 60.0
 """Seconds for which the new primary's agent may be away, as in a restart."""
 _POLL_S = 0.2
 
 
-def _register(status: Status | None) -> Mapping[str, Any]:
-    return (status or {}).get("register") or {}
+def _register(status: Status | None) -> RegisterDocument | None:
+    return status.get("register") if status else None
 
 
-def _last_restore(status: Status | None) -> Mapping[str, Any]:
-    return _register(status).get("restore") or {}
+def _last_restore(status: Status | None) -> RestoreDocument | None:
+    register = _register(status)
+    return register.get("restore") if register else None
 
 
 def choose_member(
@@ -53,13 +54,14 @@ def choose_member(
         require_member("--member", member, statuses)
     if older := sorted(name for name, s in known.items() if s and "restore" not in s):
         raise Refused(f"first upgrade pgregent on {', '.join(older)}", "old_release")
-    if last.get("unfenced") and known.get(last["member"]["name"]) and not (undo or stopped):
+    is_under_way = last and last.get("unfenced") and known.get(last["member"]["name"])
+    if is_under_way and not (undo or stopped):
         raise Refused("another restore is in progress: see `pgregent why`", "restore_in_progress")
     if undo and not last:
         raise Refused("there is no restore to undo", "nothing_to_undo")
-    if undo and last.get("is_undo"):
+    if undo and last and last.get("is_undo"):
         raise Refused("the last restore has been undone already", "nothing_to_undo")
-    usual = last["old_primary"]["name"] if undo else statuses.primary
+    usual = last["old_primary"]["name"] if undo and last else statuses.primary
     if undo and member is None and not known.get(usual or ""):
         raise Refused(
             f"the agent of {usual}, which was the primary, does not answer: start it, or use "
@@ -118,12 +120,14 @@ class Restore:
         self._target = target
         self._steps = Steps()
         self._members = sorted(name for name, status in statuses.by_node.items() if status)
-        self.old_system_id = _register(statuses.best).get("system_id")
+        register = _register(statuses.best)
+        last = _last_restore(statuses.best)
+        self.old_system_id = register["system_id"] if register else None
         self._has_target = undo or bool(request.time or request.lsn or request.name)
         self._jobs = Follower(target=target, show=self._show_step)
         self._common = _CommonFields(
             run=secrets.token_hex(8),
-            after=_last_restore(statuses.best).get("id", 0),
+            after=last["id"] if last else 0,
             stopped=stopped,
             undo=undo,
             original_is_gone=original_is_gone,
@@ -234,7 +238,7 @@ class Restore:
         )
         change = Operation(self._target, name)
         for status in change.answers(_NO_ANSWER_S, _POLL_S):
-            if (last := _last_restore(status)).get("term") == timeline:
+            if (last := _last_restore(status)) and last["term"] == timeline:
                 self._common["after"] = last["id"]
                 if find_member(status, name)["serving"]:
                     return
@@ -269,9 +273,11 @@ class Restore:
                 say("All standbys replicate.")
 
     def _unfinished(self, statuses: Statuses) -> dict[str, str]:
+        last = _last_restore(statuses.best)
+
         def replicates(status: Status) -> bool:
             own = find_member(status, status["name"])
-            is_new = (own["timeline"] or 0) >= _last_restore(statuses.best).get("term", 0)
+            is_new = last is None or (own["timeline"] or 0) >= last["term"]
             return (
                 status["reads_archive"]
                 or (own["state"] == "streaming" and is_new)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from pgregent.api.client import Status, Statuses
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import IdleClock, polls, require_commits
-from pgregent.client.members import find_member
+from pgregent.client.members import find_member, require_register
 from pgregent.client.output import Steps, say
 from pgregent.client.target import Target, poll_agents_or_fail
 from pgregent.core.errors import Refused, Unavailable
@@ -29,7 +29,7 @@ _RECOVERY_S = 60.0
 def run(target: Target, bin_dir: str, version: str, terminate: bool, keep: str) -> None:
     """Start the upgrade, and follow it to its end. The member `keep` stays on the old version."""
     status = poll_agents_or_fail(target).judged
-    upgrade_id = status["register"]["seq"] + 1
+    upgrade_id = require_register(status)["seq"] + 1
     major = int(version.partition(".")[0])
     request = StartMajorUpgrade(
         id=upgrade_id, bin_dir=bin_dir, major=major, terminate=terminate, keep=keep
@@ -135,9 +135,8 @@ def _follow(target: Target, upgrade_id: int, *, until_decided: bool = False) -> 
         idle = clock.advance(statuses)
         upgrade = status.get("upgrade")
         if not upgrade or upgrade["id"] != upgrade_id:
-            if status["register"]["seq"] >= upgrade_id or steps.seconds > time_limit(
-                _STORED_WITHIN_S
-            ):
+            is_overtaken = require_register(status)["seq"] >= upgrade_id
+            if is_overtaken or steps.seconds > time_limit(_STORED_WITHIN_S):
                 raise Unavailable("upgrade", "the primary could not begin it; see `pgregent why`")
             continue
         phase = upgrade["phase"]

@@ -3,7 +3,7 @@
 from pgregent.api.client import Statuses
 from pgregent.client.agent_requests import ask_agent
 from pgregent.client.follow import Operation, require_commits
-from pgregent.client.members import find_member, require_status, state_message
+from pgregent.client.members import find_member, require_register, require_status, state_message
 from pgregent.client.output import say
 from pgregent.client.restart import restart_member
 from pgregent.client.switchover import switch_over
@@ -110,7 +110,9 @@ def _wait_until_rejoined(
             return bool(status["serving"])
         member = find_member(status, name)
         members = _sync_set(status)
-        if (streamed and member["state"] != "streaming") or len(status["register"]["rules"]) > 1:
+        if (streamed and member["state"] != "streaming") or len(
+            require_register(status)["rules"]
+        ) > 1:
             return False
         return not counted or name in members or (len(members) >= size and has_caught_up(member))
 
@@ -122,5 +124,7 @@ def _wait_until_rejoined(
 
 def _sync_set(status: Status) -> set[str]:
     return {
-        member["name"] for rule in status["register"]["rules"][-1:] for member in rule["members"]
+        member["name"]
+        for rule in require_register(status)["rules"][-1:]
+        for member in rule["members"]
     }
