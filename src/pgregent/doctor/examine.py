@@ -15,12 +15,12 @@ from pgregent.doctor.findings import Finding, finding
 from pgregent.doctor.messages import GatherFacts, RunProbes
 from pgregent.doctor.probe_results import Probes
 from pgregent.doctor.report import run_checks
-from pgregent.doctor.unchecked import Unchecked
 from pgregent.messages.json_format import write_request
 from pgregent.messages.request import Request
 from pgregent.messages.signing import HEADER, sign
 from pgregent.ports.keyring import Key
 from pgregent.ports.time_limits import time_limit
+from pgregent.ports.unchecked import Unchecked
 
 T = TypeVar("T", Facts, Probes)
 

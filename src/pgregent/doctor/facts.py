@@ -11,8 +11,8 @@ from pgregent.core.fitness.wraparound import OldestId
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.register import Register
 from pgregent.doctor.probe_results import Probes
-from pgregent.doctor.unchecked import Unchecked
 from pgregent.messages.status import MemberStatus, Status
+from pgregent.ports.unchecked import Unchecked
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -37,8 +37,8 @@ from pgregent.doctor.facts import (
     ServerFacts,
 )
 from pgregent.doctor.queries import server_facts
-from pgregent.doctor.unchecked import Unchecked
 from pgregent.ports.time_limits import time_limit
+from pgregent.ports.unchecked import Unchecked
 from pgregent.utilities.threads import start_thread
 
 SERVER_S = 3.0

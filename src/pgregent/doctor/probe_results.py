@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from pgregent.core.types.unapplied import Unapplied
-from pgregent.doctor.unchecked import Unchecked
+from pgregent.ports.unchecked import Unchecked
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from pgregent.doctor.facts import Cluster, DcsFacts, DcsServer, Disk, Facts, ServerFacts, Slot
-from pgregent.doctor.unchecked import Unchecked
+from pgregent.ports.unchecked import Unchecked
 from pgregent.web_page.resources import resources
 
 GB = 1 << 30

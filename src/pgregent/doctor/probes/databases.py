@@ -16,8 +16,8 @@ from pgregent.doctor.findings import format_list
 from pgregent.doctor.probe_results import Databases
 from pgregent.doctor.probes.catalog import DEFAULTS
 from pgregent.doctor.probes.libraries import TIMEOUT_S, Libraries, split_list
-from pgregent.doctor.unchecked import Unchecked
 from pgregent.ports.time_limits import time_limit
+from pgregent.ports.unchecked import Unchecked
 
 BUDGET_S = 10.0
 """Seconds after which no further database is visited."""

@@ -11,8 +11,8 @@ from pgregent.adapters.postgres.queries.roles import REWIND_FUNCTIONS
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.doctor.probe_results import FailedLogin
-from pgregent.doctor.unchecked import Unchecked
 from pgregent.ports.time_limits import time_limit
+from pgregent.ports.unchecked import Unchecked
 
 LOGIN_S = 5.0
 _CROWDED = re.compile("max_wal_senders|too many")

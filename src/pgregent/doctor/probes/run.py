@@ -30,8 +30,8 @@ from pgregent.doctor.probes.databases import visit_databases
 from pgregent.doctor.probes.loading import find_load_error
 from pgregent.doctor.probes.logins import Login, needed_logins, try_logins
 from pgregent.doctor.probes.programs import missing_programs
-from pgregent.doctor.unchecked import Unchecked
 from pgregent.ports.time_limits import time_limit
+from pgregent.ports.unchecked import Unchecked
 
 FILES_S = 5.0
 STEP_S = 20.0

@@ -10,8 +10,8 @@ from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown, host_o
 from pgregent.core.errors import Unavailable
 from pgregent.core.reports.dcs_majority import Ensemble, Server
 from pgregent.doctor.facts import DcsFacts, DcsServer
-from pgregent.doctor.unchecked import Unchecked
 from pgregent.ports.time_limits import time_limit
+from pgregent.ports.unchecked import Unchecked
 
 
 async def health(options: ConsulOptions, base: str) -> DcsFacts:

@@ -15,8 +15,8 @@ from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
 from pgregent.core.errors import Unavailable
 from pgregent.core.reports.dcs_majority import Ensemble, Server
 from pgregent.doctor.facts import DcsFacts, DcsServer
-from pgregent.doctor.unchecked import Unchecked
 from pgregent.ports.time_limits import time_limit
+from pgregent.ports.unchecked import Unchecked
 
 _SIZE = "etcd_mvcc_db_total_size_in_bytes"
 
