@@ -1,4 +1,7 @@
-"""The alerts of deploy/monitoring/alerts.yml, evaluated by Prometheus' own promtool."""
+"""Each alert in deploy/monitoring/alerts.yml fires when it should, and only then.
+
+Prometheus' promtool evaluates the rules on prepared time series.
+"""
 
 import subprocess
 from pathlib import Path

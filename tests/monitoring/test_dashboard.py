@@ -1,4 +1,4 @@
-"""A Prometheus that scrapes a real cluster answers the dashboard's queries and knows the alerts."""
+"""Tests the dashboard's queries and the alerts with a Prometheus that scrapes a real cluster."""
 
 import json
 import subprocess

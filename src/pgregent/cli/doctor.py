@@ -1,8 +1,10 @@
 """`pgregent doctor`: what endangers the cluster, with the exit codes of a monitoring plugin."""
 
 import asyncio
+import traceback
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import asdict
 from typing import Any
 
 import click
@@ -12,10 +14,9 @@ from pgregent.cli.target import target_options
 from pgregent.client.target import Target, poll_agents
 from pgregent.config.closest_name import did_you_mean
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.doctor.checks.backups import summarize
 from pgregent.doctor.examine import examine
-from pgregent.doctor.findings import CRITICAL, KINDS, OK, UNKNOWN, WARNING
-from pgregent.doctor.report import report
+from pgregent.doctor.findings import CRITICAL, INTERNAL_ERROR, KINDS, OK, UNKNOWN, WARNING
+from pgregent.doctor.report import Report, build_report
 
 EXIT_CODES = {OK: 0, WARNING: 1, CRITICAL: 2, UNKNOWN: 3}
 
@@ -33,10 +34,14 @@ class _Plugin(click.Command):
     def invoke(self, ctx: click.Context) -> Any:
         try:
             return super().invoke(ctx)
-        except BrokenPipeError:
+        except (BrokenPipeError, click.ClickException):
             raise
         except (Refused, Unavailable, OSError) as error:
             click.echo(f"pgregent: error: {error}", err=True)
+            ctx.exit(EXIT_CODES[UNKNOWN])
+        except Exception:
+            traceback.print_exc()
+            click.echo(f"pgregent: internal error: {KINDS[INTERNAL_ERROR].remedy}", err=True)
             ctx.exit(EXIT_CODES[UNKNOWN])
 
 
@@ -59,6 +64,8 @@ def command(target: Target, form: str, ignore: tuple[str, ...]) -> None:
     The exit code is that of a monitoring plugin: 0 OK, 1 warning, 2 critical, 3 unknown (a check
     could not run, or the command's input is invalid).
     """
+    if INTERNAL_ERROR in ignore:
+        raise Refused(f"--ignore: {INTERNAL_ERROR} cannot be ignored, because it may hide any risk")
     for kind in ignore:
         if kind not in KINDS:
             raise Refused(
@@ -66,31 +73,30 @@ def command(target: Target, form: str, ignore: tuple[str, ...]) -> None:
                 "shown in brackets"
             )
     findings, cluster = asyncio.run(examine(target.agents, target.key(), target.tls))
-    document = report(target.scope, findings, ignore)
-    document["backups"] = summarize(cluster)
-    document["tolerance"] = (poll_agents(target).best or {}).get("tolerance") or None
+    report = build_report(target.scope, findings, cluster, ignore)
+    tolerance = (poll_agents(target).best or {}).get("tolerance") or None
     if form == "json":
-        print_json(document)
+        print_json({**asdict(report), "tolerance": tolerance})
     else:
-        click.echo("\n".join(_lines(document)))
-    raise SystemExit(EXIT_CODES[document["status"]])
+        click.echo("\n".join(_lines(report, tolerance)))
+    raise SystemExit(EXIT_CODES[report.status])
 
 
-def _lines(document: dict[str, Any]) -> Iterator[str]:
+def _lines(report: Report, tolerance: str | None) -> Iterator[str]:
     """Yield a summary, and then each finding once for all members that have it."""
     members: dict[tuple[str, str, str, str], list[str]] = {}
-    for one in document["findings"]:
-        names = members.setdefault((one["severity"], one["kind"], one["text"], one["remedy"]), [])
-        names += [one["member"]] if one["member"] else []
+    for one in report.findings:
+        names = members.setdefault((one.severity, one.kind, one.text, one.remedy), [])
+        names += [one.member] if one.member else []
     counts = Counter(severity for severity, *_ in members)
     summary = ", ".join(
         f"{n} {severity}{'s' if n > 1 and severity not in (CRITICAL, UNKNOWN) else ''}"
         for severity, n in counts.items()
     )
-    yield f"{document['status'].upper()}: {document['scope']}: {summary or 'no findings'}"
-    if document["tolerance"]:
-        yield document["tolerance"]
-    yield document["backups"]["text"]
+    yield f"{report.status.upper()}: {report.scope}: {summary or 'no findings'}"
+    if tolerance:
+        yield tolerance
+    yield report.backups.text
     for (severity, kind, text, remedy), names in members.items():
         where = f"{', '.join(names)}: " if names else ""
         yield f"\n{severity}: {where}{text} [{kind}]\n  remedy: {remedy}"

@@ -7,14 +7,14 @@ from aiohttp import web
 
 from pgregent.api import cluster, configuration, server, status, unlogged
 from pgregent.api.route_stream import RouteStream
-from pgregent.api.shared import Work
 from pgregent.api.signed import drill, passwords, storage, wal
 from pgregent.api.signed.config import SignedConfig
 from pgregent.api.signed.operations import SignedOperations
 from pgregent.backups.endpoints import SignedBackup
 from pgregent.backups.restore.endpoints import SignedRestore
-from pgregent.doctor import endpoints
+from pgregent.doctor import endpoints as doctor
 from pgregent.upgrade.endpoints import SignedUpgrade
+from pgregent.web_page import doctor_report
 from pgregent.web_page.site import Site
 
 
@@ -32,9 +32,8 @@ def routes(
     reload: Callable[[], None],
     read_wal: wal.ReadWal,
     accept_storage_loss: storage.AcceptLoss,
-    gather_facts: Work,
+    examined: doctor.ExaminedMember,
     find_unlogged: unlogged.FindUnlogged,
-    run_probes: Work,
     configured_passwords: Callable[[], Mapping[str, str]] = dict,
 ) -> list[web.RouteDef]:
     """Return all routes."""
@@ -59,6 +58,7 @@ def routes(
         *restore.routes(),
         *gates.routes(),
         *site.routes(),
-        *endpoints.routes(node, key, tls, gather_facts, run_probes),
+        *doctor_report.routes(node, key, tls),
+        *doctor.routes(key, examined),
         *drill.routes(node, key, processes),
     ]

@@ -1,13 +1,11 @@
 """Connects an agent's loop, adapters and REST endpoints, and runs them until the agent ends."""
 
 import asyncio
-import importlib
 import logging
 import os
 import signal
 import ssl
 from collections.abc import Callable, Coroutine
-from dataclasses import replace
 from functools import partial
 
 from aiohttp import web
@@ -35,9 +33,8 @@ from pgregent.agent.reload import Reload
 from pgregent.agent.saved_key import keep_key_saved, open_keyring
 from pgregent.agent.settings import build_settings
 from pgregent.agent.state_file import StateFile
-from pgregent.agent.unapplied import check_change, find_unapplied
+from pgregent.agent.unapplied import check_change
 from pgregent.api import server as rest
-from pgregent.api.access import Access
 from pgregent.api.events import Events
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
@@ -65,6 +62,7 @@ from pgregent.core.types.observation import PgState
 from pgregent.daemon import routes as app
 from pgregent.daemon.apply_config import RunningMember
 from pgregent.daemon.start_checks import check_scope_unused
+from pgregent.doctor.endpoints import ExaminedMember
 from pgregent.doctor.probes.start import find_obstacle
 from pgregent.messages.status import ProcessIds
 from pgregent.ports import dcs as port
@@ -168,14 +166,20 @@ async def serve(
         reload=reload.request,
         read_wal=server.read_wal,
         accept_storage_loss=server.storage.accept_loss,
-        gather_facts=partial(
-            _gather_facts, config, server, state, access, load_config, watch=watch
+        examined=ExaminedMember(
+            agent=agent,
+            server=server,
+            access=access,
+            backups=watch,
+            config_at_start=config,
+            reload=reload,
+            dynamic_config=dynamic_config,
+            load_config=load_config,
         ),
         configured_passwords=lambda: {
             role.user: role.new_password or role.password for role in server.config.roles
         },
         find_unlogged=lambda: find_unlogged_tables(server.config),
-        run_probes=partial(_run_probes, reload, dynamic_config, server, agent, load_config),
     )
     runner = await _listen(rest.application([*channel.routes(), *routes], access), config, port_tls)
     await channel.start()
@@ -230,45 +234,6 @@ async def _finish_start(backup_config: BackupConfig) -> None:
     await asyncio.sleep(STARTED_AFTER_S)
     await backup_config.save()  # This agent may have taken over a running server.
     release_free_memory()
-
-
-async def _gather_facts(
-    config: AgentConfig,
-    server: LocalServer,
-    state: State,
-    access: Access,
-    load_config: Callable[[], Loaded],
-    *,
-    watch: BackupWatch,
-) -> object:
-    # Not at the start: most agents never need it. Not on the loop: it reads a dozen files.
-    await asyncio.to_thread(importlib.import_module, "pgregent.doctor.gather")
-    from pgregent.doctor.gather import gather_facts
-
-    gathering = gather_facts(config, server.config, state, access, load_config)
-    facts, backups = await asyncio.gather(gathering, watch.refresh())
-    return replace(facts, backups=backups)
-
-
-async def _run_probes(
-    reload: Reload,
-    dynamic: DynamicConfig,
-    server: LocalServer,
-    agent: Agent,
-    load_config: Callable[[], Loaded],
-) -> object:
-    await asyncio.to_thread(importlib.import_module, "pgregent.doctor.probes.run")  # As above.
-    from pgregent.doctor.probes.run import run_probes
-
-    return await run_probes(
-        reload.config,
-        dynamic.current,
-        server.config,
-        agent.state,
-        load_config,
-        post=agent.post,
-        find_unapplied=partial(find_unapplied, reload, server, agent.state),
-    )
 
 
 def _start_task(work: Coroutine[None, None, None]) -> asyncio.Task[None]:

@@ -1,58 +1,90 @@
-"""The routes of `pgregent doctor`. Its checks are imported, and work, only on request."""
+"""An agent's answers to the requests of `pgregent doctor`.
 
-import ssl
-from dataclasses import replace
+Most agents never get such a request, so the first one imports the modules that do the work. That
+reads a dozen files, and therefore happens in a thread.
+"""
+
+import asyncio
+import importlib
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any
 
 from aiohttp import web
 
-from pgregent.api.node import Node
-from pgregent.api.responses import json_errors
-from pgregent.api.shared import Shared, Work
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.agent.dynamic_config import DynamicConfig
+from pgregent.agent.loop import Agent
+from pgregent.agent.reload import Reload
+from pgregent.agent.unapplied import find_unapplied
+from pgregent.api.access import Access
+from pgregent.api.shared import Shared
 from pgregent.api.signed.route import Served, signed_route
+from pgregent.backups.watch import BackupWatch
+from pgregent.config.load import Loaded
+from pgregent.config.schema import AgentConfig
 from pgregent.core import codec
+from pgregent.doctor.facts import Facts
 from pgregent.doctor.messages import GatherFacts, RunProbes
+from pgregent.doctor.probe_results import Probes
 from pgregent.ports.keyring import Key
 
 FACTS_FRESH_S = 0.5
-PAGE_FRESH_S = 10.0
-"""Seconds for which all requests get the same answer. Anyone may request the page's."""
+"""Seconds for which all requests get the same facts."""
 
 
-def routes(
-    node: Node, key: Key, tls: ssl.SSLContext | None, gather: Work, probe: Work
-) -> list[web.RouteDef]:
-    """`gather` returns this member's `core.doctor.facts.Facts`, and `probe` its `Probes`."""
-    page = Shared(partial(_public_report, node, key, tls), PAGE_FRESH_S)
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExaminedMember:
+    """The parts of the running agent from which the facts and the probes' results come."""
 
-    async def post(work: Shared, _: object) -> web.Response:
-        return web.Response(body=codec.encode(await work.get()), content_type="application/json")
+    agent: Agent
+    server: LocalServer
+    access: Access
+    backups: BackupWatch
+    config_at_start: AgentConfig
+    reload: Reload
+    dynamic_config: DynamicConfig
+    load_config: Callable[[], Loaded]
 
-    async def get_report(_: web.Request) -> web.Response:
-        return web.json_response(await page.get())
 
+def routes(key: Key, member: ExaminedMember) -> list[web.RouteDef]:
+    facts = Shared(partial(_gather_facts, member), FACTS_FRESH_S)
+    probes = Shared(partial(_run_probes, member), 0.0)
     return [
-        signed_route(key, Served(GatherFacts, partial(post, Shared(gather, FACTS_FRESH_S)))),
-        signed_route(key, Served(RunProbes, partial(post, Shared(probe, 0.0)))),
-        web.get("/pgregent/doctor", json_errors(get_report), allow_head=False),
+        signed_route(key, Served(GatherFacts, lambda _: _respond(facts))),
+        signed_route(key, Served(RunProbes, lambda _: _respond(probes))),
     ]
 
 
-async def _public_report(node: Node, key: Key, tls: ssl.SSLContext | None) -> dict[str, Any]:
-    from pgregent.doctor.checks.backups import summarize
-    from pgregent.doctor.examine import examine
-    from pgregent.doctor.findings import KINDS
-    from pgregent.doctor.report import report
-    from pgregent.web_page.resources import resources
+async def _respond(work: Shared) -> web.Response:
+    return web.Response(body=codec.encode(await work.get()), content_type="application/json")
 
-    agents = {n: at for n, r in node.records.items() if (at := codec.api_address(r.api_url))}
-    # Anyone may request this report, so it starts no server and tries no login.
-    findings, cluster = await examine(agents, key, tls, probe=False)
-    # pgBackRest's errors name the repository's address, and values from its configuration.
-    text = "could not read the backup repository"
-    findings = [replace(f, text=text) if f.kind == "repository_unreadable" else f for f in findings]
-    private = (name for name, kind in KINDS.items() if kind.private)
-    document = report(node.scope, findings, private)
-    document["resources"] = resources(cluster) if cluster else None
-    return {**document, "backups": summarize(cluster), "at": round(node.state.epoch, 1)}
+
+async def _gather_facts(member: ExaminedMember) -> Facts:
+    await asyncio.to_thread(importlib.import_module, "pgregent.doctor.gather")
+    from pgregent.doctor.gather import gather_facts
+
+    gathering = gather_facts(
+        member.config_at_start,
+        member.server.config,
+        member.agent.state,
+        member.access,
+        member.load_config,
+    )
+    facts, backups = await asyncio.gather(gathering, member.backups.refresh())
+    return replace(facts, backups=backups)
+
+
+async def _run_probes(member: ExaminedMember) -> Probes:
+    await asyncio.to_thread(importlib.import_module, "pgregent.doctor.probes.run")
+    from pgregent.doctor.probes.run import run_probes
+
+    return await run_probes(
+        member.reload.config,
+        member.dynamic_config.current,
+        member.server.config,
+        member.agent.state,
+        member.load_config,
+        post=member.agent.post,
+        find_unapplied=partial(find_unapplied, member.reload, member.server, member.agent.state),
+    )

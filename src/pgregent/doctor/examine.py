@@ -11,7 +11,7 @@ from pgregent.core import codec
 from pgregent.core.errors import Refused
 from pgregent.core.types.register import Register
 from pgregent.doctor.facts import Cluster, Facts, has_facts
-from pgregent.doctor.findings import Finding, finding
+from pgregent.doctor.findings import INTERNAL_ERROR, Finding, finding, worst_first
 from pgregent.doctor.messages import GatherFacts, RunProbes
 from pgregent.doctor.probe_results import Probes
 from pgregent.doctor.report import run_checks
@@ -37,6 +37,10 @@ _REJECTED = {
 }
 
 
+class _AgentDefect(Exception):
+    """An agent has failed to answer because of a programming error."""
+
+
 async def examine(
     agents: Mapping[str, tuple[str, int]],
     key: Key,
@@ -52,9 +56,16 @@ async def examine(
         text = f"nothing was checked: no answer from {names}"
         return [finding("no_agent", None, text)], None
     able = [name for name, one in sorted(statuses.by_node.items()) if one and has_facts(one)]
-    answers = await asyncio.gather(
-        *(_fetch(GatherFacts(), agents[name], key, tls) for name in able)
-    )
+    defects: list[Finding] = []
+
+    async def ask(name: str, asked: Request[T]) -> T:
+        try:
+            return await _fetch(asked, agents[name], key, tls)
+        except _AgentDefect as error:
+            defects.append(finding(INTERNAL_ERROR, name, str(error)))
+            return asked.answer_type()()
+
+    answers = await asyncio.gather(*(ask(name, GatherFacts()) for name in able))
     register = None
     if fields := best.get("register"):
         stored = json.dumps({"v": codec.VERSION, **fields}).encode()
@@ -62,18 +73,16 @@ async def examine(
     facts = dict(zip(able, answers, strict=True))
     # Only now: the probes' load and connections would distort the facts.
     probed = [name for name in able if probe and facts[name].access is not None]
-    results = await asyncio.gather(
-        *(_fetch(RunProbes(), agents[name], key, tls) for name in probed)
-    )
+    results = await asyncio.gather(*(ask(name, RunProbes()) for name in probed))
     probes = dict(zip(probed, results, strict=True))
     cluster = Cluster(statuses.judged, register, statuses.by_node, statuses.problems, facts, probes)
-    return run_checks(cluster), cluster
+    return worst_first([*run_checks(cluster), *defects]), cluster
 
 
 async def _fetch(
     asked: Request[T], address: tuple[str, int], key: Key, tls: ssl.SSLContext | None
 ) -> T:
-    """Return an agent's answer, or one that says why there is none."""
+    """Return an agent's answer, or one that says why there is none. Raises _AgentDefect."""
     cls = asked.answer_type()
     limit, what = _ANSWERS[cls]
     body = json.dumps(write_request(asked)).encode()
@@ -86,6 +95,10 @@ async def _fetch(
             )
         if code == 200:
             return codec.decode(cls, answer, "its agent's answer")
+        if code == 500:
+            raise _AgentDefect(
+                f"could not check {what} because of a bug in pgregent; see its agent's log"
+            )
         why = _REJECTED.get(code, f"its agent returned HTTP status {code}; see its log")
         if cls is Probes and code in _UNKNOWN_ROUTE:
             why = "its agent is of an older release"

@@ -12,6 +12,7 @@ from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.register import Register
 from pgregent.doctor.probe_results import Probes
 from pgregent.messages.status import MemberStatus, Status
+from pgregent.ports.health import DcsFacts, Disk
 from pgregent.ports.unchecked import Unchecked
 
 
@@ -63,16 +64,6 @@ class ServerFacts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Disk:
-    """The size and free bytes of a file system. `directory` is the first of the member's
-    directories that lies on it."""
-
-    directory: str
-    size: int
-    free: int
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class CertificateFile:
     """A certificate file, which the setting `key` names. `left` has the seconds until each
     certificate in the file expires."""
@@ -82,31 +73,6 @@ class CertificateFile:
     is_ca: bool
     left: tuple[float, ...]
     changed_ago: float
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DcsServer:
-    """One server of the DCS. `error` is empty if the server works. `size` and `quota` are its
-    database's bytes and their limit, or 0 if no limit is known."""
-
-    name: str
-    error: str = ""
-    size: int = 0
-    quota: int = 0
-    host: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class DcsFacts:
-    """The state of the DCS's servers as one member sees it. `product` is the kind of DCS, named
-    like its section in the configuration file."""
-
-    product: str
-    servers: tuple[DcsServer, ...] = ()
-    ensemble: int = 0
-    """The number of voting servers; 0 if the DCS does not tell."""
-    alarms: tuple[str, ...] = ()
-    unchecked: tuple[Unchecked, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

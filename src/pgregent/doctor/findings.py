@@ -1,6 +1,6 @@
 """The kinds of findings, with their severities and remedies. Users' programs read the kinds."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from pgregent.core.types import problem_kinds as kinds
@@ -13,6 +13,8 @@ CRITICAL = "critical"
 SEVERITIES = (CRITICAL, WARNING, UNKNOWN, NOTE)
 """The severities of findings, the worst first, as monitoring plugins rank them. A note needs no
 action."""
+INTERNAL_ERROR = "internal_error"
+"""The kind of finding that reports a programming error in pgregent."""
 DAY = 86400.0
 _LISTED = 5
 
@@ -279,8 +281,11 @@ KINDS = {
         severity=WARNING, remedy="unless this is a staging cluster, remove pgregent.drill"
     ),
     "not_checked": Kind(severity=UNKNOWN, remedy="remove the cause, or check this manually"),
+    INTERNAL_ERROR: Kind(
+        severity=UNKNOWN,
+        remedy="report this in pgregent's issue tracker, with the output of `pgregent --version`",
+    ),
 }
-_OF_NEWER_RELEASE = Kind(severity=WARNING, remedy="run `pgregent doctor` of this member's release")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -299,7 +304,7 @@ def finding(
     kind: str, member: str | None, text: str, severity: str = "", remedy: str = ""
 ) -> Finding:
     """Return a finding; its severity and remedy default to those of its kind."""
-    usual = KINDS.get(kind, _OF_NEWER_RELEASE)
+    usual = KINDS[kind]
     return Finding(
         kind=kind,
         severity=severity or usual.severity,
@@ -307,6 +312,11 @@ def finding(
         text=text,
         remedy=remedy or usual.remedy,
     )
+
+
+def worst_first(findings: Iterable[Finding]) -> list[Finding]:
+    """Sort the findings by severity, and drop duplicates."""
+    return sorted(dict.fromkeys(findings), key=lambda one: SEVERITIES.index(one.severity))
 
 
 def format_size(size: int) -> str:

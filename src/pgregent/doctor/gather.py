@@ -29,14 +29,9 @@ from pgregent.core.state import State
 from pgregent.core.timing import replaced_after
 from pgregent.doctor.checks.differences import COMPARED
 from pgregent.doctor.checks.maintenance import UNSAFE
-from pgregent.doctor.facts import (
-    AccessFacts,
-    CertificateFile,
-    DcsFacts,
-    Facts,
-    ServerFacts,
-)
+from pgregent.doctor.facts import AccessFacts, CertificateFile, Facts, ServerFacts
 from pgregent.doctor.queries import server_facts
+from pgregent.ports.health import DcsFacts
 from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
 from pgregent.utilities.threads import start_thread

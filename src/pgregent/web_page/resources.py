@@ -7,8 +7,9 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from pgregent.doctor.checks.storage import CRITICAL_FREE, MIN_FREE, check_slots
-from pgregent.doctor.facts import Cluster, DcsFacts, DcsServer, Disk, Facts, ServerFacts
+from pgregent.doctor.facts import Cluster, Facts, ServerFacts
 from pgregent.doctor.findings import format_size
+from pgregent.ports.health import DcsFacts, DcsServer, Disk
 
 MAX_SLOTS = 3
 MIN_RETAINED = 1 << 20

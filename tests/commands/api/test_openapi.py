@@ -79,9 +79,8 @@ def test_the_document_lists_the_agents_routes(document: Any) -> None:
         reload=lambda: None,
         read_wal=read_wal,
         accept_storage_loss=cast(Any, None),
-        gather_facts=reload,
+        examined=cast(Any, None),
         find_unlogged=cast(Any, None),
-        run_probes=reload,
     )
     found = {(route.method, route.path.rstrip("/") or "/") for route in routes}
     assert {entry for entry in found if entry[0] not in IMPLIED_METHODS} == operations(

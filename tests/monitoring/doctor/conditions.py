@@ -1,4 +1,4 @@
-"""Causes conditions in a real cluster, and waits for their findings."""
+"""These helpers cause faults in a real cluster, and wait until `pgregent doctor` finds them."""
 
 import asyncio
 from collections.abc import Callable, Iterator

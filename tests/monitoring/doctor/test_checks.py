@@ -1,6 +1,10 @@
-"""The checks over the statuses of real core states; the exit codes; the manual and the alerts."""
+"""Tests the checks of `pgregent doctor` on statuses that are built from states of the core.
+
+It also tests the command's exit codes, and that the manual and the alerts agree with the checks.
+"""
 
 import asyncio
+import pkgutil
 import re
 import subprocess
 import sys
@@ -10,12 +14,15 @@ from typing import Any, cast
 
 import pytest
 import yaml
+from aiohttp.test_utils import TestServer
 from click.testing import CliRunner
 
 from pgregent.agent.authentication import build_access, cluster_key
 from pgregent.api.client import Statuses
 from pgregent.api.metrics import PROBLEMS
+from pgregent.api.server import application
 from pgregent.api.shared import Shared
+from pgregent.api.status import routes as status_routes
 from pgregent.api.status import status
 from pgregent.cli.main import main
 from pgregent.config.load import check_config
@@ -23,11 +30,14 @@ from pgregent.core.state import State
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.observation import PgState, Problem
 from pgregent.core.types.register import FINISHED, UPGRADED, SyncSet, Upgrade
+from pgregent.doctor import checks, endpoints
 from pgregent.doctor.checks import backups, maintenance, redundancy, storage
+from pgregent.doctor.examine import examine
 from pgregent.doctor.facts import Cluster, Facts, OldestId, ServerFacts
 from pgregent.doctor.findings import KINDS, finding
 from pgregent.doctor.gather import access_facts
-from pgregent.doctor.report import report, run_checks
+from pgregent.doctor.report import SUBJECTS, build_report, run_checks
+from pgregent.ports.health import Disk
 from pgregent.ports.keyring import Keyring
 from tests.agent.config.test_load import MINIMAL
 from tests.monitoring.doctor.test_host_and_dcs import ROLE
@@ -114,7 +124,34 @@ def test_a_kept_member_is_not_down_until_the_upgrade_is_finished() -> None:
 def test_the_agents_view_of_the_dcs() -> None:
     assert kinds(primary(), dcs={"ok": False, "why": "down"}) == {("dcs_unreachable", "n2")}
     assert kinds(primary(), dcs={"ok": True, "lost": "empty"}) == {("dcs_lost", "n2")}
-    assert kinds(primary(), dcs="unexpected") == {("not_checked", None)}
+
+
+def test_an_exception_in_a_check_is_a_defect_and_the_other_checks_run() -> None:
+    own = status(node(primary()), dict)
+    impossible = Disk(directory="/data", size=0, free=-1)
+    facts = {"n1": Facts(disks=(impossible,), config_warnings=1)}
+    statuses = dict.fromkeys(("n1", "n2", "n3"), own)
+    cluster = Cluster(own, None, statuses, {}, facts)
+    report = build_report("demo", run_checks(cluster), cluster, ["not_checked"])
+    assert report.status == "unknown"
+    assert [one.kind for one in report.findings] == ["internal_error", "config_warnings"]
+    assert "check_disks" in report.findings[0].text
+    assert "ZeroDivisionError" in report.findings[0].text
+
+
+async def test_an_exception_in_an_agent_is_a_defect() -> None:
+    broken = endpoints.routes(b"key", cast(Any, None))
+    async with TestServer(application([*status_routes(node(primary()), dict), *broken])) as agent:
+        assert agent.port is not None
+        found, _ = await examine({"n1": (agent.host, agent.port)}, b"key", None)
+    assert ("internal_error", "n1") in {(one.kind, one.member) for one in found}
+
+
+def test_no_module_of_checks_and_no_kind_is_forgotten() -> None:
+    modules = {one.name for one in pkgutil.iter_modules(checks.__path__, f"{checks.__name__}.")}
+    assert {module.__name__ for module in SUBJECTS} == modules
+    source = "".join(file.read_text() for file in (ROOT / "src/pgregent/doctor").rglob("*.py"))
+    assert set(re.findall(r'\bfinding\(\s*"(\w+)"', source)) <= KINDS.keys()
 
 
 @pytest.mark.parametrize("kind", [*PROBLEMS, "of_a_newer_release"])
@@ -188,11 +225,21 @@ def test_backups(changes: dict[str, Any], expected: tuple[str, str | None] | Non
 
 def test_a_check_that_could_not_run_is_not_ok() -> None:
     found = [finding(kind, None, "") for kind in ("no_archive", "not_checked", "paused")]
-    statuses = [report("demo", found[:count])["status"] for count in range(4)]
+    statuses = [build_report("demo", found[:count], None).status for count in range(4)]
     assert statuses == ["ok", "ok", "unknown", "warning"]
 
 
-@pytest.mark.parametrize("bad", [("--ignore", "pasued"), ("--bad",), ("-f", "x"), ("-d", "x"), ()])
+@pytest.mark.parametrize(
+    "bad",
+    [
+        ("--ignore", "pasued"),
+        ("--bad",),
+        ("-f", "x"),
+        ("-d", "x"),
+        (),
+        ("--ignore", "internal_error"),
+    ],
+)
 def test_exit_codes_without_agents(tmp_path: Path, bad: tuple[str, ...]) -> None:
     roles = {"superuser": ROLE, "replication": ROLE}
     document = {

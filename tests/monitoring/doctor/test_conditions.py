@@ -1,6 +1,6 @@
-"""Each condition that an agent notices is in `why`, in `doctor`, and in a metric.
+"""Each problem that an agent notices appears in `pgregent why`, `pgregent doctor` and a metric.
 
-The observations are those that tests/postgresql gets from real servers.
+No server runs. The observations are those that tests/postgresql gets from real servers.
 """
 
 from dataclasses import replace

@@ -1,4 +1,7 @@
-"""The facts of a member whose PostgreSQL is down: real files, certificates and DCS servers."""
+"""Tests what `pgregent doctor` finds out about a member whose PostgreSQL is down.
+
+The files, the certificates and the DCS servers are real.
+"""
 
 import asyncio
 import urllib.error

@@ -1,4 +1,7 @@
-"""Which programs `doctor` looks for in a shell command: none that the command may not need."""
+"""Tests which programs `pgregent doctor` finds in the text of a shell command.
+
+It must not require a program that the command may never run.
+"""
 
 import pytest
 

@@ -1,6 +1,6 @@
-"""What works only until the next restart, connection or promotion, caused on one real cluster.
+"""`pgregent doctor` finds faults that would show only at the next restart, login or promotion.
 
-A run of the probes takes seconds, so each test causes several conditions at once.
+The tests share one real cluster. The probes take seconds, so each test causes several faults.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""`pgregent doctor` on one real cluster. Each test causes conditions, and then undoes them."""
+"""Tests `pgregent doctor` on one real cluster. Each test causes faults, and then repairs them."""
 
 import asyncio
 import json

@@ -1,4 +1,7 @@
-"""Commands and `doctor` name what is not in effect, and the agent logs what it undoes."""
+"""On a real cluster, the commands name each configured setting that is not in effect.
+
+The agent also logs each manual change that it undoes.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace

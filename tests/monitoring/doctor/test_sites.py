@@ -1,4 +1,7 @@
-"""Which site a cluster cannot afford to lose."""
+"""`pgregent doctor` names the sites whose failure would lose commits or stop the cluster.
+
+The check runs on prepared statuses, without servers.
+"""
 
 import pytest
 
@@ -6,7 +9,8 @@ from pgregent.api.dcs_survey import DcsSurvey
 from pgregent.api.status import status
 from pgregent.core.types.register import SyncSet
 from pgregent.doctor.checks.sites import check_sites
-from pgregent.doctor.facts import Cluster, DcsFacts, DcsServer, Facts
+from pgregent.doctor.facts import Cluster, Facts
+from pgregent.ports.health import DcsFacts, DcsServer
 from tests.commands.api.test_forecast import ensemble, on_hosts
 from tests.rigs.api.members import N1, N2, N3, node, with_register
 

@@ -1,4 +1,4 @@
-"""The page in Chromium, while the agent that serves it and its PostgreSQL fail."""
+"""Tests the web page in Chromium, also while the agent that serves it and its PostgreSQL fail."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""The phases of write downtime, with the real core in the simulator."""
+"""Tests how write downtime is divided into phases, with the real core in the simulator."""
 
 from collections import defaultdict
 from collections.abc import Mapping

@@ -1,9 +1,10 @@
-"""What the page says about disks, connections, slots and the DCS, given the facts of `doctor`."""
+"""Tests what the web page says about disks, connections, slots and the DCS, on prepared facts."""
 
 from dataclasses import replace
 from typing import Any
 
-from pgregent.doctor.facts import Cluster, DcsFacts, DcsServer, Disk, Facts, ServerFacts, Slot
+from pgregent.doctor.facts import Cluster, Facts, ServerFacts, Slot
+from pgregent.ports.health import DcsFacts, DcsServer, Disk
 from pgregent.ports.unchecked import Unchecked
 from pgregent.web_page.resources import resources
 

@@ -1,4 +1,4 @@
-"""The page's files and its events, from the real server on loopback."""
+"""Tests how the agent's real HTTP server delivers the web page's files and its event stream."""
 
 import asyncio
 import contextlib

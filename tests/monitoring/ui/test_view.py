@@ -1,4 +1,4 @@
-"""The data that the page shows, from real states of the core."""
+"""Tests the data that the web page shows for prepared states of the core."""
 
 from dataclasses import replace
 from typing import Any

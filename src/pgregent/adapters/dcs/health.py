@@ -5,7 +5,7 @@ from typing import TypeVar
 
 from pgregent.adapters.dcs.http_link import HttpLink
 from pgregent.core.errors import Unavailable
-from pgregent.doctor.facts import DcsFacts, DcsServer
+from pgregent.ports.health import DcsFacts, DcsServer
 
 L = TypeVar("L", bound=HttpLink)
 

@@ -1,7 +1,7 @@
 """Checks the backups and their tests, and reports their ages."""
 
 from collections.abc import Iterator
-from typing import Any
+from dataclasses import dataclass
 
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.findings import DAY, Finding, finding, format_duration
@@ -16,6 +16,17 @@ _SHOWN = {
 }
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BackupSummary:
+    """The Unix times of the last events: 0 means never, and None that no member knows."""
+
+    last_backup: float | None
+    last_archived: float | None
+    last_successful_test: float | None
+    text: str
+    """The ages of these events, as one line for the operator."""
+
+
 def _newest(cluster: Cluster, field: str) -> tuple[float | None, float]:
     """Return the latest time that any member reports for the event `field`, such as last_backup,
     and its age in seconds. The time is 0 if the event never happened, and None if nobody knows."""
@@ -23,16 +34,15 @@ def _newest(cluster: Cluster, field: str) -> tuple[float | None, float]:
     return max(((at, max(0, now - at)) for at, now in found if at is not None), default=(None, 0))
 
 
-def summarize(cluster: Cluster | None) -> dict[str, Any]:
-    """Return the times of the last backup, the last archived WAL and the last successful backup
-    test. The key `text` has their ages as one line for the operator."""
+def summarize(cluster: Cluster | None) -> BackupSummary:
     found = {field: _newest(cluster, field) if cluster else (None, 0) for field in _SHOWN}
     ages = (
         f"{_SHOWN[field]}: "
         + (f"{format_duration(age)} ago" if at else "unknown" if at is None else "none")
         for field, (at, age) in found.items()
     )
-    return {field: at for field, (at, _) in found.items()} | {"text": "; ".join(ages)}
+    times = {field: at for field, (at, _) in found.items()}
+    return BackupSummary(**times, text="; ".join(ages))
 
 
 def check_backups(cluster: Cluster) -> Iterator[Finding]:

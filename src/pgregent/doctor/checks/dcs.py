@@ -4,8 +4,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from pgregent.doctor.checks.storage import CRITICAL_FREE, MIN_FREE
-from pgregent.doctor.facts import Cluster, DcsFacts
+from pgregent.doctor.facts import Cluster
 from pgregent.doctor.findings import CRITICAL, NOTE, Finding, finding, format_size
+from pgregent.ports.health import DcsFacts
 
 
 def check_dcs(cluster: Cluster) -> Iterator[Finding]:

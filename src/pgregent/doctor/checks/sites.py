@@ -2,8 +2,9 @@
 
 from collections.abc import Iterator
 
-from pgregent.doctor.facts import Cluster, DcsFacts
+from pgregent.doctor.facts import Cluster
 from pgregent.doctor.findings import NOTE, Finding, finding, format_list
+from pgregent.ports.health import DcsFacts
 
 _SPREAD = (
     "start the DCS's servers that are down, and run the DCS in three sites, with less than half of "

@@ -1,0 +1,2 @@
+"""The trials that an agent makes for `pgregent doctor`, such as a start of PostgreSQL and logins to
+the other members. The entry point is `run.run_probes`."""

@@ -9,7 +9,7 @@ from pgregent.adapters.dcs.health import examine
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown, host_of
 from pgregent.core.errors import Unavailable
 from pgregent.core.reports.dcs_majority import Ensemble, Server
-from pgregent.doctor.facts import DcsFacts, DcsServer
+from pgregent.ports.health import DcsFacts, DcsServer
 from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
 
@@ -32,19 +32,25 @@ async def _ask_about_servers(link: Link) -> DcsFacts:
     deadline = time.monotonic() + time_limit(CALL_TIMEOUT_S)
     try:
         report: Any = (await link.request("GET", "operator/autopilot/health", deadline)).json()
-        servers = tuple(
-            DcsServer(
-                name=f"Consul {one['Name']}",
-                error="" if one["Healthy"] else "Consul finds it unhealthy",
-                host=host_of(one["Address"]),
-            )
-            for one in report["Servers"]
-        )
-        return DcsFacts("consul", servers, sum(one["Voter"] for one in report["Servers"]))
     except (Unavailable, OutcomeUnknown) as error:
-        why = str(error)
+        return _unchecked(link, str(error))
+    try:
+        rows = [(one["Name"], one["Healthy"], one["Address"]) for one in report["Servers"]]
+        voters = sum(one["Voter"] for one in report["Servers"])
     except (KeyError, TypeError):
-        why = "Consul has no report on them"
+        return _unchecked(link, "Consul has no report on them")
+    servers = tuple(
+        DcsServer(
+            name=f"Consul {name}",
+            error="" if is_healthy else "Consul finds it unhealthy",
+            host=host_of(address),
+        )
+        for name, is_healthy, address in rows
+    )
+    return DcsFacts("consul", servers, voters)
+
+
+def _unchecked(link: Link, why: str) -> DcsFacts:
     return DcsFacts(
         "consul",
         (DcsServer(name=link.name),),

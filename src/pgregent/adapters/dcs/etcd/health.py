@@ -14,7 +14,7 @@ from pgregent.adapters.dcs.health import examine
 from pgregent.adapters.dcs.network import CALL_TIMEOUT_S, OutcomeUnknown
 from pgregent.core.errors import Unavailable
 from pgregent.core.reports.dcs_majority import Ensemble, Server
-from pgregent.doctor.facts import DcsFacts, DcsServer
+from pgregent.ports.health import DcsFacts, DcsServer
 from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
 

@@ -9,7 +9,7 @@ from pgregent.adapters import dns
 from pgregent.adapters.dcs.network import connect_timeout, host_of
 from pgregent.adapters.dcs.zookeeper.options import ZookeeperOptions
 from pgregent.core.reports.dcs_majority import Ensemble, Server
-from pgregent.doctor.facts import DcsFacts, DcsServer
+from pgregent.ports.health import DcsFacts, DcsServer
 from pgregent.ports.unchecked import Unchecked
 
 _MODE = re.compile(r"^Mode: (\S+)", re.MULTILINE)

@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from pgregent.doctor.facts import Disk
+from pgregent.ports.health import Disk
 
 
 def disk_space(data_dir: Path) -> tuple[Disk, ...]:

@@ -1,0 +1,51 @@
+"""Serves the findings of `pgregent doctor` to the web page. The first request imports the checks.
+
+Anyone may request this report, so it runs no probes, and omits what would help an attacker.
+"""
+
+import ssl
+from dataclasses import asdict, replace
+from functools import partial
+from typing import Any
+
+from aiohttp import web
+
+from pgregent.api.node import Node
+from pgregent.api.responses import json_errors
+from pgregent.api.shared import Shared
+from pgregent.core import codec
+from pgregent.ports.keyring import Key
+
+FRESH_S = 10.0
+"""Seconds for which all requests get the same report."""
+_PUBLIC_TEXTS = {
+    "repository_unreadable": "could not read the backup repository",
+    "internal_error": "a check failed because of a bug in pgregent; `pgregent doctor` has details",
+}
+"""Replacements for the texts that quote an error, which may contain an address or a secret."""
+
+
+def routes(node: Node, key: Key, tls: ssl.SSLContext | None) -> list[web.RouteDef]:
+    shared = Shared(partial(_public_report, node, key, tls), FRESH_S)
+
+    async def get_report(_: web.Request) -> web.Response:
+        return web.json_response(await shared.get())
+
+    return [web.get("/pgregent/doctor", json_errors(get_report), allow_head=False)]
+
+
+async def _public_report(node: Node, key: Key, tls: ssl.SSLContext | None) -> dict[str, Any]:
+    from pgregent.doctor.examine import examine
+    from pgregent.doctor.findings import KINDS
+    from pgregent.doctor.report import build_report
+    from pgregent.web_page.resources import resources
+
+    agents = {n: at for n, r in node.records.items() if (at := codec.api_address(r.api_url))}
+    findings, cluster = await examine(agents, key, tls, probe=False)
+    findings = [replace(one, text=_PUBLIC_TEXTS.get(one.kind, one.text)) for one in findings]
+    private = (name for name, kind in KINDS.items() if kind.private)
+    return {
+        **asdict(build_report(node.scope, findings, cluster, private)),
+        "resources": resources(cluster) if cluster else None,
+        "at": round(node.state.epoch, 1),
+    }
