@@ -5,7 +5,6 @@ from typing import TYPE_CHECKING, Any
 
 from pgregent.adapters.dcs.network import NetworkDcs
 from pgregent.adapters.dcs.tls import client_context
-from pgregent.agent.memory import import_aiohttp_without_certificates
 from pgregent.config.schema import DCS_SECTIONS, AgentConfig
 from pgregent.config.sections.consul import Consul
 from pgregent.config.sections.etcd import Etcd3
@@ -44,7 +43,6 @@ def _network_client(config: AgentConfig, client: str) -> NetworkDcs[Any]:
         from pgregent.adapters.dcs.zookeeper.store import ZookeeperDcs
 
         return ZookeeperDcs(zookeeper_options(config.zookeeper), client)
-    import_aiohttp_without_certificates()
     if config.etcd3 is not None:
         from pgregent.adapters.dcs.etcd.store import EtcdDcs
 

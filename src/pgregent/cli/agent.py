@@ -43,7 +43,6 @@ def agent(config: str | None) -> None:
     loaded = load(path, environ)
     forget_secrets(os.environ)
     memory.share_one_heap()
-    memory.import_aiohttp_without_certificates()
     from pgregent.daemon.main import run_agent
 
     memory.collect_garbage_early()

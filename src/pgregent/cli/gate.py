@@ -73,9 +73,6 @@ def command(
     PGREGENT_GATE_AGENTS is a list with commas or spaces. `pgregent up` starts its own gate with
     DIR instead of options.
     """
-    from pgregent.agent.memory import import_aiohttp_without_certificates
-
-    import_aiohttp_without_certificates()
     if directory is not None:
         _run_in_directory(directory)
         return

@@ -2,12 +2,16 @@
 
 The text of an error may be translated, so only its SQLSTATE is judged. libpq prints that code if
 its verbosity is raised before the server replies. psycopg offers no way to do so, and therefore
-this module polls the new connection itself.
+this module polls the new connection itself, and finds libpq through psycopg's private modules.
+
+If a release of psycopg changes those modules, logins still work, but their errors have no code and
+count as harmless. `probe.py` then still finds the faults that precede authentication.
 """
 
 import asyncio
 import ctypes
 import functools
+import logging
 import re
 import sys
 from collections.abc import Callable
@@ -21,7 +25,6 @@ from psycopg.rows import dict_row
 
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.monitor.probe import OF_DATABASE, is_fault
-from pgregent.adapters.postgres.monitor.scram_keys import ScramKeys
 
 # libpq's PGVerbosity
 _DEFAULT = 1
@@ -31,16 +34,15 @@ _SERVER_ERROR = re.compile(r":  ([0-9A-Z]{5}): (.*)")
 _OF_AUTHENTICATION = re.compile(r".*\n.*, auth\.c:\d+")
 """An error and its location, which shows that it concerns only this client's pg_hba.conf line."""
 _LOCK_NOT_AVAILABLE = "55P03"
-_INVALID_PASSWORD = "28P01"
+
+log = logging.getLogger("pgregent")
 
 
 class Login:
     """Collects the server's errors during one `sql.connect`. That makes an attempt for each
     database and password, and libpq may repeat each with and without TLS."""
 
-    def __init__(self, keys: ScramKeys) -> None:
-        self._keys = keys
-        self._was_password_rejected = False
+    def __init__(self) -> None:
         self._errors: dict[str, dict[str, str]] = {}
         """The messages by database and SQLSTATE."""
 
@@ -63,27 +65,15 @@ class Login:
 
     async def attempt(self, **parameters: Any) -> sql.Connection:
         """Connect with these libpq parameters. Raises psycopg.OperationalError."""
-        if keys := self._keys.options(parameters["password"]):
-            try:
-                return await self._connect(parameters | dict(keys))
-            except psycopg.OperationalError:
-                if not self._was_password_rejected:
-                    raise
-                # The same password may have been set again, which changes its salt.
-                self._keys.forget()
-        return await self._connect(parameters)
-
-    async def _connect(self, parameters: dict[str, Any]) -> sql.Connection:
         errors = self._errors.setdefault(parameters["dbname"], {})
         pgconn = pq.PGconn.connect_start(make_conninfo(**parameters).encode())
         try:
-            _verbosity_setter()(pgconn.pgconn_ptr, _VERBOSE)
+            _set_verbosity(pgconn, _VERBOSE)
             if not await _complete(pgconn):
                 text = pgconn.error_message.decode(errors="replace")
-                self._was_password_rejected = _INVALID_PASSWORD in text
                 errors.update(_SERVER_ERROR.findall(_OF_AUTHENTICATION.sub("", text)))
                 raise psycopg.OperationalError(_SERVER_ERROR.sub(r":  \2", text))
-            _verbosity_setter()(pgconn.pgconn_ptr, _DEFAULT)
+            _set_verbosity(pgconn, _DEFAULT)
             pgconn.nonblocking = 1
         except BaseException:
             pgconn.finish()
@@ -108,11 +98,26 @@ async def _complete(pgconn: PGconn) -> bool:
     return pgconn.status == pq.ConnStatus.OK
 
 
+def _set_verbosity(pgconn: PGconn, verbosity: int) -> None:
+    if (setter := _verbosity_setter()) is not None:
+        setter(pgconn.pgconn_ptr, verbosity)
+
+
 @functools.cache
-def _verbosity_setter() -> Callable[[int | None, int], int]:
-    """Return PQsetErrorVerbosity of the libpq that psycopg uses, which may be a private copy."""
-    module = sys.modules[pq.PGconn.__module__]
-    # The look-up in an extension module includes the libraries that it is linked to.
-    library = module.impl.pq if pq.__impl__ == "python" else ctypes.CDLL(module.__file__)
+def _verbosity_setter() -> Callable[[int | None, int], int] | None:
+    """Return PQsetErrorVerbosity of the libpq that psycopg uses, which may be a private copy. If
+    that function cannot be found, warn and return None."""
     prototype = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_int)
-    return prototype(("PQsetErrorVerbosity", library))
+    try:
+        module = sys.modules[pq.PGconn.__module__]
+        # The look-up in an extension module includes the libraries that it is linked to.
+        library = module.impl.pq if pq.__impl__ == "python" else ctypes.CDLL(module.__file__)
+        return prototype(("PQsetErrorVerbosity", library))
+    except (AttributeError, KeyError, OSError) as error:
+        log.warning(
+            "could not find libpq in psycopg %s (%r), so sessions that fail after authentication "
+            "will cause no failover: install an older psycopg, and report this to pgregent",
+            psycopg.__version__,
+            error,
+        )
+        return None
