@@ -1,4 +1,4 @@
-"""The agent around the real core: agent/loop.py and agent/execute.py in virtual time."""
+"""Runs the real core in virtual time, as agent/loop.py and agent/execute.py do in production."""
 
 from collections import deque
 from collections.abc import Callable
@@ -87,7 +87,7 @@ SILENT_AFTER = 0.25
 
 
 class SimAgent:
-    """One run of an agent."""
+    """Simulates one agent process, which passes events to the core and carries out its effects."""
 
     def __init__(self, node: "Node") -> None:
         self.node, self.world = node, node.world
@@ -144,11 +144,12 @@ class SimAgent:
         self._go_on(effects, event)
 
     def persist(self) -> None:
-        """The durable state is on disk."""
+        """Save the core's durable state on the node's disk."""
         self.node.store = self.state.durable
 
     def _persist_slowly(self, effects: list[Effect], event: Event) -> None:
-        """Nothing else happens in this process while it waits for its disk."""
+        """Save the durable state on a slow disk, and then carry out the effects. The agent does
+        nothing else while it waits."""
         self.proc.frozen += 1
 
         def synced() -> None:
@@ -177,7 +178,8 @@ class SimAgent:
             self._look_soon()
 
     def _crashes(self) -> bool:
-        """The delay between a decision, its fsync, and its effects."""
+        """Crash the agent at random between a decision, its fsync and its effects. Return whether
+        it has crashed."""
         if self.world.chance(self.world.rates.crash_in_step):
             self.world.hit("an agent crashes between a decision and its disk")
             self.node.kill_agent()
@@ -186,7 +188,7 @@ class SimAgent:
         return False
 
     def server_exited(self, why: str) -> None:
-        """The guard says so."""
+        """Handle the guard's report that PostgreSQL has exited."""
         self.port.gone()
         if not self.port.stopping:
             self.post(PostgresExited(why))
@@ -199,7 +201,7 @@ class SimAgent:
         self._look_soon()
 
     def thawed(self) -> None:
-        """After a long sleep every channel turns out to be closed by the peers."""
+        """Close some peer channels at random, as peers do while an agent is frozen."""
         for name in self.node.cluster:
             if name != self.node.name and self.world.random.random() < 0.3:
                 self.peer_closed(name, True)
@@ -289,7 +291,7 @@ class SimAgent:
             self._script = self._spawn(self._run_script(effect), lambda r, e: self.post(r))
 
     def _run_script(self, effect: RunScript) -> Work:
-        """A simulated command is the seconds that it takes, and its exit code."""
+        """Run a simulated script, whose command consists of its duration and its exit code."""
         seconds, code = effect.command
         yield float(seconds)
         self.node.say(f"{effect.name} exits with code {code}")
@@ -447,7 +449,8 @@ class SimAgent:
         self.world.call(every / self.node.clock_rate, self.proc, self._tick)
 
     def _watched(self) -> None:
-        """Of the real stores, only etcd sends the value with the notification."""
+        """Handle the DCS's notification of a change. Only some notifications carry the new
+        register, because among the real stores only etcd sends the value."""
         if not self.proc.alive:
             return
         dcs, delay = self.node.cluster_.dcs, self.world.between(0.0005, 0.05)
@@ -498,8 +501,8 @@ class SimAgent:
         self.world.call(self._look_at - at, self.proc, self._look, self._look_timer)
 
     def _hesitation(self) -> float:
-        """By how much one of many standbys puts off reading and polling. A real one does so only
-        while it has nothing to replay."""
+        """Return the seconds by which one of many standbys delays reading the DCS and polling its
+        server. A real standby does so only while it has nothing to replay."""
         waits = (self.state.running or self.state.stopped) and not self.state.is_primary
         return 0.04 * (self.state.crowding - 1) if waits else 0.0
 
@@ -533,14 +536,15 @@ class SimAgent:
 
 
 class Channel:
-    """Records between agents (and to the gates): the latest state, in order, sometimes lost."""
+    """Carries each agent's heartbeats to the other agents and to the gates. They arrive in order,
+    unless a fault drops, delays or repeats one."""
 
     def __init__(self, cluster: Any) -> None:
         self.cluster, self.world = cluster, cluster.world
         self._latest: dict[tuple[str, str], Record] = {}
         self._arrives: dict[tuple[str, str], float] = {}
         self.late_until = 0.0
-        """When the last delayed record arrives."""
+        """The last delayed heartbeat arrives at this time."""
         self._retrying: set[tuple[str, str]] = set()
 
     def publish(self, record: Record, skipped: frozenset[str]) -> None:
@@ -587,8 +591,8 @@ class Channel:
             self.world.call(0.0, agent.proc, agent.post, PeerHeard(record))
 
     def _can_connect(self, one: str, other: str) -> bool:
-        """No file has `pgregent.peers`. So two agents need each other's address, unless both lack
-        the DCS and one introduces itself."""
+        """Return whether two agents can connect. No simulated member sets `pgregent.peers`, so each
+        needs the other's address, unless both lack the DCS and one introduces itself."""
         knows = self._knows(one, other), self._knows(other, one)
         return all(knows) or (any(knows) and not (self._has_dcs(one) or self._has_dcs(other)))
 
@@ -606,7 +610,8 @@ class Channel:
             self._arrive(source, target, self._latest[source, target])
 
     def closed(self, source: str, silently: bool) -> None:
-        """The agent of `source` is gone; the others' kernels say so, if they can be reached."""
+        """Tell the reachable peers that their connection to the agent of `source` has closed. With
+        `silently`, they learn nothing."""
         if silently:
             return
         for target, node in self.cluster.nodes.items():

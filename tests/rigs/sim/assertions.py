@@ -1,10 +1,10 @@
-"""The rules that the core's docstrings state, as assertions about one step of one member.
+"""Checks one step of one member against the rules in the core's docstrings.
 
 `invariants.py` sees the whole cluster, and reports harm such as a lost commit. A broken rule often
 does harm only after further faults, so these assertions find a bug in fewer runs. A real agent does
 not run them, because a wrong assertion would stop it.
 
-Each function yields pairs: whether a rule holds, and the sentence that states the rule.
+Each function yields pairs: whether an assertion holds, and the sentence that states it.
 """
 
 from collections.abc import Callable, Iterator
@@ -38,11 +38,11 @@ from pgregent.core.wal.timelines import is_accepted_loss
 Rules = Iterator[tuple[bool, str]]
 
 enabled = True
-"""False while a mutant runs, whose test has to show the harm that the injected bug does."""
+"""This is False while a mutant runs, whose test has to show the harm of the injected bug."""
 
 
 def broken_rules(before: Durable, state: State, effects: list[Effect]) -> list[str]:
-    """The rules that a step has broken. `before` is the member's saved state before that step."""
+    """Return each rule that a step has broken. `before` is the saved state before that step."""
     broken: list[str] = []
     if state.durable is not before:
         broken += [rule for holds, rule in _saved_state(before, state.durable) if not holds]
@@ -164,7 +164,7 @@ def _sync_set(sync_set: SyncSet) -> Rules:
 
 def _register_change(state: State, old: Register, new: Register) -> Rules:
     if not old.system_id:
-        return  # The cluster has no data yet, and another member may begin to create it anew.
+        return  # The cluster has no data yet, and another member may begin to create it again.
     yield (
         new.round > old.round if new.electing and not old.electing else new.round >= old.round,
         "The round never falls, and each election raises it, so that no old vote counts again.",

@@ -16,31 +16,33 @@ from tests.rigs.sim.tape import Tape
 from tests.rigs.sim.world import Rates
 
 OPERATOR_AFTER = 15.0
-"""Seconds after which the operator is called where the members wait for that."""
+"""The operator steps in this many seconds after the faults end, if the members need help."""
 
 
 class Chaos:
-    """The swarm's choices for one schedule, and what has to be undone."""
+    """Chooses the targets and durations of one schedule's faults, and ends those faults again."""
 
     def __init__(self, cluster: Cluster, tape: Tape) -> None:
         self.cluster, self.world = cluster, cluster.world
         self.longest: float = tape.choose("longest", 0.5, 3.0, 8.0)
         self.shortest = 0.02
-        """Seconds that a fault lasts at most, and at least."""
+        """A fault lasts between `shortest` and `longest` seconds."""
         self.on_primary: float = tape.choose("on primary", 0.6, 0.3, 0.9)
         self.undo: list[Callable[[], None]] = []
         self.on = False
         self.lost: list[Node] = []
-        """The members that only the operator can bring back."""
+        """These members stay down until the operator brings them back."""
         self.emptied: dict[Incarnation, SimAgent] = {}
-        """Winners that lost their data before their promotion, each with the agent that saw it."""
+        """This maps each elected member that lost its data before its promotion to the agent that
+        saw the loss."""
         self._cut_for_good: set[tuple[str, str, str]] = set()
 
     # --- choosing ------------------------------------------------------------------------------
 
     @property
     def random(self) -> Random:
-        """During a strike the strike's own: so it is never kept."""
+        """Return the current random generator. It is not stored here, because each injected fault
+        has its own."""
         return self.world.random
 
     @property
@@ -48,24 +50,24 @@ class Chaos:
         return self.cluster.dcs.register
 
     def node(self) -> Node:
-        """Often the primary."""
+        """Choose a random node, with a bias towards the primary."""
         register = self.register
         if register is not None and self.random.random() < self.on_primary:
             return self.cluster[register.primary.name]
         return self.random.choice(self.nodes())
 
     def nodes(self) -> list[Node]:
-        """The nodes that were not lost permanently."""
+        """Return the nodes that were not lost permanently."""
         return [n for n in self.cluster.nodes.values() if n.expected]
 
     def standby(self) -> Node:
-        """Any but the primary, if there is another."""
+        """Choose a random standby, or the primary if there is no other node."""
         name = self.register.primary.name if self.register is not None else ""
         others = [n for n in self.nodes() if n.name != name]
         return self.random.choice(others or self.nodes())
 
     def later(self, undo: Callable[[], object]) -> None:
-        """Undo a fault after a while, or when everything heals."""
+        """Call `undo` once: after a random duration, or when all faults end if that is sooner."""
         done: list[bool] = []
 
         def once() -> None:
@@ -77,11 +79,11 @@ class Chaos:
         self.undo.append(once)
 
     def come_back(self, node: Node, longest: float) -> None:
-        """Its agent is started again, as a supervisor does."""
+        """Start the node's agent again within `longest` seconds, as a supervisor would."""
         self.world.call(self.random.uniform(0.05, longest), None, node.start_agent)
 
     def block(self, ways: set[tuple[str, str, str]], *, for_good: bool = False) -> None:
-        """Let nothing through on these ways for a while."""
+        """Block network paths for a while, or permanently. Each is (kind, source, target)."""
         if for_good:
             self._cut_for_good |= ways
         ways = ways - self.world.net.blocked
@@ -91,7 +93,7 @@ class Chaos:
             self.later(lambda: self.unblock(ways))
 
     def unblock(self, ways: set[tuple[str, str, str]]) -> None:
-        """End a fault of these ways, except of those that were cut permanently since."""
+        """Open these network paths again, except those that have been cut permanently."""
         self.world.net.blocked -= ways - self._cut_for_good
 
     def strike(self, name: str, fault: "Callable[[Chaos], bool]") -> None:
@@ -102,12 +104,12 @@ class Chaos:
     # --- which losses the cluster must survive -------------------------------------------------
 
     def has_shrunk(self, node: Node) -> bool:
-        """Whether the node's WAL was longer once, under the same identity."""
+        """Return whether the node has less WAL than it once had under the same identity."""
         end = node.disk.position
         return end < self.cluster.checker.reached.get(node.store.incarnation, end)
 
     def whole(self, node: Node) -> bool:
-        """Whether the node's WAL exists, is as long as it ever was, and counts."""
+        """Return whether the node's WAL is intact, has not shrunk, and counts in an election."""
         disk, me = node.disk, node.store.incarnation
         there = disk.exists and disk.usable and not disk.foreign and disk.damaged < 0
         there = there and not disk.lacks_changes
@@ -120,7 +122,8 @@ class Chaos:
         return there and node.store.stage is Stage.NONE and not self.has_shrunk(node)
 
     def _ends(self, nodes: Iterable[Node]) -> dict[Incarnation, Position]:
-        """Where the intact WALs end. They prove nothing while the register is lost or changing."""
+        """Return the end of WAL of each node whose WAL is intact. The result is empty while the
+        register is lost or changing, because the positions prove nothing then."""
         register, cluster = self.register, self.cluster
         if register is None or not register.term:
             return {}
@@ -129,28 +132,33 @@ class Chaos:
         return {n.store.incarnation: n.disk.position for n in nodes if self.whole(n)}
 
     def _doubts(self, nodes: Collection[Node]) -> list[Permit]:
-        """An agent that has run since before its election knows if its server was never promoted.
-        A later one does not, since its state may be from a snapshot."""
+        """Return the permits (see ledger.py) under which these nodes may have missed a commit.
+
+        An agent that has run since before its election knows if its server was never promoted. A
+        later agent does not, since its state may be from a snapshot.
+        """
         ledger, agents = self.cluster.checker.ledger, [node.agent for node in nodes]
         unused = {winner for winner, agent in self.emptied.items() if agent in agents}
         doubts = ledger.doubts(self._ends(nodes))
         return [p for p in doubts if p.writer not in unused or p not in ledger.current]
 
     def holds_all(self, nodes: Collection[Node]) -> bool:
-        """Whether these have every acknowledged commit on their disks, and can prove it."""
+        """Return whether one of these nodes has every acknowledged commit, and they can prove
+        it."""
         checker, ends = self.cluster.checker, self._ends(nodes)
         disks = (node.disk for node in nodes if node.store.incarnation in ends)
         have = any(all(map(disk.has_intact, checker.newest_acked.values())) for disk in disks)
         return have and not self._doubts(nodes)
 
     def can_have_primary(self, nodes: Collection[Node]) -> bool:
-        """Whether these must get a primary without any others. In asynchronous mode it may lack
-        commits."""
+        """Return whether these nodes must be able to elect a primary without the others. In
+        asynchronous mode, that primary may lack commits."""
         ends, doubts = self._ends(nodes), self._doubts(nodes)
         return all(p.allows_loss(ends) for p in doubts) if doubts else self.holds_all(nodes)
 
     def can_go_on(self, nodes: Collection[Node]) -> bool:
-        """Whether these must also acknowledge commits, which strict mode may rightly prevent."""
+        """Return whether these nodes alone must be able to elect a primary and also to acknowledge
+        commits, which strict mode may rightly prevent."""
         kept = self.register.kept_member if self.register is not None else ""
         exclusive = (CrossSite.REMOTE_ONLY, CrossSite.LOCAL_ONLY)
         if any(n.settings.minimum_k and n.settings.cross_site in exclusive for n in nodes):
@@ -161,7 +169,7 @@ class Chaos:
     # --- healing -------------------------------------------------------------------------------
 
     def heal(self, core: Mapping[str, Node]) -> None:
-        """Nothing goes wrong any more with these; the others never come back."""
+        """End all faults of the nodes in `core`, and lose all other nodes permanently."""
         self.world.say("*", f"{', '.join(core)} heal")
         self.on = False
         cluster = self.cluster
@@ -198,7 +206,7 @@ class Chaos:
         self.come_back(node, 1.0)
 
     def bring_back(self, nodes: Collection[Node]) -> None:
-        """The operator repairs these lost members, and turns the other lost ones off."""
+        """Act as an operator who repairs these lost members, and turns the other lost ones off."""
         self.lost = [node for node in self.lost if node not in nodes]
         for node in self.lost:
             node.kill(silently=True)
@@ -219,7 +227,7 @@ class Chaos:
         self.lost.append(node)
         how = how or self.random.choice(("dies", "dies silently", "freezes", "is cut off"))
         node.say(f"{how} permanently")
-        self.world.hit(f"a node {how} for good")
+        self.world.hit(f"a node {how} permanently")
         match how:
             case "freezes":
                 node.freeze()
@@ -236,7 +244,8 @@ class Chaos:
                 node.kill(silently=how == "dies silently")
 
     def _power_off_after(self, node: Node, agent: SimAgent) -> None:
-        """A host that shuts down ends the server of an agent that has crashed meanwhile."""
+        """Wait for the node's shutdown. If its agent crashes meanwhile, kill the server, as a host
+        that shuts down would."""
         if node.expected or node.left:
             return
         if node.agent is agent:
@@ -245,9 +254,9 @@ class Chaos:
             node.kill()
 
     def _operator(self) -> None:
-        """With all members present, restore the newest copy of the register, and reclone servers
-        that were promoted manually without their agent noticing (pgregent guarantees nothing for
-        those)."""
+        """Act as the operator after the faults have ended. Restore a lost register from its newest
+        copy, and reclone servers that were promoted manually without their agent noticing (pgregent
+        guarantees nothing for those)."""
         for node in self.nodes():
             others = [n for n in self.nodes() if n is not node]
             unnoticed = node.disk.foreign and node.store.stage is Stage.NONE

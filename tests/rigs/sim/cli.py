@@ -1,4 +1,4 @@
-"""pgregent-sim: run, replay and shrink schedules of the real core."""
+"""Implements `pgregent-sim`, which runs, replays and shrinks schedules of the real core."""
 
 import re
 import sys
@@ -18,9 +18,9 @@ from tests.rigs.sim.tapefile import REGRESSIONS, load, save
 from tests.rigs.sim.world import transcript
 
 SHRINK_SECONDS = 60.0
-"""For one of the failures of a run."""
+"""The command `run` spends at most this many seconds on shrinking each failure."""
 SHRUNK_AT_MOST = 5
-"""Tapes that one run keeps: most of many failures are the same one."""
+"""The command `run` keeps at most this many tapes, since many failures mostly share one cause."""
 INTERRUPTED = 130
 
 theme_option = click.option(
@@ -43,7 +43,7 @@ keep_option = click.option(
 
 
 class Seeds(click.ParamType[range]):
-    """A-B or A."""
+    """Parses an option that names one seed, or a range of seeds as A-B."""
 
     name = "A-B"
 
@@ -63,10 +63,10 @@ class Seeds(click.ParamType[range]):
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
 def main() -> None:
-    """Play schedules of the real core in a simulated world.
+    """Play schedules of the real core in a simulated cluster.
 
-    A seed decides everything: the cluster, its settings, which faults strike when, every delay. The
-    same seed plays the same run, here and elsewhere.
+    A seed determines the cluster, its settings, the faults and their times, and every delay. The
+    same seed gives the same run on any machine.
     """
 
 
@@ -130,10 +130,10 @@ def _table(title: str, counts: dict[str, int]) -> None:
 @theme_option
 @click.option("--who", default="", metavar="n1,n2,…", help="Only these: n1, …, dcs, *, !, CHECK.")
 def replay_command(what: str, theme: str, who: str) -> None:
-    """Print the story of a run: who did what, and when. Exit 1 if it ends badly.
+    """Print the events of a run with their times. Exit 1 if the run fails.
 
-    In the second column: nodes by name; dcs: the register; *: the world; !: a fault that strikes
-    now; CHECK: what was found wrong.
+    The second column shows who acts. It has a node's name, "dcs" for a change of the register, "*"
+    for the simulator, "!" for an injected fault, or "CHECK" for a violated invariant.
     """
     outcome = _played(what, theme)
     names = [name for name in who.split(",") if name]
@@ -191,7 +191,7 @@ def effects_command(seeds: range, jobs: int | None) -> None:
 @click.option("--seconds", type=click.FloatRange(min=1), default=120.0, show_default=True)
 @keep_option
 def shrink_command(what: str, theme: str, name: str, seconds: float, keep: Path) -> None:
-    """Cut a run that fails down to a short tape that fails in the same way, and keep that."""
+    """Reduce a failing run to a short tape that fails in the same way, and save that tape."""
     outcome = _played(what, theme)
     if not outcome.problem:
         raise click.UsageError(f"{what} ends well: there is nothing to shrink")

@@ -1,4 +1,4 @@
-"""Nodes, DCS, channel, clients and checker put together."""
+"""Assembles a simulated cluster from nodes, a DCS, the peer channel, clients and the checker."""
 
 from collections.abc import Callable
 from typing import Any
@@ -21,7 +21,7 @@ ARCHIVES_KEPT = 6
 
 
 class Gate:
-    """An entry point with one client, which writes wherever the received heartbeats route it."""
+    """Simulates an entry point with one client, which it routes by the members' heartbeats."""
 
     def __init__(self, cluster: "Cluster", name: str) -> None:
         self.cluster, self.name, self.world = cluster, name, cluster.world
@@ -33,7 +33,7 @@ class Gate:
         self._client()
 
     def heard(self, record: Record) -> None:
-        """As adapters/entry/route_feed.py: an older record changes nothing."""
+        """Note a heartbeat, unless a newer one is known, as adapters/entry/route_feed.py does."""
         name, register = record.incarnation.name, record.register
         before = self.records.get(name)
         if before is None or record.beat >= before.record.beat:
@@ -61,7 +61,7 @@ class Gate:
 
 
 class Cluster:
-    """A simulated cluster. Names are n1, n2, …; `layout` has a letter for each one's site."""
+    """Simulates a cluster of the nodes n1, n2, …. `layout` has a letter for each node's site."""
 
     checker_class = Checker
     port_class = Port
@@ -73,20 +73,20 @@ class Cluster:
         self.channel = Channel(self)
         self.nodes: dict[str, Node] = {}
         self.remote: Node | None = None
-        """The primary of the cluster that this one may follow; see standby_cluster.py."""
+        """In a standby cluster, this is the upstream cluster's primary; see standby_cluster.py."""
         self.pace = 1.0
-        """The factor for the clients' pauses."""
+        """The pauses between the clients' requests are multiplied by this factor."""
         self.ambient: dict[str, float] = {}
-        """Background faults, and their probabilities."""
+        """This maps each enabled background fault to its probability."""
         self.archive: list[tuple[list[Wal], int]] = []
-        """The newest WAL in the archive, each as a list of records and a length."""
+        """Each entry is a recently archived WAL, with the number of its records at that time."""
         self.archiving = False
         self.checkpoint_seconds = (0.005, 5.0)
-        """The shortest and the longest duration of the checkpoint before a planned shutdown."""
+        """The checkpoint before a planned shutdown takes a time between these two values."""
         self.k2 = 0.0
-        """How likely it is that the operator wants k = 2."""
+        """With this probability, the fault "change k" may ask for two synchronous standbys."""
         self.changes_mode = False
-        """Whether the operator changes between synchronous and asynchronous replication."""
+        """If true, the operator also switches between synchronous and asynchronous replication."""
         self.settings, self.layout = settings, layout
         self.gates: dict[str, Gate] = {}
         for _ in range(nodes):
@@ -94,7 +94,7 @@ class Cluster:
         self.checker.nodes = self.nodes
 
     def add_node(self) -> Node:
-        """A machine without data."""
+        """Add a node that has no data, without starting its agent."""
         name = f"n{len(self.nodes) + 1}"
         site = self.layout[len(self.nodes) % len(self.layout)] if self.layout else ""
         given = Settings(name=name, host=name, port=5432, site=site, **self.settings)
@@ -102,7 +102,7 @@ class Cluster:
         return self.nodes[name]
 
     def strikes(self, fault: str) -> bool:
-        """Whether a fault that is about strikes here and now."""
+        """Decide at random whether this background fault occurs now, and count it if it does."""
         probability = self.ambient.get(fault)
         if probability is None or self.world.random.random() >= probability:
             return False
@@ -110,14 +110,14 @@ class Cluster:
         return True
 
     def archived(self, log: list[Wal]) -> None:
-        """A primary archived its WAL as far as it is now."""
+        """Record that a primary has archived its WAL up to the current end."""
         self.archive = [*self.archive[1 - ARCHIVES_KEPT :], (log, len(log))]
 
     def __getitem__(self, name: str) -> Node:
         return self.nodes[name]
 
     def host(self, name: str) -> Node:
-        """A member's machine, or the upstream cluster's."""
+        """Return the node with this name, which may be the upstream cluster's primary."""
         return self.remote if self.remote and name == self.remote.name else self.nodes[name]
 
     def start(self, clients: bool = True) -> None:
@@ -130,12 +130,12 @@ class Cluster:
                 self.direct_client(name)
 
     def direct_client(self, name: str) -> None:
-        """Writes at this node, past the entry point."""
+        """Run a client that keeps writing to this node directly, without the entry point."""
         self.world.call(self.pace * self.world.between(0.02, 0.3), None, self.direct_client, name)
         self.write(name, lambda: None)
 
     def write(self, name: str, acknowledged: Callable[[], None]) -> None:
-        """A client's commit at this node, if it takes one."""
+        """Begin a client's commit on this node, if the node accepts writes."""
         server = self.nodes[name].server
         if server is None or server.state is not PgState.PRIMARY or server.closed:
             return
@@ -145,7 +145,7 @@ class Cluster:
             self.world.call(delay, server.proc, server.commit, number, acknowledged)
 
     def read(self, name: str) -> None:
-        """A client's read at this node through the entry point."""
+        """Simulate a read by a client that the entry point has routed to this node."""
         server = self.nodes[name].server
         if server is not None and server.state is PgState.PRIMARY and not server.closed:
             delay = self.world.between(0.0002, 0.005)
@@ -155,8 +155,8 @@ class Cluster:
         return self.world.run(self.world.now + seconds, done)
 
     def settle(self, seconds: float = 60.0, steadily: float = 1.0) -> str:
-        """Run until the cluster stays healthy for a while. Return "", or the problem at the
-        timeout."""
+        """Run until the cluster has been healthy for `steadily` seconds, and return "". If that
+        does not happen within `seconds`, return what is wrong."""
         until = self.world.now + seconds
         why = "nothing was tried"
         while self.world.now < until and not self.world.stop:
@@ -172,11 +172,11 @@ class Cluster:
 
     @property
     def primary(self) -> Node:
-        """Whom the register names."""
+        """Return the node that the register names as the primary."""
         register = self.dcs.register
         assert register is not None
         return self.nodes[register.primary.name]
 
     def transcript(self, *who: str) -> str:
-        """The trace as text; of these only, if any are named."""
+        """Return the trace as text, limited to the actors in `who` if any are given."""
         return transcript(self.world.trace, *who)

@@ -1,4 +1,5 @@
-"""The DCS: one value by compare-and-swap, the members' keys, and replies that are late or lost."""
+"""Simulates the DCS, which stores the register by compare-and-swap (CAS), and the members' keys.
+Its replies can be late or lost."""
 
 from collections import deque
 from collections.abc import Callable
@@ -19,7 +20,7 @@ TIMEOUT = 1.2
 
 @dataclass
 class FakeDcs:
-    """A linearizable DCS. It can be unavailable to all members, or cut off from one."""
+    """Simulates a linearizable DCS that can be unavailable to all members, or cut off from one."""
 
     world: World
     checker: "Checker"
@@ -29,17 +30,17 @@ class FakeDcs:
         self.members: dict[str, Record] = {}
         self.away = False
         self.full = False
-        """It answers reads, and refuses all writes."""
+        """If true, the DCS answers reads and refuses all writes."""
         self.puts = 0
         self.in_flight = 0
         self.slow: dict[str, float] = {}
-        """Seconds that each way takes at most for this member, beyond what it always does."""
+        """Each request and reply of these members takes up to this many additional seconds."""
         self.lands_in: float | None = None
-        """The next CAS is unknown, and lands in so many seconds."""
+        """If set, the next CAS gets no reply, and reaches the DCS after this many seconds."""
         self.past: deque[Register] = deque(maxlen=40)
-        """Earlier values of the register."""
+        """These are the register's previous values, to which a fault can set the DCS back."""
         self.misled: dict[str, Register] = {}
-        """Members that were pointed at the DCS of another cluster, and what that shows."""
+        """This maps each member that is pointed at another cluster's DCS to the register there."""
         self.lives = 1
         self.watchers: dict[str, Callable[[], None]] = {}
 
@@ -51,7 +52,7 @@ class FakeDcs:
         return lasts + slow * self.world.random.random() if slow else lasts
 
     def read(self, member: str) -> Work:
-        """The register and the members' records; what it returns was true while it was asked."""
+        """Return the register and the members' records as of one moment during the request."""
         there, back = self._way(member), self._way(member)
         yield min(there, TIMEOUT)
         if there > TIMEOUT or not self._reachable(member):
@@ -67,7 +68,8 @@ class FakeDcs:
         return found
 
     def cas(self, member: str, write: WriteRegister) -> Work:
-        """True stored, False not, None unknown: it may be stored now, later or never."""
+        """Write the register by compare-and-swap, and return whether it was stored. None means that
+        the outcome is unknown: the write may be stored now, later or never."""
         there, back = self._way(member), self._way(member)
         yield min(there, 0.01)
         if not self._reachable(member) or self.world.chance(self.world.rates.cas_fails):
@@ -101,7 +103,7 @@ class FakeDcs:
         return stored
 
     def _slowly(self, member: str, write: WriteRegister, there: float, back: float) -> Work:
-        """A delayed write: it is stored even if its sender no longer waits."""
+        """Send a delayed write, which can be stored even after its sender has stopped waiting."""
         landed = self._send(write, there)
         yield min(there + back, TIMEOUT)
         if there + back > TIMEOUT or not self.world.net.open("dcs", "dcs", member):
@@ -110,8 +112,8 @@ class FakeDcs:
         return landed[0] if landed else None
 
     def _send(self, write: WriteRegister, delay: float) -> list[bool]:
-        """Store the write after `delay`, unless the DCS has lost its data by then; report the
-        result."""
+        """Apply the write after `delay`, unless the DCS is down or has lost its data by then.
+        Return a list to which the result will be appended."""
         self.in_flight += 1
         landed: list[bool] = []
         self.world.call(delay, None, self._land, write, self.lives, landed)
@@ -133,7 +135,7 @@ class FakeDcs:
         return True
 
     def forget(self, shown: Register | None = None) -> None:
-        """It is emptied, or shows an older register again; the members' keys are gone."""
+        """Lose the members' keys, and either lose the register or set it back to `shown`."""
         self.checker.forgets()
         # Sessions and connections end with it, and what was under way in them.
         self.lives += 1
@@ -141,7 +143,7 @@ class FakeDcs:
         self.tell()
 
     def put(self, member: str, record: Record, if_absent: bool = False) -> Work:
-        """Return why the request failed or may have failed, or "" if it succeeded."""
+        """Store a member's record. Return why that failed or may have failed, or "" on success."""
         yield self.world.between(0.0005, 0.01)
         if self.full or not self._reachable(member):
             yield 0.0 if self.full else self.world.between(0.0, TIMEOUT)

@@ -1,4 +1,4 @@
-"""Streaming replication between two of the simulator's servers."""
+"""Simulates streaming replication between two servers."""
 
 from typing import TYPE_CHECKING
 
@@ -10,18 +10,18 @@ if TYPE_CHECKING:
 RECEIVER_TIMEOUT = 10.0
 RETRY = 0.1
 FAST = 0.005
-"""Seconds that WAL, or a reply, is under way at most, where nothing is slow."""
+"""Without a fault, WAL or a standby's reply takes at most this many seconds to arrive."""
 
 
 class Link:
-    """A walsender and the walreceiver that it feeds."""
+    """Simulates one replication connection, with its walsender and its walreceiver."""
 
     def __init__(self, upstream: "Server", standby: "Server", label: str) -> None:
         self.upstream, self.standby, self.label = upstream, standby, label
         self.world = upstream.world
         self.names = upstream.names
         self.timeline = standby.disk.position.timeline
-        """What the walreceiver says that it receives."""
+        """The walreceiver reports that it receives this timeline."""
         self.flush = 0
         self.sending = self.receiving = True
         self._turning = False
@@ -33,7 +33,7 @@ class Link:
             self.world.hit("replication lags")
 
     def begin(self) -> None:
-        """Stream, once the end of the timeline so far has been noticed if a newer one follows."""
+        """Start streaming. If the standby's timeline has ended, first switch to the next one."""
         self._reply(self.standby.disk.end)
         following = self._following()
         if following > self.timeline or self.standby.disk.hole >= 0:
@@ -41,7 +41,7 @@ class Link:
         self.pump()
 
     def _turn_soon(self, timeline: int) -> None:
-        """The timeline so far has ended, and the walreceiver asks for the next one."""
+        """Make the walreceiver ask for the next timeline after a short delay."""
         self._turning = True
         after = self.world.between(0.0005, 0.05)
         self.world.call(after, self.standby.proc, self._turn, timeline)
@@ -60,14 +60,14 @@ class Link:
             self.world.call(self.world.between(0.0005, 0.2), self.standby.proc, self._whole)
 
     def _whole(self) -> None:
-        """The new timeline's segment has come to the fork."""
+        """Resume streaming, now that the new timeline's first segment is filled up to the fork."""
         if self.receiving:
             self.standby.disk.hole, self._turning = -1, False
             self._sent = len(self.standby.disk.log)
             self.pump()
 
     def pump(self) -> None:
-        """Send what was flushed since."""
+        """Send the WAL that the upstream server has flushed and not yet sent."""
         if self.sending and not self._turning and len(self.upstream.disk.log) > self._sent:
             self._sent = len(self.upstream.disk.log)
             at = max(self._arrives, self.world.now + self.world.between(0.0002, self.slowest))
@@ -121,13 +121,13 @@ class Link:
         self.upstream.flushed_by(self)
 
     def close(self, silently: bool = False) -> None:
-        """One side ended: the other notices by FIN, or (silently) only by its timeout."""
+        """End the connection. Both sides notice at once, or with `silently` after a timeout."""
         after = RECEIVER_TIMEOUT if silently else self.world.between(0.0005, 0.01)
         self.world.call(after, self.upstream.proc, self._sender_ends)
         self.world.call(after, self.standby.proc, self._receiver_ends)
 
     def end_receiver(self) -> None:
-        """The standby's side ends now."""
+        """End the walreceiver at once. The walsender notices shortly afterwards."""
         self._receiver_ends()
         self.close()
 
@@ -144,9 +144,11 @@ class Link:
 
 
 class StrayLink(Link):
-    """From a new primary that the standby is ahead of: its walsender has nothing to send, so it
-    takes the standby for one that has caught up, and has flushed what it says that it has
-    replayed."""
+    """Connects a new primary to a standby whose WAL goes beyond the fork of the new timeline.
+
+    The walsender has nothing to send, so it considers the standby caught up. It takes the standby's
+    replay position as flushed, although that WAL is of the old timeline.
+    """
 
     def begin(self) -> None:
         """Reply once, and end when the standby finds that it is past the fork."""
@@ -155,4 +157,4 @@ class StrayLink(Link):
         self.world.call(self.world.between(0.02, 0.5), self.standby.proc, self.close)
 
     def pump(self) -> None:
-        """Send nothing: it is not of the standby's timeline."""
+        """Send nothing, because the primary's WAL does not continue the standby's."""

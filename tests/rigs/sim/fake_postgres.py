@@ -1,6 +1,6 @@
-"""A simulated PostgreSQL with the documented hazards of the real one, in virtual time.
+"""Simulates PostgreSQL in virtual time, with the behaviours that make a failover dangerous.
 
-Each process applies a reload late, and at a time of its own.
+For example, each server process applies a reloaded configuration after a delay of its own.
 """
 
 from collections.abc import Callable
@@ -27,14 +27,14 @@ CUT_AT_DAMAGE = "a start ends the WAL at its damage"
 
 
 class Server:
-    """One run of PostgreSQL on a data directory."""
+    """Simulates a PostgreSQL server from its start to its exit."""
 
     in_backup = False
     has_unlogged: bool | None = False
-    """None if a database cannot be searched."""
+    """This says whether there are unlogged tables. It is None if a database cannot be searched."""
     checkpoint_ends = 0.0
-    """Until then the checkpointer runs a CHECKPOINT, even if its client has gone. It reloads no
-    configuration meanwhile, and other checkpoints and a shutdown wait."""
+    """The checkpointer runs a CHECKPOINT until this time, even if its client has gone. It reloads
+    no configuration meanwhile, and other checkpoints and a shutdown wait."""
 
     def __init__(self, node: "Node", number: int) -> None:
         self.node, self.world = node, node.world
@@ -45,7 +45,8 @@ class Server:
         self.names = parse_names(self.disk.conf.names)
         self.names_text = self.disk.conf.names
         self.flag = bool(self.disk.conf.names)
-        """sync_standbys_defined: only the checkpointer sets it."""
+        """Commits wait for standbys only if this is true. It is PostgreSQL's sync_standbys_defined,
+        which only the checkpointer updates."""
         self.upstream: str | None = self.disk.conf.upstream
         self.label = self.disk.conf.label
         self.restore = self.disk.conf.restore
@@ -56,19 +57,20 @@ class Server:
         self.replayed = START_LSN
         self.paused = False
         self.outgrown = False
-        """Replay has paused: its primary has higher parameters than this run of the server."""
+        """If true, replay has paused because a parameter such as max_connections is higher on the
+        primary than it was here at the start."""
         self.settled = False
         self.hung = self.startup_is_stopped = False
         self.orphaned = False
-        """Its postmaster is dead; the sessions that it had go on."""
+        """If true, the postmaster is dead, but the existing sessions continue."""
         self.closed = not self.disk.standby
-        """Clients are not let in yet."""
+        """If true, the server does not accept connections from applications."""
         self.by_hand = False
-        """pg_promote was called manually, without an election."""
+        """If true, pg_promote was called manually, without an election."""
         self.told = False
-        """The agent was notified of the server's exit."""
+        """If true, the guard has already reported the postmaster's exit to the agent."""
         self.seen: Wal | None = None
-        """The newest record that a session here sees."""
+        """This is the newest WAL record whose changes are visible to sessions."""
         self.stopping = False
         self.ended = Signal()
         self.promoting, self.promotion_steps = False, 0
@@ -77,15 +79,15 @@ class Server:
             self.promotion_takes = (1.0, 30.0)
         self.timeline = 0
         self.blocked = False
-        """A session reads here, and replay waits for it."""
+        """If true, replay waits for a query on this standby."""
         self.stuck_since = float("inf")
-        """Since when recovery has been waiting at a damaged record."""
+        """Recovery has been waiting at a damaged record since this time."""
         self.holds_lock = False
-        """A session of this primary has locked pg_authid."""
+        """If true, a session of this primary has locked pg_authid."""
         self.out_of_processes = False
-        """Its own sessions have used up a limit, which a restart cures."""
+        """If true, the server cannot fork because its sessions use up a limit. A restart helps."""
         self.wal_received_at = 0.0
-        """By its node's clock."""
+        """WAL last arrived at this time, by the node's clock."""
         self.world.call(self.world.between(0.02, 0.4), self.proc, self._booted)
 
     @property
@@ -98,7 +100,7 @@ class Server:
 
     @property
     def answers(self) -> bool:
-        """Whether a fresh connection would be answered now."""
+        """Return whether the server would respond to a new connection now."""
         running = self.state in (PgState.STANDBY, PgState.PRIMARY)
         cut_off = self.proc.frozen or self.hung or self.orphaned
         return self.alive and running and not cut_off
@@ -109,14 +111,15 @@ class Server:
 
     @property
     def is_locked(self) -> bool:
-        """Whether logins wait for a lock. Only a promotion, or more WAL, releases a standby's."""
+        """Return whether logins wait for a lock on pg_authid. On a standby, only a promotion or
+        further WAL releases that lock."""
         if self.state is PgState.STANDBY:
             return self.disk.is_locked_at(self.replayed if self.settled else self.disk.end)
         return self.holds_lock
 
     @property
     def accepts_logins(self) -> bool:
-        """Whether a new session, or a new walsender, would get to work."""
+        """Return whether a new session or walsender could log in now."""
         return self.answers and self.can_fork and not self.is_locked
 
     # --- starting and stopping -----------------------------------------------------------------
@@ -166,7 +169,7 @@ class Server:
         self.retry_soon(0.0)
 
     def die(self, why: str, *, silently: bool = False) -> None:
-        """Every process of it is gone. Commits that waited are in the WAL, unacknowledged."""
+        """End all processes of the server. Waiting commits stay in the WAL, unacknowledged."""
         if not self.proc.alive:
             return
         self.proc.alive = False
@@ -179,8 +182,8 @@ class Server:
             self.node.server_ended(self, why)
 
     def lose_postmaster(self) -> None:
-        """Only the postmaster is killed: sessions and walsenders go on until the guard, or in its
-        place the agent, has ended every one of them."""
+        """Kill only the postmaster. Sessions and walsenders continue for a while, at most until the
+        guard, or in its place the agent, has ended them."""
         if self.orphaned or not self.alive:
             return
         self.orphaned = True
@@ -190,7 +193,8 @@ class Server:
         self.node.postmaster_ended(self)
 
     def shut_down(self) -> Signal:
-        """A fast shutdown: sessions end, a checkpoint, and standbys get all of it first."""
+        """Begin a fast shutdown, and return the signal of the server's exit. Sessions end, and a
+        primary writes a checkpoint and waits up to 30 s for its standbys to flush it."""
         if self.stopping:
             return self.ended
         if self.orphaned:
@@ -219,7 +223,7 @@ class Server:
     # --- configuration -------------------------------------------------------------------------
 
     def reload(self) -> None:
-        """SIGHUP: every process takes the file over at a time of its own."""
+        """Simulate SIGHUP. Each process applies the configuration after a delay of its own."""
         self.world.call(self.world.between(0.0005, 0.01), self.proc, self._reloaded)
 
     def _reloaded(self) -> None:
@@ -237,7 +241,8 @@ class Server:
         self.flushed_by(link)
 
     def set_flag(self) -> None:
-        """The checkpointer takes the names over; emptied, they release whoever waits."""
+        """Let the checkpointer apply synchronous_standby_names as soon as it is idle. An empty
+        value releases all waiting commits."""
         if self.world.now < self.checkpoint_ends:
             self.world.call(0.05, self.proc, self.set_flag)
             return
@@ -281,7 +286,7 @@ class Server:
         self.receiver.begin()
 
     def _streams(self, up: "Server") -> type[Link] | None:
-        """What comes of an attempt to stream from there; None: nothing."""
+        """Return the kind of link that connecting to `up` would give, or None if that fails."""
         world, names = self.world, (self.node.name, up.node.name)
         running = up.accepts_logins and not up.stopping and self.can_fork
         running = running and up.disk.system_id == self.disk.system_id
@@ -301,7 +306,7 @@ class Server:
         return StrayLink if strays and world.random.random() < 0.5 else None
 
     def _from_archive(self) -> None:
-        """The restore_command feeds it whatever the archive has of its lineage."""
+        """Fetch the archived WAL that continues this standby's WAL, as restore_command does."""
         newest = self.disk.newest_real_history
         for log, count in self.node.cluster_.archive:
             mine = self.disk.log
@@ -315,7 +320,7 @@ class Server:
             self.retry_soon(self.world.between(0.05, 0.5))
 
     def received(self) -> None:
-        """WAL was flushed here: replay follows, and cascading standbys get it."""
+        """Schedule the replay of newly flushed WAL, and send that WAL to cascading standbys."""
         self.node.checker.received(self.node)
         delay = self.world.between(0.0, 0.02)
         if self.state is PgState.STARTING and self.disk.end >= self.disk.needed_lsn:
@@ -341,20 +346,20 @@ class Server:
         return self.stuck_since <= self.world.now
 
     def reread(self) -> None:
-        """The damaged record was overwritten with an intact copy."""
+        """Resume replay after the damaged record was overwritten with an intact copy."""
         self.disk.damaged, self.stuck_since = -1, float("inf")
         self.world.call(0.02, self.proc, self.replay, self.disk.end)
         self.retry_soon(0.04)
 
     def end_readers(self) -> None:
-        """The sessions that held replay back are gone: it catches up at once."""
+        """End the sessions that block replay, which then catches up at once."""
         if self.blocked:
             self.blocked = False
             self.replay(self.disk.end)
 
     def request_promotion(self) -> None:
-        """Request a promotion. It cannot be canceled, and completes after replay, even with no
-        waiter."""
+        """Request a promotion. It cannot be canceled, and completes after replay even if the caller
+        no longer waits."""
         if not self.promoting:
             self.promoting = True
             if self.receiver is not None:
@@ -414,7 +419,8 @@ class Server:
         return record
 
     def commit(self, write: int, acknowledged: Callable[[], None]) -> bool:
-        """Commit; `acknowledged` is called if and when the client is told. Whether it was begun."""
+        """Begin a commit, and return whether the server has accepted it. `acknowledged` is called
+        if and when the client is told that it has succeeded."""
         if self.state is not PgState.PRIMARY or self.stopping or not self.alive:
             return False
         if self.node.disk_hangs:
@@ -434,7 +440,8 @@ class Server:
         return True
 
     def flushed_by(self, link: Link) -> None:
-        """A standby's reply: its walsender lets commits through, by its own idea of the names."""
+        """Release the commits that a standby's reply confirms. The walsender decides by its own
+        value of synchronous_standby_names, which may be outdated."""
         if link.flush > self.reload_lsn:
             link.names = self.names
         k, labels = link.names
@@ -456,15 +463,16 @@ class Server:
                 acknowledge()
 
     def cancel_one(self) -> bool:
-        """A client cancels its wait, so the commit stands without a standby. Others can read it at
-        once, but it is not in `seen`: the client has waived the guarantee."""
+        """Cancel one client's wait for a standby, and return whether any client was waiting. Others
+        can read its commit at once, but `seen` omits it, since the client has waived the guarantee.
+        """
         if self.waiting and self.state is PgState.PRIMARY:
             self.waiting.pop(self.world.random.randrange(len(self.waiting)))
             return True
         return False
 
     def checkpoint(self) -> None:
-        """CHECKPOINT: the control file and the checkpointer's flag are up to date."""
+        """Complete a checkpoint, which brings the control file and `flag` up to date."""
         self.disk.control_timeline = self.disk.position.timeline
         if bool(parse_names(self.disk.conf.names)[0]) != self.flag:
             self.set_flag()
@@ -472,7 +480,7 @@ class Server:
     # --- looking -------------------------------------------------------------------------------
 
     def look(self, answered_at: float) -> Postgres:
-        """What SQL on a kept connection shows."""
+        """Return what the agent's queries would show on a connection that is already open."""
         disk = self.disk
         if self.state is PgState.PRIMARY:
             return Postgres(

@@ -1,4 +1,4 @@
-"""The steps of a major upgrade: upgrade/steps in virtual time.
+"""Simulates the steps of a major upgrade, whose real code is in upgrade/steps.
 
 As in port.py, a step can be abandoned or fail at every `yield`. The new cluster's WAL is simulated
 as the old one's up to its last checkpoint, and one record of the new timeline: so the checker finds
@@ -33,12 +33,13 @@ if TYPE_CHECKING:
 POLL = 0.1
 REPLAY_TIMEOUT = 2.0
 SEGMENT = 1000
-"""The new cluster's WAL begins at least this far behind the old one's end."""
+"""The new cluster's WAL begins at least this many bytes after the end of the old cluster's."""
 
 
 @dataclass(frozen=True, slots=True)
 class Bundle:
-    """What pg_upgrade has made for the upgrade `id`. `start_lsn` is its shutdown checkpoint."""
+    """Describes the new catalogs that pg_upgrade has made for the upgrade `id`. `start_lsn` is the
+    new cluster's shutdown checkpoint."""
 
     id: int
     system_id: str
@@ -48,22 +49,23 @@ class Bundle:
 
 @dataclass(frozen=True, slots=True)
 class UpgradeFiles:
-    """What a member has beside its data directory."""
+    """Describes the programs and files of an upgrade that lie outside a member's data directory."""
 
     programs: int = FIRST_MAJOR
-    """The major version of the programs that its agent uses."""
+    """The agent uses the PostgreSQL programs of this major version."""
     plan: int = 0
-    """The upgrade that upgrade.json names; 0: there is no such file."""
+    """This is the ID of the upgrade in upgrade.json, or 0 if there is no such file."""
     bundle: Bundle | None = None
     rows: tuple[Wal, ...] = ()
-    """The new cluster, if there is one: its catalogs, and the WAL that its tables reflect."""
+    """If a new cluster exists, `bundle` has its catalogs, and `rows` the WAL that its tables
+    reflect."""
     complete: bool = False
     has_old: bool = False
-    """Whether the old data directory is kept."""
+    """If true, the old version's data directory is still kept."""
 
 
 class Upgrader:
-    """One agent's steps."""
+    """Carries out the steps of an upgrade for one agent."""
 
     def __init__(self, node: "Node") -> None:
         self.node, self.world = node, node.world
@@ -121,7 +123,8 @@ class Upgrader:
         yield self.world.between(0.05, 0.5)
 
     def _drain(self) -> Work:
-        """As with logical slots."""
+        """Close the primary to clients, and wait as if consumers of logical slots had to catch
+        up."""
         self._session(PgState.PRIMARY).closed = True
         yield self.world.between(0.001, 0.3)
 
@@ -150,11 +153,11 @@ class Upgrader:
         return Upgraded(system_id, start_lsn)
 
     def _append(self, disk: Disk) -> None:
-        """A record of the old server that no standby gets."""
+        """Write a WAL record of the old version that no standby receives."""
         disk.log.append(Wal(disk.position.timeline, disk.end + 100))
 
     def _stop_private_server(self) -> Work:
-        """pg_upgrade's server on the old data directory outlives the agent."""
+        """Stop the server that pg_upgrade runs on the old data, which can outlive an agent."""
         yield self.world.between(0.005, 0.1)
         if (disk := self.node.disk).has_private_server:
             disk.has_private_server, disk.clean, disk.checkpoint_lsn = False, True, disk.end

@@ -1,7 +1,7 @@
-"""What the simulator's PostgreSQL keeps: WAL, its data directory, the configuration file.
+"""Models the files of the simulated PostgreSQL: its WAL, data directory and configuration.
 
-WAL is a list of records that are on disk; a follower's WAL is a prefix of its upstream's or has
-diverged.
+WAL is a list of flushed records. A standby's list is a prefix of its upstream's, unless the two
+have diverged.
 """
 
 import bisect
@@ -13,68 +13,69 @@ from pgregent.core.types.register import Position
 START_LSN = 1000
 FIRST_MAJOR = 15
 CATCH_UP = "catch up"
-"""The label of a standby that streams from another one in an election."""
+"""A standby uses this application_name while it streams from another standby in an election."""
 
 
 @dataclass(eq=False, slots=True)
 class Wal:
-    """One record; its identity is its content. `lsn` is its end."""
+    """Represents a WAL record that ends at `lsn`. Records are compared by object identity."""
 
     timeline: int
     lsn: int
     write: int | None = None
-    """The number of the commit that it is, if it is one."""
+    """This is the number of the commit, or None if the record is not a commit."""
     locked: bool = False
-    """Whether a transaction holds a lock on pg_authid at this point."""
+    """If true, a transaction holds a lock on pg_authid at this point of the WAL."""
 
 
 @dataclass
 class Conf:
-    """The configuration file as it is on disk."""
+    """Holds the settings in the configuration file, which the server may not have loaded yet."""
 
     label: str = ""
     names: str = ""
     upstream: str | None = None
     restore: bool = False
-    """Whether a restore_command is set."""
+    """If true, a restore_command is set."""
 
 
 @dataclass
 class Disk:
-    """A data directory."""
+    """Holds the contents of a data directory."""
 
     exists: bool = False
     usable: bool = True
     system_id: str = ""
     log: list[Wal] = field(default_factory=list[Wal])
     histories: dict[int, bool] = field(default_factory=dict[int, bool])
-    """Timeline -> whether the history file is a real one (False: a stub)."""
+    """This maps each timeline with a history file to True, or to False for a placeholder file."""
     control_timeline: int = 1
     hole: int = -1
-    """How many records a recovery would find: a walreceiver begins the next timeline at the start
-    of a segment, in a new file, which recovery prefers before it has come to the fork. -1: all."""
+    """After a restart, recovery would find only this many records; -1 means all of them. A
+    walreceiver begins a new timeline in a new file, at the start of a segment, and recovery prefers
+    that file even before it is filled up to the fork."""
     damaged: int = -1
-    """The index of a record that was flushed, and that recovery cannot read; -1: none."""
+    """This is the index of a flushed record that recovery cannot read, or -1 if there is none."""
     needed_lsn: int = 0
-    """What has to be replayed before it is consistent (after pg_rewind)."""
+    """After pg_rewind, the data is consistent only once replay has reached this LSN."""
     oldest: int = 0
-    """The LSN before which it has no WAL to send; only where there is a standby cluster."""
+    """The WAL before this LSN has been removed. Only runs with a standby cluster set it."""
     foreign: bool = False
-    """The server was promoted manually, and was not recloned since."""
+    """If true, the server was promoted manually, and has not been rewound or recloned since."""
     clean: bool = False
     checkpoint_lsn: int = 0
     slots: set[str] = field(default_factory=set[str])
     conf: Conf = field(default_factory=Conf)
     standby: bool = True
     beside: "Disk | None" = None
-    """A complete copy of another member's data directory."""
+    """This is a finished clone that lies next to the data directory, and is not installed yet."""
     major: int = FIRST_MAJOR
     disabled: bool = False
-    """An upgrade has renamed pg_control."""
+    """If true, an upgrade has renamed pg_control, so that no server can start here."""
     lacks_changes: bool = False
-    """The server has replayed WAL without the disk of a tablespace."""
+    """If true, the server has replayed WAL without the disk of a tablespace."""
     has_private_server: bool = False
-    """pg_upgrade has started a server here, of which the guard knows nothing."""
+    """If true, pg_upgrade has started a server here, of which the guard knows nothing."""
 
     @property
     def end(self) -> int:
@@ -82,20 +83,20 @@ class Disk:
 
     @property
     def readable_end(self) -> int:
-        """How far recovery gets."""
+        """Return the LSN up to which recovery can read, before any damaged record."""
         return self.log[self.damaged - 1].lsn if self.damaged > 0 else self.end
 
     def has_intact(self, record: Wal) -> bool:
-        """Whether recovery would get to this record."""
+        """Return whether the WAL has this record, and is undamaged up to its end."""
         return holds(self.log, len(self.log) if self.damaged < 0 else self.damaged, record)
 
     def is_locked_at(self, lsn: int) -> bool:
-        """Whether a standby holds the lock on pg_authid when it has replayed up to `lsn`."""
+        """Return whether a standby holds the lock on pg_authid after replaying up to `lsn`."""
         count = bisect.bisect_right(self.log, lsn, key=lambda r: r.lsn)
         return count > 0 and self.log[count - 1].locked
 
     def end_at_damage(self) -> None:
-        """A start or a promotion takes a damaged record for the end of WAL."""
+        """Cut the WAL off at a damaged record, as a start or a promotion does."""
         if self.damaged >= 0:
             del self.log[self.damaged :]
             self.damaged = -1
@@ -113,7 +114,8 @@ class Disk:
 
     @property
     def has_late_stubs(self) -> bool:
-        """Whether recovery looks for a timeline that never was."""
+        """Return whether the newest history file is a placeholder, so that recovery would wait for
+        a timeline that never existed."""
         return max(self.histories, default=1) > self.newest_real_history
 
     def remove_late_stubs(self) -> None:
@@ -122,7 +124,7 @@ class Disk:
 
 
 def parse_names(names: str) -> tuple[int, frozenset[str]]:
-    """`ANY k ("a", "b")` as (k, labels)."""
+    """Parse a value such as `ANY 1 ("a", "b")` into its number and its set of names."""
     found = re.fullmatch(r"ANY (\d+) \((.*)\)", names)
     if found is None:
         return 0, frozenset()
@@ -130,17 +132,18 @@ def parse_names(names: str) -> tuple[int, frozenset[str]]:
 
 
 def holds(log: list[Wal], count: int, record: Wal) -> bool:
-    """Whether the first `count` WAL records include this one, and with it all before it."""
+    """Return whether the first `count` records include `record`, and so all its predecessors."""
     at = bisect.bisect_left(log, record.lsn, 0, count, key=lambda r: r.lsn)
     return at < count and log[at] is record
 
 
 def has_timeline(log: list[Wal], count: int, timeline: int) -> bool:
-    """Whether the first `count` WAL records include some of this timeline."""
+    """Return whether any of the first `count` WAL records is on this timeline."""
     at = bisect.bisect_left(log, timeline, 0, count, key=lambda r: r.timeline)
     return at < count and log[at].timeline == timeline
 
 
 def extends(shorter: list[Wal], longer: list[Wal]) -> bool:
-    """Whether the second WAL begins with the first (a record's predecessors are always its own)."""
+    """Return whether `longer` begins with `shorter`. Comparing one record is enough, because a
+    record has the same predecessors everywhere."""
     return not shorter or (len(longer) >= len(shorter) and longer[len(shorter) - 1] is shorter[-1])

@@ -1,6 +1,7 @@
-"""What can go wrong with processes, disks, clocks, the network and the DCS.
+"""Defines the faults of processes, disks, clocks, the network and the DCS.
 
-Each fault says whether it struck anything. A schedule draws some of them (swarm testing).
+Each fault is a function that returns whether it has affected anything. A schedule uses only a
+random subset of them (swarm testing).
 """
 
 import itertools
@@ -15,14 +16,14 @@ from tests.rigs.sim.node import Node, Snapshot
 Fault = Callable[[Chaos], bool]
 
 FAULTS: dict[str, Fault] = {}
-"""The faults by name; operators.py adds the operators' actions."""
+"""This maps each fault's name to its function. operators.py adds the operators' actions."""
 
 AMBIENT: dict[str, tuple[float, ...]] = {
     "a message comes twice": (0.02, 0.2),
     "a promotion is slow": (0.1, 0.5),
     "a rewind fails in the middle": (0.1, 0.5),
 }
-"""Background faults, and the probabilities to choose from."""
+"""This maps each background fault to the probabilities that a schedule can choose for it."""
 
 COUNTED = (
     *AMBIENT,
@@ -39,7 +40,7 @@ COUNTED = (
     "replication lags",
     "slow disk",
 )
-"""What is counted where it strikes."""
+"""These faults are counted by the code in which they take effect."""
 
 
 def fault(name: str) -> Callable[[Fault], Fault]:
@@ -114,7 +115,8 @@ def kill_two(chaos: Chaos) -> bool:
 
 @fault("double strike")
 def double_strike(chaos: Chaos) -> bool:
-    """The primary's server dies, and the next primary's machine while a standby turns to it."""
+    """Kill the primary's server, and then its successor's host while a standby is switching to the
+    new timeline."""
     register = chaos.register
     if register is None or not register.term or register.electing:
         return False
@@ -137,7 +139,7 @@ def double_strike(chaos: Chaos) -> bool:
 
 @fault("freeze node")
 def freeze_node(chaos: Chaos) -> bool:
-    """As a suspended machine: CLOCK_BOOTTIME goes on."""
+    """Freeze a node for a while. Its CLOCK_BOOTTIME keeps running, as on a suspended machine."""
     node = chaos.node()
     struck = node.agent is not None and not node.frozen
     node.freeze()
@@ -158,7 +160,7 @@ def freeze_agent(chaos: Chaos) -> bool:
 
 @fault("stop postmaster")
 def hang_server(chaos: Chaos) -> bool:
-    """SIGSTOP: its sessions go on, a new one gets no answer."""
+    """Stop a postmaster as SIGSTOP does. Its sessions continue, but new connections hang."""
     server = chaos.node().server
     if server is None:
         return False
@@ -178,7 +180,8 @@ def pause_replay(chaos: Chaos) -> bool:
 
 @fault("raise the primary's parameters")
 def outgrow(chaos: Chaos) -> bool:
-    """Standbys that run replay up to there, until they are started again."""
+    """Pause replay on all running standbys until they restart, as a higher max_connections on the
+    primary does."""
     register = chaos.register
     primary = register.primary.name if register is not None else ""
     servers = [n.server for n in chaos.nodes() if n.name != primary and n.server is not None]
@@ -202,7 +205,7 @@ def long_reader(chaos: Chaos) -> bool:
 
 @fault("cancel a commit")
 def cancel_commit(chaos: Chaos) -> bool:
-    """A client cancels the wait for a standby: the commit stands, without any guarantee."""
+    """Make a client cancel its wait for a standby. The commit stands, without any guarantee."""
     server = chaos.node().server
     return server is not None and server.cancel_one()
 
@@ -212,7 +215,7 @@ def cancel_commit(chaos: Chaos) -> bool:
 
 @fault("slow disk")
 def slow_disk(chaos: Chaos) -> bool:
-    """Counted where a step of the core has waited for it."""
+    """Slow a node's disk down. The fault is counted only when an agent has to wait for the disk."""
     node = chaos.node()
     node.say("its disk is slow")
     node.slow_disk = True
@@ -222,7 +225,7 @@ def slow_disk(chaos: Chaos) -> bool:
 
 @fault("disk hangs")
 def hang_disk(chaos: Chaos) -> bool:
-    """One member's, or the storage of all."""
+    """Make the disk of one member, or sometimes the disks of all members, hang for a while."""
     nodes = chaos.nodes() if chaos.random.random() < 0.2 else [chaos.node()]
     for node in nodes:
         node.hang_disk(True)
@@ -245,7 +248,9 @@ def lose_data(chaos: Chaos) -> bool:
 
 
 def may_lose_data(chaos: Chaos, node: Node) -> bool:
-    """Whether the sync sets tolerate that: every other member that they name has its WAL."""
+    """Return whether the cluster must survive the loss of this node's data. It must if replication
+    is synchronous, all members that the sync set names have their WAL, and neither a vote of this
+    node nor a change of the register is pending."""
     register = chaos.cluster.checker.forgotten or chaos.register
     if register is None or not register.sync_sets or register.sync_set.k == 0:
         return False
@@ -255,8 +260,8 @@ def may_lose_data(chaos: Chaos, node: Node) -> bool:
         return False
     voted = register.electing and chaos.cluster.checker.voted.get(node.name) == register.round
     voted = voted or node.store.sealed_seq == register.seq
-    # Its vote can appoint this member, even if its agent has died since. Then no election can do
-    # without its log.
+    # Its vote can elect this member, even if its agent has died since. Then no election can do
+    # without its WAL.
     voted = voted or bool(node.agent and node.agent.state.server.vote)
     return not (chaos.cluster.dcs.in_flight or voted)
 
@@ -266,7 +271,7 @@ def lose_data_of(chaos: Chaos, node: Node) -> bool:
     if register is None or not may_lose_data(chaos, node):
         return False
     if node.name == register.primary.name:
-        # Else it could still make the rule weaker: then this is more than the rule tolerates.
+        # A running primary could still weaken the sync set, which would not tolerate this loss.
         node.kill()
     node.lose_data(state_too=chaos.random.random() < 0.3)
     chaos.come_back(node, 3.0)
@@ -275,7 +280,7 @@ def lose_data_of(chaos: Chaos, node: Node) -> bool:
 
 @fault("restored from a snapshot")
 def restore_snapshot(chaos: Chaos) -> bool:
-    """Its machine comes back as it was some seconds ago."""
+    """Take a snapshot of a node's disks, and try to restore it a few seconds later."""
     node = chaos.node()
     snapshot = node.snapshot()
     wait = chaos.random.choice((0.5, 2.0, 5.0))
@@ -284,8 +289,11 @@ def restore_snapshot(chaos: Chaos) -> bool:
 
 
 def _restore(chaos: Chaos, node: Node, snapshot: Snapshot) -> None:
-    """Only if the primary stays, the others have all acknowledged commits and all their WAL, and
-    they and the DCS know that this node's WAL was longer. Nothing is guaranteed otherwise."""
+    """Restore the snapshot, but only in a situation that pgregent guarantees to survive.
+
+    No change of primary may be in progress. The other members must have all acknowledged commits
+    and all their WAL, and they and the DCS must know that this node once had more WAL.
+    """
     disk, durable, _ = snapshot
     if chaos.register is None or chaos.register.electing:
         return
@@ -320,7 +328,8 @@ def jump_clock(chaos: Chaos) -> bool:
 
 @fault("isolate node")
 def isolate(chaos: Chaos) -> bool:
-    """Cut one node off: from the others, from the DCS, one way or both, or in part."""
+    """Cut a node off from the other agents, their servers, or both, and sometimes from the DCS too.
+    The cut may affect only one direction."""
     node = chaos.node().name
     kinds = chaos.random.choice((("peers", "sql", "dcs"), ("peers", "sql"), ("peers",), ("sql",)))
     inward, outward = chaos.random.choice(((1, 1), (1, 1), (1, 0), (0, 1)))
@@ -337,7 +346,7 @@ def isolate(chaos: Chaos) -> bool:
 
 @fault("blackout")
 def blackout(chaos: Chaos) -> bool:
-    """No member reaches another, or the DCS. The connections return one by one."""
+    """Cut all members off from each other and from the DCS. The connections return one by one."""
     names, lasts = [*chaos.cluster.nodes], chaos.world.between(0.02, chaos.longest)
     links = [(kind, a, b) for kind in ("peers", "sql") for a in names for b in names if a < b]
     for kind, a, b in (*links, *(("dcs", name, "dcs") for name in names)):
@@ -350,7 +359,7 @@ def blackout(chaos: Chaos) -> bool:
 
 @fault("mute agent")
 def mute(chaos: Chaos) -> bool:
-    """The primary's heartbeats reach no peer, but it reaches the DCS, and WAL flows."""
+    """Block an agent's heartbeats to its peers. It still reaches the DCS, and WAL still flows."""
     node = chaos.node().name
     ways = {("peers", node, o) for o in chaos.cluster.nodes if o != node}
     chaos.block(ways)
@@ -359,7 +368,7 @@ def mute(chaos: Chaos) -> bool:
 
 @fault("primary seems dead")
 def seem_dead(chaos: Chaos) -> bool:
-    """Some standbys have all the evidence of a crash, while the primary goes on committing."""
+    """Give some standbys all the evidence that the primary has crashed, while it still commits."""
     register = chaos.register
     if register is None or not register.sync_sets or not all(rule.k for rule in register.sync_sets):
         return False
@@ -370,7 +379,7 @@ def seem_dead(chaos: Chaos) -> bool:
 
 @fault("cut replication")
 def cut_replication(chaos: Chaos) -> bool:
-    """A standby gets nothing while the others do."""
+    """Block the connections between the primary's server and one standby for a while."""
     register, b = chaos.register, chaos.node().name
     a = register.primary.name if register else b
     if a != b:
@@ -389,7 +398,8 @@ def cut_pair(chaos: Chaos) -> bool:
 
 @fault("ring")
 def ring(chaos: Chaos) -> bool:
-    """Each node reaches only its neighbours; of three, one reaches both others."""
+    """Cut the network so that each node reaches only its neighbours in a ring. Three nodes form a
+    line instead."""
     names = [*chaos.cluster.nodes]
     if len(names) < 3:
         return False
@@ -431,7 +441,7 @@ def dcs_full(chaos: Chaos) -> bool:
 
 @fault("DCS slow")
 def dcs_slow(chaos: Chaos) -> bool:
-    """For all, or for one member."""
+    """Slow the DCS down for a while, for all members or for one."""
     dcs, slow = chaos.cluster.dcs, chaos.random.choice((0.2, 1.0, 3.0))
     members = [*chaos.cluster.nodes] if chaos.random.random() < 0.5 else [chaos.node().name]
     chaos.world.say("*", f"the DCS is slow for {', '.join(members)}")
@@ -467,7 +477,7 @@ def dcs_set_back(chaos: Chaos) -> bool:
 
 @fault("another cluster's DCS")
 def mislead(chaos: Chaos) -> bool:
-    """A member that has its own cluster's register is shown that of another one."""
+    """Show another cluster's register to a member that already knows its own cluster's."""
     node, dcs = chaos.node(), chaos.cluster.dcs
     known = node.store.register
     if known is None or not known.system_id or not known.term:

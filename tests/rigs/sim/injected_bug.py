@@ -1,4 +1,4 @@
-"""A bug for the tests that need a failing schedule. The catalogue of bugs is in tests/mutants."""
+"""Provides a bug for tests that need a failing schedule. The other bugs are in tests/mutants."""
 
 import pytest
 
@@ -7,11 +7,12 @@ from pgregent.core.state import State
 from pgregent.core.types.register import SyncSet
 
 NO_BARRIER_SEED = 98
-"""The seed at which the theme "crashes" last found `no_barrier`: a search begins there."""
+"""The theme "crashes" last found `no_barrier` with this seed, so a search begins here."""
 
 
 def no_barrier(patch: pytest.MonkeyPatch) -> None:
-    """The older sync sets are dropped as soon as the names are in force."""
+    """Make the primary drop its older sync sets as soon as it has applied the new one, without
+    waiting for a test commit (the barrier)."""
 
     def commit_barrier(state: State, rule: SyncSet, term: int) -> None:
         state.server.confirmed = rule

@@ -1,4 +1,5 @@
-"""The invariants. The checker sees all state, and does not influence the cluster."""
+"""Checks the invariants that README.md lists by codes such as S1. The checker sees all state, and
+does not influence the cluster."""
 
 from typing import TYPE_CHECKING
 
@@ -31,18 +32,18 @@ if TYPE_CHECKING:
 
 
 STALE_SLACK = 0.25
-"""Seconds beyond the lease after which a deposed primary must be gone: until the guard has killed
-it, and for clocks that drift."""
+"""A replaced primary must be gone this many seconds after its lease. The margin allows for the
+guard's reaction and for clock drift."""
 STALE_ROUTE = 3.5
-"""Seconds beyond the lease after which the entry point must not route to it any more."""
+"""The entry point must stop routing to a replaced primary this many seconds after its lease."""
 THAWS_IN = 0.02
-"""Seconds after a frozen machine goes on, in which its guard checks the clock."""
+"""A guard checks the clock within this many seconds after its frozen machine resumes."""
 TOLD_WHY_AFTER = 5.0
-"""Seconds after its start from which an agent has to have something better to say than that."""
+"""This many seconds after its start, an agent must report a better reason than "starting"."""
 
 
 def _may_lack(register: Register) -> bool:
-    """Whether the next primary may lack commits of this register's."""
+    """Return whether a sync set is asynchronous, so that the next primary may lack commits."""
     return any(rule.asynchronous for rule in register.sync_sets)
 
 
@@ -51,7 +52,7 @@ def _accepts_a_loss(old: Register, new: Register) -> bool:
 
 
 class Checker:
-    """Records acknowledged commits, the writers of timelines, and elected primaries."""
+    """Records commits, timelines and elections, and stops the run if an invariant is violated."""
 
     def __init__(self, world: "World") -> None:
         self.world = world
@@ -59,37 +60,38 @@ class Checker:
         self.violations: list[str] = []
         self.acked = 0
         self.newest_acked: dict[int, Wal] = {}
-        """By timeline; WAL that has a record also has all earlier ones."""
+        """This has the newest acknowledged record of each timeline. That is enough, because WAL
+        that has a record also has all earlier ones."""
         self.read_records: dict[int, Wal] = {}
-        """The newest that was read at the entry point, by timeline."""
+        """This has each timeline's newest commit that a client read through the entry point."""
         self.given_up: list[Wal] = []
-        """The newest acknowledged records whose loss the operator accepted."""
+        """These are the newest acknowledged records whose loss the operator has accepted."""
         self.late_acks = 0
         self.appointed: dict[int, Incarnation] = {}
         self.ledger = Ledger()
         self.reached: dict[Incarnation, Position] = {}
-        """The furthest that the WAL of each incarnation has ever been."""
+        """This has the furthest WAL position that each incarnation of a member has ever had."""
         self.voted: dict[str, int] = {}
-        """The last round in which each node voted."""
+        """This has the last election round in which each node voted."""
         self.writers: dict[tuple[str, int], tuple[str, Incarnation]] = {}
         self.openings: list[tuple[float, int, str]] = []
         self.opened_logs: dict[int, tuple[list[Wal], int]] = {}
         self.opened_at: dict[int, float] = {}
         self.register: Register | None = None
         self.forgotten: Register | None = None
-        """The newest register, while the DCS shows less."""
+        """While the DCS is emptied or set back, this is the newest register that it once had."""
         self.ways: set[str] = set()
         self._now: dict[str, Incarnation] = {}
         self._before: dict[str, Incarnation] = {}
-        """What each node was before its data directory was recreated."""
+        """This has each node's identity from before its data directory was last recreated."""
         self._open: dict[str, int] = {}
         self._thaws: dict[str, int] = {}
         self._thawed_at: dict[str, float] = {}
         self._waived: set[int] = set()
-        """The terms of asynchronous primaries whose last commits the next one may lack."""
+        """The primaries of these terms were asynchronous, so their last commits may be lost."""
         self._rolled_back = range(0)
-        """The terms of a version that the operator has given up. A primary of theirs that is cut
-        off may go on: the operator has to stop it."""
+        """These terms belong to an upgrade that was rolled back. A primary of such a term that is
+        cut off may keep running, because it is the operator who has to stop it."""
         self._writes = 0
         self._is_new = False
 
@@ -105,7 +107,7 @@ class Checker:
     # --- the register (S7) ---------------------------------------------------------------------
 
     def registered(self, old: Register | None, new: Register) -> None:
-        """A CAS was stored."""
+        """Check and record a change of the register that the DCS stores (S7)."""
         before = (old.seq, old.round, old.term) if old else (0, 0, 0)
         forgotten, self.register = self.forgotten, new
         if forgotten is not None and new.term:
@@ -151,20 +153,24 @@ class Checker:
                 )
 
     def begins_anew(self) -> None:
-        """The operator has replaced the cluster by a backup: nothing of it is expected any more."""
+        """Forget the register and all commits, because the operator has replaced the cluster with a
+        backup."""
         self.forgotten = self.register = None
         self.newest_acked.clear()
         self._is_new = True
 
     def forgets(self) -> None:
-        """The DCS shows less than it did."""
+        """Remember the newest register when the DCS loses its data."""
         if self.forgotten is None and self.register is not None and self.register.term:
             self.forgotten = self.register
 
     def _written_again(self, newest: Register, new: Register) -> None:
-        """A restored register must be newer than any that was seen, and must name no new primary.
-        After an older copy with the same content, a member that saw the newest one restores that
-        too."""
+        """Check a register that is restored after DCS data loss. It must be newer than any that was
+        seen, and must name no new primary.
+
+        An older copy with the same content is allowed, since a member that saw the newest one then
+        restores that too.
+        """
         self.forgotten = newest if new.seq < newest.seq else None
         created_again = newest.seq == new.seq == 2  # before its creator had heard of it
         later = min(new.seq - newest.seq, new.round - newest.round)
@@ -182,11 +188,11 @@ class Checker:
             self.broken(f"S7: {new.primary} was given term {new.term} by a restored register")
 
     def gives_up(self, node: "Node") -> None:
-        """From now on, the commits that this member lacks may be lost, and no others."""
+        """Accept the loss of the commits that this member lacks, and of no others."""
         self.given_up += self._forget_lost(node)
 
     def _forget_lost(self, node: "Node") -> list[Wal]:
-        """Expect nothing any more of what this member lacks. Returns the newest such records."""
+        """Stop expecting the commits that this member lacks, and return the newest of them."""
         log, lost = node.disk.log, list[Wal]()
         for records in (self.newest_acked, self.read_records):
             for timeline, record in [*records.items()]:
@@ -202,7 +208,7 @@ class Checker:
     # --- writes (S1, S2, S4, S5) ---------------------------------------------------------------
 
     def wrote(self, node: "Node", record: Wal) -> None:
-        """A primary put a record into WAL."""
+        """Check that the node which wrote this record was elected for its timeline (S4, S5)."""
         if self._by_hand(node, record) or self._of_another_cluster(node):
             return
         self._sealed(node, "wrote")
@@ -219,8 +225,8 @@ class Checker:
             self.broken(f"S4: {who} writes timeline {record.timeline}, without being elected")
 
     def _of_another_cluster(self, node: "Node") -> bool:
-        """Whether the directory is from a bootstrap begun while the existing cluster's members were
-        down. A starting server writes WAL before it accepts connections."""
+        """Return whether the node's data is from a bootstrap that began while the existing
+        cluster's members were down. Such a server writes WAL before it accepts connections."""
         register = self.forgotten or self.register
         ours = register.system_id if register is not None else ""
         return (
@@ -231,12 +237,12 @@ class Checker:
         )
 
     def _by_hand(self, node: "Node", record: Wal) -> bool:
-        """Whether the server was promoted manually, and not elected for this timeline."""
+        """Return whether the server was promoted manually, and not elected for this timeline."""
         by_hand = node.server is not None and node.server.by_hand
         return by_hand and self.appointed.get(record.timeline) != node.store.incarnation
 
     def acknowledged(self, node: "Node", record: Wal) -> None:
-        """A client was told that its commit is safe."""
+        """Record an acknowledged commit, and check that no later term has begun without it (S2)."""
         if self._is_waived(node, record):
             return
         self.acked += 1
@@ -255,15 +261,16 @@ class Checker:
                     )
 
     def _is_waived(self, node: "Node", record: Wal) -> bool:
-        """Whether this is an asynchronous primary's last commit before its guard has checked the
-        clock, or one that a rollback gives up: nothing is promised of it."""
+        """Return whether this commit may be lost. That is so if a rollback gives it up, or if a
+        replaced asynchronous primary made it before its guard could check the clock."""
         if record.timeline in self._rolled_back:
             return True
         thawed = self.world.now - self._thawed_at.get(node.name, float("-inf")) <= THAWS_IN
         return record.timeline in self._waived and (thawed or node.guard is None)
 
     def read(self, server: Server) -> None:
-        """A client read here, having come through the entry point: it saw this, and all before."""
+        """Record what a client has read through the entry point, and check that no later term has
+        begun without it (S3)."""
         if (seen := server.seen) is None or server.state is not PgState.PRIMARY:
             return
         # A client sees commits, but no barrier or promotion.
@@ -284,7 +291,8 @@ class Checker:
                     )
 
     def received(self, node: "Node") -> None:
-        """WAL was flushed on a standby: not on one that has voted, until its seal is lifted."""
+        """Check that a standby which has flushed WAL has not voted in the running election (S4). A
+        voter may only catch up from another voter."""
         self._note_end(node)
         receiver = node.server.receiver if node.server is not None else None
         if receiver is None or receiver.label != CATCH_UP:
@@ -307,7 +315,8 @@ class Checker:
                 self.broken(f"S4: {node.name} {did} WAL after its vote in round {running}")
 
     def routed(self, term: int) -> None:
-        """The entry point leads a client to this term's primary."""
+        """Check that the entry point does not route to a primary that was replaced long ago
+        (S6)."""
         newest = max(self.opened_at, default=0)
         if term >= newest:
             return
@@ -316,7 +325,8 @@ class Checker:
             self.broken(f"S6: routed to term {term} long after term {newest} began to serve")
 
     def stepped(self, node: "Node", state: State) -> None:
-        """After each step of a core."""
+        """Check a member after a step of its core. It must report a reason for its state (L3), and
+        must have all commits if it begins to serve (S1, S3)."""
         if not state.why or (
             state.why == "starting" and state.now - state.started_at > TOLD_WHY_AFTER
         ):
@@ -337,8 +347,11 @@ class Checker:
             self._check_two_sites(node, state)
 
     def _check_two_sites(self, node: "Node", state: State) -> None:
-        """Unless the primary reports otherwise. It learns of a member's new site only from that
-        member's heartbeat."""
+        """Check that every acknowledged commit is also outside the primary's site (S11).
+
+        The check is skipped while the primary reports that this is not so, or has not yet learned a
+        member's new site from its heartbeat.
+        """
         if not serving(state) or self.forgotten is not None:
             return
         sites = {name: other.settings.site for name, other in self.nodes.items()}
@@ -373,7 +386,7 @@ class Checker:
 
     @staticmethod
     def _missing(node: "Node", records: dict[int, Wal], term: int) -> str:
-        """Describe the records up to this term that the node's WAL lacks; empty if none."""
+        """Describe the records up to this term that the node lacks, or return "" if it has all."""
         log = node.disk.log
         return ", ".join(
             f"write {r.write} on timeline {t}"
@@ -382,13 +395,13 @@ class Checker:
         )
 
     def thawed(self, node: "Node") -> None:
-        """A frozen node resumes: its first actions are excused."""
+        """Note that a frozen node resumes, so that it is excused until its guard can react."""
         self._thaws[node.name] = self._thaws.get(node.name, 0) + 1
         self._thawed_at[node.name] = self.world.now
 
     def _deposed(self, term: int, thaws: dict[str, int]) -> None:
-        """One lease after a new primary began to serve, no primary of an earlier term may run.
-        A suspended one must stay so until it is killed."""
+        """Check, one lease after a new primary began to serve, that no primary of an earlier term
+        runs (S6). A suspended one must stay suspended until it is killed."""
         opened = {(began, who) for _, began, who in self.openings}
         for name, node in self.nodes.items():
             server = node.server
@@ -414,7 +427,7 @@ class Checker:
     # --- copies (S8) ---------------------------------------------------------------------------
 
     def destroyed(self, node: "Node", how: str) -> None:
-        """A node is about to discard its WAL."""
+        """Check that the WAL which a rewind or clone is about to discard is not needed (S8, S9)."""
         self.ways.add(how)
         if self.register is not None and self.register.kept_member == node.name:
             self.broken(f"S9: the {how} of {node.name} destroys the kept data")
@@ -440,19 +453,20 @@ class Checker:
             self.ways.add(effect.how)
 
     def needs_storage(self, node: "Node", does: str) -> None:
-        """The node is about to do something that needs all its disks (S12)."""
+        """Check that the node has all its disks for the action that `does` names (S12)."""
         if node.unmounted or node.disk.lacks_changes:
             self.broken(f"S12: {node.name} {does} on a part of its storage")
 
     # --- major upgrades (S9) -------------------------------------------------------------------
 
     def uses_data(self, node: "Node") -> None:
-        """A server or a tool is about to run on the node's data directory."""
+        """Check that the node's programs may run on its data directory now (S9)."""
         if not node.can_read_data or node.disk.has_private_server:
             self.broken(f"S9: {node.name} uses a data directory that is not ready for its version")
 
     def installs(self, node: "Node") -> None:
-        """The node is about to replace its old cluster, whose table files the new one shares."""
+        """Check that the old cluster is stopped and unchanged before the upgraded one replaces it,
+        because the two share their table files (S9)."""
         rows = node.files.rows
         later = node.disk.log[len(rows) :]
         if node.server is not None:
@@ -462,7 +476,7 @@ class Checker:
 
     @staticmethod
     def _upgrade_settled(register: Register, expected: list["Node"]) -> str:
-        """Empty if every member has gone back, or has finished; else why not."""
+        """Return "" if every member has reverted or finished the upgrade, or else what is left."""
         phase = register.upgrade.phase if register.upgrade is not None else ""
         if register.pending_upgrade is not None or phase == ANALYZING:
             return f"the upgrade is still {phase}"
@@ -476,7 +490,7 @@ class Checker:
     # --- the end -------------------------------------------------------------------------------
 
     def settled(self) -> str:
-        """Empty when there is a serving primary and everybody else streams from it; else why."""
+        """Return "" if a primary serves and all other members stream, or else what is wrong."""
         register = self.register
         if register is None or register.electing or len(register.sync_sets) != 1:
             return "the register is not settled"
@@ -513,7 +527,8 @@ class Checker:
 
     @staticmethod
     def _reasons(register: Register, expected: list["Node"]) -> str:
-        """L3: each member's reported reason is true, now that the cluster is healthy."""
+        """Return "" if each member of the healthy cluster reports its true state (L3), or else the
+        first wrong report."""
         name, term = register.primary.name, register.term
         for node in expected:
             why = node.agent.state.why if node.agent else ""
@@ -527,7 +542,7 @@ class Checker:
         return ""
 
     def at_the_end(self) -> None:
-        """S1 once more, on the primary that there is."""
+        """Check that the final primary has every commit that was acknowledged or read (S1, S3)."""
         register = self.register
         assert register is not None
         node = self.nodes[register.primary.name]

@@ -1,4 +1,5 @@
-"""The simulator's own record of who may have acknowledged commits, and with whom.
+"""Keeps the simulator's own record of which primaries may have acknowledged commits, and with which
+standbys.
 
 It decides which losses a cluster must survive, so it calls none of the product's rules. Of the
 register it reads only the names and numbers in the sync sets.
@@ -11,12 +12,13 @@ from itertools import combinations
 from pgregent.core.types.register import Incarnation, Position, Register
 
 UNKNOWN = Position(2**32, 0)
-"""Beyond all WAL."""
+"""This position lies beyond all WAL, and stands for an end of WAL that is not known."""
 
 
 @dataclass(frozen=True)
 class Permit:
-    """The DCS has allowed `writer` to acknowledge commits that any `k` of `standbys` have."""
+    """States that the register has allowed the primary `writer` to acknowledge a commit once any
+    `k` of `standbys` have it."""
 
     writer: Incarnation
     k: int
@@ -27,39 +29,42 @@ class Permit:
         return self.k == 0 and bool(self.standbys)
 
     def works_without(self, survivors: Mapping[Incarnation, Position]) -> bool:
-        """Whether a commit can have been acknowledged that none of the survivors has seen."""
+        """Return whether a commit can have been acknowledged that no survivor has seen."""
         quorums = combinations(self.standbys, self.k)
         return any(survivors.keys().isdisjoint({self.writer, *quorum}) for quorum in quorums)
 
     def allows_loss(self, survivors: Mapping[Incarnation, Position]) -> bool:
-        """Whether replication is asynchronous, and one of its standbys has survived."""
+        """Return whether replication is asynchronous, and one of the standbys has survived."""
         return self.is_asynchronous and not survivors.keys().isdisjoint(self.standbys)
 
 
 @dataclass(frozen=True)
 class Ledger:
-    """`current` has the permits of the newest term. `past` has those of earlier terms, each with a
-    position beyond which nothing was acknowledged, as an election or a handover has proved."""
+    """Holds the permits under which commits may have been acknowledged.
+
+    `current` has those of the newest term. `past` has those of earlier terms, each with a position
+    beyond which nothing was acknowledged, as an election or a handover has proved.
+    """
 
     current: frozenset[Permit] = frozenset()
     past: tuple[tuple[Permit, Position], ...] = ()
 
     def with_successor(self, end: Position, *, lossy: bool) -> "Ledger":
-        """A member whose WAL ends at `end` was chosen. If it may lack the commits of asynchronous
-        primaries, that does not show where these end."""
+        """Return the ledger after the choice of a new primary whose WAL ends at `end`. With `lossy`
+        it may lack commits of asynchronous primaries, so `end` does not limit those."""
         entries = (*self.past, *((permit, UNKNOWN) for permit in self.current))
         past = ((p, old if lossy and p.is_asynchronous else min(old, end)) for p, old in entries)
         return Ledger(past=tuple(past))
 
     def with_register(self, register: Register) -> "Ledger":
-        """The DCS has stored this register of the newest term."""
+        """Return the ledger after the DCS has stored this register of the newest term."""
         listed = [Permit(rule.primary, rule.k, rule.members) for rule in register.sync_sets]
         past = tuple(entry for entry in self.past if entry[0] in listed)
         ended = {permit for permit, _ in past} - self.current
         return replace(self, current=frozenset({*listed} - ended | {*listed[-1:]}), past=past)
 
     def doubts(self, survivors: Mapping[Incarnation, Position]) -> list[Permit]:
-        """The permits under which, for all that members with these ends of WAL can know, a commit
-        was acknowledged that they lack."""
+        """Return the permits under which a commit may have been acknowledged that the survivors
+        lack, as far as they can tell from their ends of WAL."""
         unreached = (p for p, end in self.past if all(own < end for own in survivors.values()))
         return [p for p in (*self.current, *unreached) if p.works_without(survivors)]

@@ -1,4 +1,4 @@
-"""Faults in which a member lacks one of its disks for a while."""
+"""Defines faults in which a member lacks one of its disks for a while."""
 
 from pgregent.core.types.observation import PgState
 from tests.rigs.sim.chaos import Chaos
@@ -8,7 +8,7 @@ from tests.rigs.sim.storage import PARTS, TABLESPACE
 
 
 def unmount(node: Node, part: str) -> None:
-    """A server that runs goes on, and replays WAL into the mount point."""
+    """Take a disk away. A running server continues, and replays WAL into the empty mount point."""
     node.say(f"lacks the disk of {part}")
     node.unmounted = part
     node.disk.lacks_changes |= node.server is not None
@@ -20,7 +20,7 @@ def mount(node: Node) -> None:
 
 
 def boot_without_disk(chaos: Chaos) -> bool:
-    """One member reboots, or all do after a power cut."""
+    """Reboot one member, or all as after a power cut. At least one comes up without a disk."""
     nodes = chaos.nodes() if chaos.random.random() < 0.2 else [chaos.node()]
     nodes = [node for node in nodes if node.disk.exists and not node.unmounted]
     for node in nodes:
@@ -33,7 +33,8 @@ def boot_without_disk(chaos: Chaos) -> bool:
 
 
 def unmount_under_standby(chaos: Chaos) -> bool:
-    """This costs the standby its data, so it happens only if the cluster can spare that."""
+    """Unmount a tablespace under a running standby. This ruins the standby's data, so it is done
+    only if the cluster can spare that data."""
     node = chaos.standby()
     if node.server is None or node.server.state is not PgState.STANDBY or node.agent is None:
         return False

@@ -1,4 +1,4 @@
-"""One node: its disk, guard, server and agent, each of which can fail separately."""
+"""Simulates a node with its disk, guard, server and agent, each of which can fail separately."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -27,7 +27,7 @@ Snapshot = tuple[Disk, Durable, UpgradeFiles]
 
 
 class Guard:
-    """Owns the server: keeps the deadline, tells the agent when the server ended."""
+    """Simulates the guard process, which suspends or kills PostgreSQL when its lease ends."""
 
     def __init__(self, node: "Node") -> None:
         self.node = node
@@ -35,19 +35,19 @@ class Guard:
         self.deadline: float | None = None
         self.grace = self.kill_at = 0.0
         self.heard = 0
-        """The last deadline that the guard received from an agent."""
+        """This is the sequence number of the last deadline that an agent has sent to the guard."""
         self.suspend_at: float | None = None
         self.suspend_number = 0
         self.suspended_since: float | None = None
 
     def set_suspend_at(self, at: float | None) -> None:
-        """Suspend the server from this time on."""
+        """Set the time from which the server is to be suspended, or clear it with None."""
         self.check()
         self.suspend_at = at
         self._resume(at)
 
     def set_deadline(self, at: float | None, grace: float = 0.0) -> None:
-        """Suspend the server that runs now at this time, and kill it `grace` later."""
+        """Arrange to suspend the running server at `at`, and to kill it `grace` seconds later."""
         self.check()
         self.deadline, self.grace = at, grace
         self._resume(at)
@@ -59,7 +59,7 @@ class Guard:
             agent.post(SuspensionChanged(agent.port.knows_suspension, resumed_after))
 
     def lose_agent(self) -> None:
-        """Nobody could resume the server after its deadline."""
+        """Drop the grace period, since no agent is left to resume the server after its deadline."""
         self.grace = 0.0
         self._check_at(self.node.clock())
 
@@ -105,7 +105,7 @@ class Guard:
 
 
 class Node:
-    """A machine. Its name lasts; what runs on it comes and goes."""
+    """Simulates a machine, whose name and disks outlast the processes that run on it."""
 
     def __init__(self, cluster: "Cluster", name: str, settings: Settings) -> None:
         self.cluster_, self.name, self.settings = cluster, name, settings
@@ -114,14 +114,14 @@ class Node:
         self.disk = Disk()
         self.prepared: Disk | None = None
         self.set_aside: list[Disk] = []
-        """The directory that a restore has prepared, and those that restores have replaced."""
+        """Restores have replaced these data directories. `prepared` is the next one to install."""
         self.files = UpgradeFiles()
         self.failing_steps: tuple[type, ...] = ()
-        """The steps of an upgrade that always fail here."""
+        """These steps of an upgrade always fail on this node."""
         self.pg_upgrade_takes = 0.0
-        """Seconds; 0: a short while."""
+        """pg_upgrade takes this many seconds, or a short random time if this is 0."""
         self.linking_takes = 0.0
-        """Further seconds that a standby needs to build its new cluster."""
+        """A standby needs this many additional seconds to build its upgraded cluster."""
         self.strangers = 0
         self.store = self.stranger()
         self.guard: Guard | None = None
@@ -131,37 +131,38 @@ class Node:
         self.paused = False
         self.frozen = False
         self.silent = False
-        """The power is off: nothing answers, not even its kernel."""
+        """If true, the power is off, so connections time out instead of being refused."""
         self.left = False
         self.expected = True
-        """It is part of the cluster, and has to be well once everything heals."""
+        """If true, the node belongs to the cluster, and has to be healthy after the faults end."""
         self.clock_rate = 1.0
         self.wall_offset = 0.0
-        """Seconds by which its wall clock is wrong; nothing safe may depend on that."""
+        """The wall clock is wrong by this many seconds. Safety must not depend on that clock."""
         self.slow_disk = False
         self.hangs_since = float("inf")
-        """Since when the disk of its WAL completes no writes."""
+        """The disk of the WAL has completed no writes since this time."""
         self.disk_is_full = False
-        """Too full for a new WAL segment, which a promotion needs."""
+        """If true, the disk has no room for a new WAL segment, which a promotion needs."""
         self.unmounted = ""
-        """The part of its storage whose disk is not mounted; see mounts.py."""
+        """This names the part of the storage whose disk is not mounted, if any; see mounts.py."""
         self.out_of_processes = False
-        """The whole host is, so a restart of PostgreSQL does not help."""
+        """If true, the whole host cannot fork, so a restart of PostgreSQL does not help."""
         self.clones_fail = False
         self.throttled_since = self.lacks_locale_since = float("inf")
         self.tablespace_hangs_since = float("inf")
         self.next_agent_after = 0.0
-        """Seconds from the end of an agent that is restarted to the start of the next one."""
+        """In a requested restart, the next agent starts this many seconds after the old one
+        ends."""
         self.may_outlast_its_term = 0.0
-        """Until when the server may run as a superseded primary, because its agent was
+        """Until this time the server may run as a replaced primary, because its agent was
         restarting."""
 
     def clock(self) -> float:
-        """Its CLOCK_BOOTTIME, which drifts, and goes on while the node is frozen."""
+        """Return the node's CLOCK_BOOTTIME, which drifts, and runs while the node is frozen."""
         return START + (self.world.now - START) * self.clock_rate
 
     def wall(self) -> float:
-        """Its wall clock: seconds since the epoch."""
+        """Return the node's wall clock time, in seconds since the epoch."""
         return EPOCH + self.clock() + self.wall_offset
 
     @property
@@ -169,7 +170,7 @@ class Node:
         return self.cluster_.nodes
 
     def stranger(self) -> Durable:
-        """The state of a member without a state file."""
+        """Return the durable state of a member without a state file, which has a new identity."""
         self.strangers += 1
         return Durable(incarnation=Incarnation(name=self.name, id=f"{self.name}{self.strangers}"))
 
@@ -193,7 +194,7 @@ class Node:
             self.guard.report()
 
     def new_guard(self) -> None:
-        """Start a guard, on a data directory that no process is left of."""
+        """Kill all processes that use the data directory, and start a new guard."""
         if self.server is not None:
             self.server.die("its data directory is emptied of every process")
         self.disk.has_private_server = False
@@ -201,7 +202,8 @@ class Node:
         self.guard.proc.frozen = int(self.frozen)
 
     def kill_guard(self) -> bool:
-        """The guard dies alone: its server keeps running, and nothing enforces the deadline."""
+        """Kill only the guard, and return whether there was one. The server keeps running, and
+        nothing enforces its deadline."""
         if self.guard is None:
             return False
         self.say("guard dies")
@@ -212,7 +214,7 @@ class Node:
         return True
 
     def run_server(self, deadline: float | None) -> Server:
-        """The guard starts a server."""
+        """Start a server under the guard, with this deadline."""
         assert self.guard is not None
         self.checker.uses_data(self)
         self.checker.needs_storage(self, "starts PostgreSQL")
@@ -224,7 +226,7 @@ class Node:
         return self.server
 
     def server_ended(self, server: Server, why: str) -> None:
-        """The guard reaps it and tells the agent, if there is one."""
+        """Let the guard reap a server that has exited, and tell the agent if there is one."""
         self.server = None
         if self.guard is not None:
             self.guard.deadline = self.guard.suspend_at = self.guard.suspended_since = None
@@ -236,7 +238,8 @@ class Node:
                 self.guard.report()  # The last session has ended, after its postmaster.
 
     def postmaster_ended(self, server: Server) -> None:
-        """The guard tells the agent first, and then ends what the postmaster left."""
+        """Let the guard report the postmaster's exit first, and then kill its remaining
+        children."""
         if self.guard is None:
             return
         after = self.world.between(0.0005, REAPED)
@@ -259,7 +262,7 @@ class Node:
         self.world.call(after, agent.proc, agent.server_exited, why)
 
     def kill_agent(self, *, silently: bool = False) -> None:
-        """The agent dies; guard and server go on."""
+        """Kill the agent, and leave the guard and the server running."""
         if self.agent is not None:
             agent, self.agent = self.agent, None
             agent.proc.alive = False
@@ -269,7 +272,8 @@ class Node:
             self.cluster_.channel.closed(self.name, silently)
 
     def kill_server(self) -> bool:
-        """The postmaster is killed, or (a coin decides) every process of the server."""
+        """Kill either the postmaster or all server processes. Return whether a server was
+        running."""
         if self.server is None:
             return False
         if self.world.chance(0.5):
@@ -279,7 +283,8 @@ class Node:
         return True
 
     def kill(self, *, silently: bool = False) -> None:
-        """Everything on the node dies; silently: as when the power fails."""
+        """Kill all processes on the node. With `silently`, no peer is notified, as in a power
+        cut."""
         self.say("node dies" + (" silently" if silently else ""))
         if self.guard is not None:
             self.guard.proc.alive = False
@@ -290,7 +295,7 @@ class Node:
         self.frozen, self.silent = False, silently
 
     def quit(self) -> None:
-        """The agent has shut down cleanly; the guard ends what still runs."""
+        """Complete the agent's clean shutdown, after which nothing runs on the node."""
         self.say("agent shuts down")
         self.left = True
         self.kill()
@@ -315,7 +320,7 @@ class Node:
         return True
 
     def replace_agent(self) -> None:
-        """The agent ends for the next one."""
+        """End the agent for a requested restart, and schedule the start of the next one."""
         self._outlasts(0.0)
         self.kill_agent()
         self.world.call(self.next_agent_after, None, self.start_agent)
@@ -327,8 +332,9 @@ class Node:
     # --- faults --------------------------------------------------------------------------------
 
     def seem_dead(self) -> set[tuple[str, str, str]]:
-        """Return the ways to block for a firewall that resets the channels to this agent, and new
-        connections to its server. Replication goes on."""
+        """Simulate a firewall that resets the channels to this agent and new connections to its
+        server, while replication continues. Return the network paths that the caller has to block.
+        """
         self.cluster_.channel.closed(self.name, silently=False)
         others = [name for name in self.cluster if name != self.name]
         probes = {("probes", other, self.name) for other in others}
@@ -362,7 +368,7 @@ class Node:
 
     @property
     def can_read_data(self) -> bool:
-        """Whether the agent's programs can read the control file."""
+        """Return whether the agent's PostgreSQL programs can read the control file."""
         return not self.disk.disabled and self.disk.major == self.files.programs
 
     @property
@@ -378,7 +384,8 @@ class Node:
         self.hangs_since = min(self.hangs_since, self.world.now) if hangs else float("inf")
 
     def pause_replay(self, paused: bool) -> None:
-        """As when max_connections was raised on the primary first."""
+        """Pause or resume replay. It pauses like this if the primary's max_connections is
+        higher."""
         self.say("replay is paused" if paused else "replay resumes")
         self.paused = paused
         if self.server is not None:
@@ -410,7 +417,7 @@ class Node:
             self.cluster_.dcs.misled.pop(self.name, None)
 
     def snapshot(self) -> Snapshot:
-        """What is on its disks now."""
+        """Return a copy of everything that is on the node's disks now."""
         disk = self.disk
         copy = replace(
             disk,
@@ -423,13 +430,13 @@ class Node:
         return copy, self.store, self.files
 
     def restore(self, snapshot: Snapshot) -> None:
-        """The machine is dead, and its disks are as they were."""
+        """Kill the node, and reset its disks to the snapshot."""
         self.kill()
         self.say("is restored from a snapshot")
         self.disk, self.store, self.files = snapshot
 
     def remove_tags(self) -> None:
-        """No tag keeps it from anything (which takes a restart of the agent)."""
+        """Clear the tags nofailover and nosync. This takes effect when the agent restarts."""
         self.settings = replace(self.settings, nofailover=False, nosync=False)
 
 

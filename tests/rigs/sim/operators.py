@@ -1,4 +1,5 @@
-"""Operators' actions at any moment: commands, settings, added and removed machines, manual SQL."""
+"""Defines operators' actions, which schedules inject at any moment like faults. Operators run
+commands, change settings, add and remove machines, and run SQL manually."""
 
 from dataclasses import replace
 
@@ -44,7 +45,7 @@ def reinitialize(chaos: Chaos) -> bool:
 
 @fault("pause")
 def pause(chaos: Chaos) -> bool:
-    """Each member learns of the pause, and of its end, after a delay of its own."""
+    """Pause the cluster for a while. Each member learns of both changes after its own delay."""
     if any(node.settings.paused for node in chaos.nodes()):
         return False
     _set_paused(chaos, True)
@@ -91,7 +92,7 @@ def _return(chaos: Chaos, node: Node, tries: int) -> None:
 
 @fault("leave for good")
 def leave_for_good(chaos: Chaos) -> bool:
-    """A standby is shut down, and its machine is then removed."""
+    """Shut a standby down, and then remove its machine if the cluster can spare it."""
     node = chaos.standby()
     settings = node.settings
     staying = [n for n in chaos.nodes() if n is not node and n.agent is not None]
@@ -113,8 +114,8 @@ def _take_away(chaos: Chaos, node: Node, tries: int) -> None:
 
 
 def _can_spare(chaos: Chaos, node: Node) -> bool:
-    """Only while a primary serves: else its WAL may be needed to choose one, or it may be elected
-    itself."""
+    """Return whether the node can be removed permanently. A primary must be serving, because an
+    election might need the node's WAL, or elect the node itself."""
     staying, register = [n for n in chaos.nodes() if n is not node], chaos.register
     if register is None or register.electing:
         return False
@@ -126,8 +127,8 @@ def _can_spare(chaos: Chaos, node: Node) -> bool:
 
 @fault("join")
 def join(chaos: Chaos) -> bool:
-    """A new machine without data; not before the members have written a DCS again that lost its
-    content: with all of them away it would rightly create a cluster."""
+    """Add a member without data. This is not done while the DCS has lost the register, because the
+    new member would rightly create a new cluster if all the others were down."""
     if len(chaos.cluster.nodes) >= MOST_NODES or chaos.cluster.checker.forgotten is not None:
         return False
     node = chaos.cluster.add_node()
@@ -139,7 +140,7 @@ def join(chaos: Chaos) -> bool:
 
 @fault("change a setting")
 def change_setting(chaos: Chaos) -> bool:
-    """On one node, with the restart of its agent that this takes."""
+    """Change a tag or `standby_grace` on one node, and restart its agent to apply the change."""
     node = chaos.node()
     changed = chaos.random.choice(
         (
@@ -161,7 +162,8 @@ def _restart_agent(chaos: Chaos, node: Node) -> bool:
 
 @fault("change k")
 def change_k(chaos: Chaos) -> bool:
-    """Everywhere, one after the other."""
+    """Change the wanted and the minimum number of synchronous standbys, and in some runs the
+    replication mode. Each agent restarts to apply the change."""
     most = 2 if chaos.random.random() < chaos.cluster.k2 else 1
     wanted = chaos.random.randint(1, most)
     minimum = chaos.random.randint(0, min(wanted, len(chaos.nodes()) - 1))
@@ -179,8 +181,7 @@ def change_k(chaos: Chaos) -> bool:
 
 @fault("restore the register")
 def restore_dcs(chaos: Chaos) -> bool:
-    """The operator restores a copy of the register that is known to be the newest, so nothing is
-    lost."""
+    """Restore a lost register from a copy that is known to be the newest, which loses nothing."""
     newest = chaos.cluster.checker.forgotten
     if newest is None:
         return False
@@ -209,7 +210,7 @@ def promote_by_hand(chaos: Chaos) -> bool:
         # It may be handing over to just this one.
         return False
     if _election_is_near(chaos):
-        # It may be appointed for what it voted before, and nobody can be without its log then.
+        # Its earlier vote may get it elected, and then no election can do without its WAL.
         return False
     if server.state is not PgState.STANDBY or server.promoting:
         return False
@@ -247,8 +248,11 @@ def change_names(chaos: Chaos) -> bool:
 
 @fault("accept a loss")
 def accept_loss(chaos: Chaos) -> bool:
-    """All standbys die, the primary goes on alone for a while and burns, one standby comes back,
-    and the operator makes that the primary. The others come back at any moment."""
+    """Cause an outage in which the operator has to accept the loss of commits.
+
+    All standbys die, and the primary continues alone for a while before it dies too. One standby
+    returns, and the operator promotes it. The others return at random times.
+    """
     node, nodes = chaos.standby(), chaos.nodes()
     if chaos.register is None or len(nodes) < 2 or any(n.agent is None for n in nodes):
         return False
@@ -271,7 +275,8 @@ def _burn(chaos: Chaos, primary: Node, node: Node) -> None:
 
 
 def ask_to_accept_loss(chaos: Chaos, node: Node, tries: int) -> None:
-    """Run `failover --accept-loss` on this member, and `tries` times again."""
+    """Run `failover --accept-loss` on this member if it would be accepted and the missing members
+    are stopped. Repeat the attempt `tries` times."""
     agent = node.agent
     if agent is not None and agent.state.register is not None:
         state, register = agent.state, agent.state.register

@@ -1,4 +1,4 @@
-"""Watches the times in which no commit is acknowledged: L11 and L12."""
+"""Checks that an outage ends in time (L11), and that `pgregent why` describes it truly (L12)."""
 
 from pgregent.core.reports.verdict import Condition
 from tests.rigs.sim.agent import SimAgent
@@ -8,15 +8,16 @@ from tests.rigs.sim.truth import agents_to_stop, ask_why, candidate_for_loss, fa
 
 LOOK_EVERY = 0.5
 PRIMARY_WITHIN = 60.0
-"""Seconds in which survivors that can go on have to acknowledge a commit. A shutdown or a promotion
-that began during the faults may take 30 s, and an asynchronous primary's lease 20 s."""
+"""Survivors that can safely continue must acknowledge a commit within this many seconds. A shutdown
+or a promotion that began during the faults may take 30 s, and an asynchronous primary's lease 20 s.
+"""
 AFTER_TWO_LEASES = 20.0
 """With a longer lease, the limit is two leases and these seconds. A silent voter that has the most
 WAL is elected, because it may return, and then its lease has to expire too."""
 NOTICED_WITHIN = 8.0
-"""Seconds for which `why` may be wrong. A member renews its record in the DCS only every 5 s."""
+"""`why` may be wrong for this many seconds, as a member renews its DCS record only every 5 s."""
 OPERATOR_AFTER = NOTICED_WITHIN + 2 * LOOK_EVERY
-"""Seconds after which the operator acts if the survivors cannot go on."""
+"""The operator acts after this many seconds if the survivors cannot continue by themselves."""
 
 ACCEPTS, REPAIRS = REMEDIES = (
     "the operator accepts the loss that `why` offers",
@@ -25,7 +26,7 @@ ACCEPTS, REPAIRS = REMEDIES = (
 
 
 class OutageWatch:
-    """Also acts as the operator, who does only what `why` says."""
+    """Checks the cluster at intervals, and acts as an operator who does only what `why` advises."""
 
     def __init__(self, chaos: Chaos, *, accepts_loss: bool) -> None:
         self.chaos, self.cluster, self.world = chaos, chaos.cluster, chaos.world
@@ -34,7 +35,7 @@ class OutageWatch:
         self.acked, self.limit = self.checker.acked, PRIMARY_WITHIN
         self.wrong_since: dict[tuple[SimAgent, str], float] = {}
         self.remedy, self.remedy_at = "", 0.0
-        """What the operator has done about the present lack of a primary, and when."""
+        """These record what the operator has done about the present lack of a primary, and when."""
         self.world.call(LOOK_EVERY, None, self._look)
 
     def _look(self) -> None:
@@ -65,7 +66,8 @@ class OutageWatch:
         return [n.agent for n in self.chaos.nodes() if n.agent and not n.agent.proc.frozen]
 
     def _is_noticed(self, since: float) -> bool:
-        """A delayed record makes a lost member seem alive, so the time begins again with it."""
+        """Return whether the members have had time to notice what happened at `since`. A delayed
+        heartbeat makes a lost member seem alive, so the time begins again when one arrives."""
         return self.world.now - max(since, self.cluster.channel.late_until) >= NOTICED_WITHIN
 
     def _check_why(self) -> None:
@@ -77,8 +79,8 @@ class OutageWatch:
                 self.checker.broken(f"L12: {agent.node.name} says that {claim}: {ask_why(agent)}")
 
     def _operate(self) -> None:
-        """One remedy has to yield a primary, unless data that an election needs exists nowhere.
-        Strict mode may then need more standbys."""
+        """Apply the remedy that `why` names. One remedy has to yield a primary, unless data that an
+        election needs exists nowhere. Strict mode may then need more standbys."""
         chaos, now = self.chaos, self.world.now
         agents = self._agents()
         if not agents or not self._is_noticed(self.could_go_on_at):

@@ -1,4 +1,4 @@
-"""The phases of the protocol, for counting when faults strike."""
+"""Determines which phases of the protocol a cluster is in, so that faults are counted by phase."""
 
 from pgregent.core.effects import (
     ConcludeUpgrade,
@@ -31,26 +31,26 @@ PHASES = (
     "start of an election",
     "seal",
     "vote",
-    "appointment",
+    "end of an election",
     "promotion",
     "barrier",
-    "drop of older rules",
+    "drop of older sync sets",
     "opening",
-    "taking back the office",
-    "change of the rule",
+    "cancellation of an election",
+    "change of the sync set",
     "checkpoint",
     "handover",
     "DCS data loss",
     *_UPGRADE_STEPS.values(),
     "upgrade: shutdown",
     "upgrade: commit",
-    "office",
+    "normal operation",
 )
-"""All that can be going on: steps of an election first to last, then the others."""
+"""These are all the phases. The steps of an election are listed in their order."""
 
 
 def phases_of(cluster: Cluster) -> set[str]:
-    """Return the current phases; "office" in normal operation."""
+    """Return the phases that the cluster is in now. Members can be in different ones."""
     register = cluster.dcs.register
     if cluster.checker.forgotten is not None:
         return {"DCS data loss"}
@@ -64,7 +64,7 @@ def phases_of(cluster: Cluster) -> set[str]:
             _of_member(node.agent.state, register, found)
     if suspects:
         found.add("suspicion" if suspects == 1 else "pre-vote")
-    return found or {"office"}
+    return found or {"normal operation"}
 
 
 def _of_member(state: State, register: Register, found: set[str]) -> None:
@@ -103,13 +103,15 @@ def _of_member(state: State, register: Register, found: set[str]) -> None:
 
 
 def _of_write(old: Register, new: Register) -> str:
-    """What a CAS that is under way is for."""
+    """Return the phase to which a pending change of the register from `old` to `new` belongs."""
     if new.electing:
         return "start of an election"
     if new.term > old.term:
-        return "appointment" if new.round > old.round or old.electing else "handover"
+        return "end of an election" if new.round > old.round or old.electing else "handover"
     if old.electing:
-        return "taking back the office"
+        return "cancellation of an election"
     return (
-        "drop of older rules" if len(new.sync_sets) < len(old.sync_sets) else "change of the rule"
+        "drop of older sync sets"
+        if len(new.sync_sets) < len(old.sync_sets)
+        else "change of the sync set"
     )

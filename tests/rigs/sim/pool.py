@@ -1,4 +1,4 @@
-"""Runs schedules on all cores, in order, until stopped."""
+"""Runs schedules in parallel processes, and returns their results in the order of the seeds."""
 
 import gc
 import multiprocessing
@@ -14,16 +14,16 @@ from tests.rigs.sim.schedule import play
 from tests.rigs.sim.tally import Tally
 
 CHUNK = 5
-"""Schedules that a process plays at a time: half a second or more."""
+"""A worker process plays this many schedules at a time, which takes half a second or more."""
 
 
 def cores() -> int:
-    """How many this process may use."""
+    """Return the number of CPU cores that this process may use."""
     return len(os.sched_getaffinity(0))
 
 
 def play_all(seeds: range, theme: str = "") -> Tally:
-    """Play them one after the other, in this process."""
+    """Play the seeds one after the other in this process, and return their totals."""
     tally, began = Tally(), time.process_time()
     for seed in seeds:
         try:
@@ -36,14 +36,15 @@ def play_all(seeds: range, theme: str = "") -> Tally:
 
 
 def _begin() -> None:
-    """In a new process: Ctrl-C is for the parent; and the cycles of a run die with it anyway."""
+    """Set up a worker process. It leaves Ctrl-C to its parent, and collects garbage rarely, because
+    a run's reference cycles last until that run ends anyway."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     gc.set_threshold(50_000, 50, 50)
 
 
 @contextmanager
 def _deferred_interrupts() -> Generator[list[int]]:
-    """Note each Ctrl-C in a list. Raised inside the pool's code, it can leave a lock held."""
+    """Note each Ctrl-C in a list, since a KeyboardInterrupt in the pool can leave a lock held."""
     interrupts: list[int] = []
     before = signal.signal(signal.SIGINT, lambda number, _: interrupts.append(number))
     try:
@@ -55,8 +56,8 @@ def _deferred_interrupts() -> Generator[list[int]]:
 def play_on_all_cores(
     seeds: range, *, jobs: int, seconds: float | None, theme: str = ""
 ) -> Iterator[Tally]:
-    """Play the seeds in `jobs` processes, beginning none after `seconds`. Yields the totals of each
-    part, in the order of the seeds. Closed, it waits for the parts that are being played."""
+    """Play the seeds in `jobs` processes, and yield the totals of each chunk in the seeds' order.
+    No chunk is submitted after `seconds`. Closing the generator waits for the running chunks."""
     until = None if seconds is None else time.monotonic() + seconds
     chunks = (seeds[at : at + CHUNK] for at in range(0, len(seeds), CHUNK))
     spawn = multiprocessing.get_context("spawn")

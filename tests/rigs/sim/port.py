@@ -1,7 +1,7 @@
-"""What the agent does with its server: the steps of adapters/postgres/server.py in virtual time.
+"""Simulates what an agent does to PostgreSQL, following the steps of adapters/postgres/server.py.
 
-Each method is a generator; it can be abandoned or fail at every `yield`, and what was done before
-that stays done.
+Each operation is a generator. It can be abandoned or fail at every `yield`, and what it has done
+until then stays done.
 """
 
 from dataclasses import replace
@@ -34,28 +34,31 @@ if TYPE_CHECKING:
 POLL = 0.005
 FRESH_EVERY = 1.0
 UNOPENED_AFTER = 1.5
-"""Seconds that the agent needs to find the end of WAL of a standby that accepts no connections."""
+"""The agent needs this many seconds to find the end of WAL of a standby that accepts no
+connections."""
 COMPARE_EVERY = 1.0
-"""Seconds between comparisons of a standby cluster's member that cannot follow."""
+"""A member of a standby cluster that cannot follow is compared with the upstream cluster at this
+interval, in seconds."""
 TRIED_AFTER = 0.9
-"""Seconds until the agent has begun a trial write to a disk that hangs."""
+"""The agent begins a trial write this many seconds after its disk has begun to hang."""
 DAMAGED_AFTER = 1.0
-"""Seconds until the agent knows that recovery waits at a damaged record."""
+"""The agent needs this many seconds to notice that recovery waits at a damaged record."""
 REAPED = 0.01
-"""Seconds within which the guard has reported an exit."""
+"""The guard reports the server's exit within this many seconds."""
 
 
 class Port:
-    """One agent's hold on its node's server."""
+    """Lets one agent observe and control the simulated server on its node."""
 
     def __init__(self, node: "Node") -> None:
         self.node, self.world = node, node.world
         self.stopping = self.knows_suspension = False
         self._made_at = self._answered_at = 0.0
         self._closed_since = float("inf")
-        """Since when this agent has seen its server reject connections after replaying its WAL."""
+        """Since this time, the agent has seen its server reject connections after replaying its
+        WAL."""
         self._found = (0, 0.0)
-        """What the comparison with the upstream cluster finds, and since when."""
+        """This is the result of the comparison with the upstream cluster, and when it appeared."""
 
     # --- looking -------------------------------------------------------------------------------
 
@@ -64,7 +67,7 @@ class Port:
         self._closed_since, self._found = float("inf"), (0, 0.0)
 
     def connect_guard(self) -> Work:
-        """Without a guard: kill every process of the data directory, then start one."""
+        """If no guard runs, kill every process of the data directory, and start a guard."""
         if self.node.guard is None:
             yield self.world.between(0.03, 0.3)
         if self.node.guard is None:
@@ -75,7 +78,7 @@ class Port:
         return with_storage(self.node, self._look_at_server())
 
     def _look_at_server(self) -> Postgres:
-        """See adapters/postgres/monitor/observer.py."""
+        """Return the server's state as adapters/postgres/monitor/observer.py would see it."""
         node, server = self.node, self.node.server
         if server is None or server.told or node.guard is None:
             return self._from_disk()
@@ -92,7 +95,8 @@ class Port:
         return self._with_disk(self._compared(server, server.look(self._answered_at)))
 
     def _with_disk(self, seen: Postgres) -> Postgres:
-        """See adapters/postgres/monitor/disks.py."""
+        """Add a hanging or full disk, and damaged WAL, to an observation. The real checks of disks
+        are in adapters/postgres/monitor/disks.py."""
         if (seconds := self.world.now - self.node.hangs_since - TRIED_AFTER) > 0:
             seen = replace(
                 seen,
@@ -106,12 +110,14 @@ class Port:
         return seen
 
     def _knows_damage(self) -> bool:
-        """See adapters/postgres/monitor/stalled_replay.py."""
+        """Return whether the agent has noticed that replay waits at a damaged record, as
+        adapters/postgres/monitor/stalled_replay.py does."""
         server = self.node.server
         return server is not None and self.world.now - server.stuck_since >= DAMAGED_AFTER
 
     def _compared(self, server: Server, seen: Postgres) -> Postgres:
-        """See adapters/postgres/standby/divergence.py."""
+        """Add to an observation whether the member has diverged from the upstream cluster or needs
+        removed WAL, as adapters/postgres/standby/divergence.py does."""
         node, remote = self.node, self.node.cluster_.remote
         if remote is None or not node.settings.is_standby_cluster or server.upstream is None:
             return seen
@@ -132,7 +138,8 @@ class Port:
         )
 
     def find_losses(self, effect: FindLosses) -> Work:
-        """See adapters/postgres/failback_losses.py."""
+        """Find the running backup or unlogged tables that a failback would destroy, as
+        adapters/postgres/failback_losses.py does."""
         found = self._losses(effect)
         yield self.world.between(0.01, 5.0 if found.failure else 0.5)
         return found
@@ -151,7 +158,8 @@ class Port:
         return answers and self.world.net.both("sql", self.node.name, other.name)
 
     def _stays_closed(self, server: Server) -> bool:
-        """See adapters/postgres/monitor/end_of_wal.py."""
+        """Return whether a starting standby without an upstream has replayed all its WAL and still
+        accepts no connections. See adapters/postgres/monitor/end_of_wal.py."""
         now = self.node.clock()
         waits = server.settled and server.upstream is None
         self._closed_since = min(self._closed_since, now) if waits else float("inf")
@@ -318,7 +326,7 @@ class Port:
         )
 
     def complete_wal(self, round_: int, names: str, source: str, until: int) -> Work:
-        """The source's agent sends what is on its disk, and recovery reads that."""
+        """Fetch the missing WAL from the agent of `source`, replay it, and seal the standby."""
         node, other = self.node, self.node.cluster[source]
         yield self.world.between(0.005, 0.2)
         reachable = self.world.net.both("peers", node.name, source) and other.agent is not None
@@ -433,7 +441,7 @@ class Port:
                 raise Unavailable("postgres", "no standby has acknowledged the barrier")
 
     def admit(self) -> Work:
-        """Let clients in."""
+        """Make the server accept connections from applications."""
         yield self.world.between(0.001, 0.02)
         self._running().closed = False
 
@@ -468,7 +476,8 @@ class Port:
         return system_id
 
     def set_aside(self, installs: int) -> Work:
-        """Two renames; `installs` is the prepared directory's timeline, or 0."""
+        """Move the data directory aside for a restore, and then move the prepared one into its
+        place. `installs` is the prepared directory's timeline, or 0 to install none."""
         node = self.node
         yield from self.connect_guard()
         yield self.world.between(0.001, 0.05)
@@ -538,11 +547,13 @@ class Port:
         yield 0.001
 
     def checkpoint_at(self, source: Server) -> None:
-        """Before it, the control file of a new primary shows the timeline before."""
+        """Run a checkpoint on the source of a rewind. Until then, a new primary's control file
+        shows the previous timeline."""
         source.checkpoint()
 
     def prepare_clone(self, source: str, of: str = "", term: int = 0) -> Work:
-        """Beside the data directory, whose server may run; lost with the same disk."""
+        """Make a clone next to the data directory, whose server may keep running. Both are on one
+        disk, so they are lost together."""
         yield self.world.between(0.01, 0.1)
         server = self._source(source, None)
         there, disk = self.node.disk.beside, server.disk
@@ -572,7 +583,8 @@ class Port:
         )
 
     def _can_follow(self, copied: Disk, source: str, term: int) -> bool:
-        """See adapters/postgres/datadir/clone.py."""
+        """Return whether a clone of a standby can follow the primary `source`, as
+        adapters/postgres/datadir/clone.py checks."""
         newest = max(copied.position.timeline, copied.newest_real_history)
         return newest <= term and extends(copied.log, self._source(source, None).disk.log)
 

@@ -21,8 +21,8 @@ _values = attrgetter(*_NAMES)
 
 
 def effects_of(seed: int) -> list[str]:
-    """A line for each effect, and for each change of a member's saved state or of its reason. Of a
-    record, only the fields that have changed are shown: the whole would take too long."""
+    """Play a seed, and return a line for each effect and for each change of a member's saved state
+    or reason. Heartbeats show only their changed fields, because all would take too long."""
     lines: list[str] = []
     records: dict[tuple[str, type], tuple[Any, ...]] = {}
     real = agent.step
@@ -64,6 +64,6 @@ def _digest(seed: int) -> str:
 
 
 def digests(seeds: range, jobs: int) -> Iterator[tuple[int, str]]:
-    """Each seed, with a hash of its effects."""
+    """Yield each seed with a hash of its effects."""
     with ProcessPoolExecutor(jobs, None, gc.set_threshold, (50_000, 50, 50)) as pool:
         yield from zip(seeds, pool.map(_digest, seeds), strict=True)

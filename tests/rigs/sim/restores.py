@@ -1,4 +1,4 @@
-"""`pgregent restore` and its `--undo`, at any moment."""
+"""Defines `pgregent restore` and its `--undo` as faults that a schedule can inject at any time."""
 
 from pgregent.core.events import CutOver
 from tests.rigs.sim.chaos import Chaos
@@ -10,7 +10,7 @@ RESTORE = "restore a backup"
 
 
 def recovered(log: list[Wal], timeline: int, system_id: str) -> Disk:
-    """A data directory that has replayed this WAL, was promoted, and was shut down."""
+    """Return a data directory that has replayed this WAL, was promoted, and was shut down."""
     return Disk(
         exists=True,
         system_id=system_id,
@@ -23,7 +23,8 @@ def recovered(log: list[Wal], timeline: int, system_id: str) -> Disk:
 
 
 def restore_backup(chaos: Chaos) -> bool:
-    """Go back to any point of a member's WAL. The backup may be another cluster's."""
+    """Restore the cluster to a random point of a member's WAL. Sometimes the backup gets another
+    cluster's system identifier."""
     source, random = chaos.node().disk, chaos.random
     log = source.log[: random.randint(1, len(source.log) + 1)]
     system_id = source.system_id if random.random() < 0.7 else str(random.randrange(10**9))
@@ -37,7 +38,8 @@ def undo_restore(chaos: Chaos) -> bool:
 
 
 def _cut_over(chaos: Chaos, node: Node, log: list[Wal], system_id: str, *, is_undo: bool) -> bool:
-    """Not on a member whose last prepared directory may still be needed."""
+    """Prepare a restored directory on the node, and ask its agent to switch the cluster to it. Do
+    nothing if the node has an earlier prepared directory, which may still be needed."""
     register = node.store.register
     if node.agent is None or register is None or not log or node.prepared is not None:
         return False

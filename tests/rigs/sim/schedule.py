@@ -1,4 +1,5 @@
-"""Random schedules: a safety phase full of faults, then a core heals and has to be well."""
+"""Plays a random schedule. Faults are injected while the invariants are checked; then the faults
+end, and the surviving members have to become a healthy cluster."""
 
 import random
 from collections import Counter
@@ -32,12 +33,13 @@ from tests.rigs.sim.tape import Strike, Tape
 from tests.rigs.sim.world import Rates, Story, T, transcript
 
 HEAL_LIMIT = 150.0
-"""Seconds in which a healed cluster has to be healthy again (a shutdown that waits for a standby
-that is cut off, a clone, a retry, a stuck standby, the grace of one that does not come back)."""
+"""The cluster has to be healthy this many seconds after the faults end. That allows for a shutdown
+that waits for a cut-off standby, a clone, a retry, a stuck standby, and the grace period of a
+standby that does not return."""
 CALM_PACE = 2.0
-"""The factor for the clients' pauses while no fault is injected."""
+"""The clients' pauses are multiplied by this factor while no fault is injected."""
 LONG_CHECKPOINTS = (5.0, 20.0)
-"""Seconds that checkpoints take in some runs, so that most faults strike during one."""
+"""In some runs, checkpoints take this many seconds, so that most faults occur during one."""
 
 _OF_ONE_THEME = {
     **standby_cluster.FAULTS,
@@ -51,18 +53,18 @@ _OF_ONE_THEME = {
 }
 _OUTCOMES = {**sickness.OUTCOMES, **sites.OUTCOMES, **without_dcs.OUTCOMES}
 FAULTS: tuple[str, ...] = (*faults.FAULTS, *_OF_ONE_THEME, *COUNTED, *REMEDIES, successors.EMPTIED)
-"""The names of all that can strike."""
+"""These are the names of all faults, each of which has to occur in a large batch of schedules."""
 
 _CRASHES = ("kill server", "kill node", "kill two nodes", "double strike")
 _ALARMS = ("mute agent", "freeze agent", "kill agent", "stop postmaster")
 _DCS = ("DCS away", "DCS full", "DCS slow", "cut the DCS", "DCS emptied", "DCS set back")
 
 LOSSES = "accepted losses"
-"""The theme in which the operator accepts a loss once all missing members are surely stopped."""
+"""In this theme, the operator accepts a loss once all missing members are surely stopped."""
 SHORT_LEASES = "short leases"
-"""The theme in which replication is asynchronous, and the primary often loses contact."""
+"""In this theme, replication is asynchronous, and the primary often loses contact."""
 SHORT_FAULTS = "short faults"
-"""The theme with Patroni's default timers, in which all network faults end within the tolerance."""
+"""This theme has Patroni's default timers, and all its faults end within TOLERANCE seconds."""
 TOLERANCE = 20.0
 THEMES: Mapping[str, tuple[str, ...]] = {
     "crashes": _CRASHES,
@@ -118,7 +120,7 @@ THEMES: Mapping[str, tuple[str, ...]] = {
     SHORT_FAULTS: ("isolate node", "blackout", "freeze node", "cut the DCS", "DCS away"),
 }
 STANDBY_CLUSTER = "standby cluster"
-"""The theme of a cluster that follows another one, is promoted, and is demoted again."""
+"""In this theme, the cluster follows another one, is promoted, and is demoted again."""
 _WHILE_FOLLOWING = (
     *standby_cluster.FAULTS,
     "kill server",
@@ -132,17 +134,17 @@ _WHILE_FOLLOWING = (
     "switchover",
 )
 UPGRADE = "upgrade"
-"""The theme in which a major upgrade begins, and meets a few kinds of faults."""
+"""In this theme, a major upgrade begins, and meets a few kinds of faults."""
 SICK = "sick servers"
-"""The theme in which servers get sick, and some crash meanwhile."""
+"""In this theme, servers get the faults of sickness.py, and some crash meanwhile."""
 ONE_SICKNESS = "one sickness"
-"""The theme in which one sickness lasts, and the cluster must react as the manual says."""
+"""In this theme, one fault of sickness.py lasts, and the cluster must react as the manual says."""
 _SICK_THEMES = (SICK, ONE_SICKNESS)
 _WHILE_SICK = ("kill server", "kill primary's node", "kill agent", "cut replication", "switchover")
 SITES = "sites"
-"""The theme in which the members are in several sites, and anything may happen to those."""
+"""In this theme, the members are in several sites, and get the faults of sites.py among others."""
 ONE_SITE_FAULT = "one site fault"
-"""The theme in which one fault of a site lasts, and the cluster must go on without it."""
+"""In this theme, one fault of a site lasts, and commits must resume in spite of it."""
 _SITE_THEMES = (SITES, ONE_SITE_FAULT)
 _IN_SITES = (
     *_CRASHES,
@@ -155,13 +157,13 @@ _IN_SITES = (
     "restart agent",
 )
 SUCCESSORS = "lost successors"
-"""The theme in which a new primary is lost permanently before it opens."""
+"""In this theme, a new primary is lost permanently before it serves clients."""
 RESTORES = "restores"
-"""The theme in which the operator restores backups."""
+"""In this theme, the operator restores backups."""
 MOUNTS = "missing disks"
-"""The theme in which members boot without a disk, or lose one while they run."""
+"""In this theme, members boot without a disk, or lose one while they run."""
 WITHOUT_DCS = "restart without the DCS"
-"""The theme in which the DCS stays away, an agent restarts, and writes must go on."""
+"""In this theme, the DCS stays unavailable, an agent restarts, and writes must continue."""
 _MEANWHILE = (
     *_CRASHES,
     *_ALARMS,
@@ -173,13 +175,14 @@ _MEANWHILE = (
     "switchover",
     without_dcs.RESTART,
 )
-"""Two of these accompany lost successors, restores and missing disks."""
+"""Each run of the themes SUCCESSORS, RESTORES and MOUNTS also gets two of these faults."""
 _TIMERS = ("suspect_after", "lease", "silence_timeout", "isolation_timeout")
 _KILLS = ("kill agent", "kill node", "kill primary's node", "leave")
 _SLOW = ("false alarms", "slow DCS", "hanging disks", SHORT_LEASES)
-"""Here a primary that is given up goes on for as long as it can."""
+"""These themes have long faults and busy clients, so that a replaced primary keeps working for as
+long as it can."""
 ONE_FAULT = "one fault"
-"""The theme in which there is one, and at most one failover."""
+"""In this theme, a single fault is injected, and it may cause at most one failover."""
 _LASTING_THEMES = (ONE_SICKNESS, ONE_SITE_FAULT, WITHOUT_DCS)
 _SINGLE_THEMES = (ONE_FAULT, *_LASTING_THEMES)
 ALL_THEMES = (
@@ -202,9 +205,10 @@ _RARE_THEMES = {
     SUCCESSORS: (*[""] * 42, *[SUCCESSORS] * 3, *[RESTORES] * 2, WITHOUT_DCS),
     MOUNTS: (*[""] * 19, MOUNTS),
 }
-"""Choices that may set the theme. A further one leaves the themes of most seeds as they are."""
+"""Each entry is a separate choice that may select a rare theme. Adding an entry therefore leaves
+the themes of most seeds unchanged."""
 RESTART_AGENT = "restart agent"
-"""The fault that no failover follows."""
+"""This fault is an announced restart, which must not cause a failover."""
 SINGLE = (
     "kill server",
     "kill guard",
@@ -227,8 +231,8 @@ SINGLE = (
 
 @dataclass(frozen=True)
 class Outcome:
-    """The result of a schedule; `problem` is empty if all invariants held and the cluster
-    healed."""
+    """Holds the result of a schedule. `problem` is empty if all invariants held and the cluster
+    became healthy again."""
 
     tape: Tape
     problem: str
@@ -242,18 +246,18 @@ class Outcome:
 
     @property
     def transcript(self) -> str:
-        """The story as text."""
+        """Return the run's trace as text."""
         return transcript(self.story)
 
 
 class Schedule:
-    """Everything is on the tape: cluster, settings, which faults there are and when they strike.
-    Most have a theme; the others mix everything."""
+    """Plays one run, whose tape determines the cluster, its settings, and the faults with their
+    times. Most runs take their faults from one theme, and the others mix all kinds."""
 
     def __init__(self, tape: Tape) -> None:
         self.tape = tape
         self.draws = random.Random(f"{tape.seed} strikes")
-        """Of what strikes when, while the tape is written."""
+        """This generator chooses the faults and their times if the tape is blank."""
         if "theme" not in tape.choices and tape.choose(STANDBY_CLUSTER, *[False] * 19, True):
             tape.choices["theme"] = STANDBY_CLUSTER
         if "theme" not in tape.choices and tape.choose(UPGRADE, *[False] * 39, True):
@@ -423,7 +427,8 @@ class Schedule:
         )
 
     def _begin(self) -> str:
-        """With a cluster that was up before, or from nothing; well, or as it is."""
+        """Start the cluster, with data from a snapshot or without data. In most runs, wait until it
+        is healthy. Return "", or what is wrong."""
         ways = ("up",) * (2 if self.is_long else 8)
         beginning: str = self.tape.choose("beginning", *ways, "made", "made", "at once")
         if beginning == "up" and self.theme != STANDBY_CLUSTER:
@@ -465,7 +470,7 @@ class Schedule:
         return cluster.settle(HEAL_LIMIT)
 
     def _one_fault(self) -> str:
-        """L2: at most one failover follows."""
+        """Inject one fault, and check that at most one failover follows (L2)."""
         cluster, chaos = self.cluster, self.chaos
         before = len(cluster.checker.appointed)
         self._trouble(self.tape.choose("seconds", 3.0, 5.0, 10.0))
@@ -480,7 +485,7 @@ class Schedule:
         return problem
 
     def _one_lasting_fault(self) -> str:
-        """L5 to L10, and L13: the cluster reacts as _OUTCOMES says."""
+        """Inject one lasting fault, and check the reaction with _OUTCOMES (L5 to L10, and L13)."""
         cluster, chaos = self.cluster, self.chaos
         chaos.on_primary = 1.0 if self.theme == ONE_SICKNESS else chaos.on_primary
         self._trouble(0.0)
@@ -491,8 +496,8 @@ class Schedule:
         return cluster.settle(HEAL_LIMIT)
 
     def _short_faults(self) -> str:
-        """S10: no failover loses commits. L4: the primary keeps its server, and so its sessions,
-        unless it has to stop in order to save its commits."""
+        """Inject short network faults, and check that no failover can lose commits (S10). The
+        primary must also keep its sessions, unless it has to stop to save its commits (L4)."""
         cluster, chaos = self.cluster, self.chaos
         term, server = max(cluster.checker.appointed), cluster.primary.server
         had_to_vote = False
@@ -515,7 +520,7 @@ class Schedule:
         return problem
 
     def _cannot_cancel_election(self, primary: Node) -> bool:
-        """Whether the primary has known of an election for almost 5 s, and still lacks the DCS."""
+        """Return whether the primary has known of an election for almost 5 s, and lacks the DCS."""
         state = primary.agent.state if primary.agent else None
         if state is None or state.register is None or not state.register.electing:
             return False
@@ -526,8 +531,8 @@ class Schedule:
         return self.world.apart(f"{self.tape.seed} {what}", do)
 
     def _core(self) -> Mapping[str, Node] | None:
-        """A few nodes that can go on without the others; None if it takes them all. In some runs
-        they are instead as many as possible that cannot have a primary."""
+        """Choose the nodes that survive: a few that can continue without the others, or None if all
+        are needed. In some runs, choose as many as possible that cannot have a primary."""
         nodes = self.chaos.nodes()
         self.chaos.random.shuffle(nodes)
         if self.tape.choose("too few", *[False] * 4, True) and self.chaos.can_go_on(nodes):
@@ -543,7 +548,7 @@ class Schedule:
     # --- striking ------------------------------------------------------------------------------
 
     def _trouble(self, seconds: float) -> None:
-        """Play what the tape has; or draw it, and write it down."""
+        """Inject the tape's faults for `seconds`. If the tape is blank, draw and record them."""
         self.chaos.on = True
         self.world.phases = lambda: phases_of(self.cluster)
         self.cluster.pace = self.pace
@@ -578,7 +583,7 @@ class Schedule:
             self._strike(name, self.draws.getrandbits(32))
 
     def _pounce(self) -> None:
-        """Often something goes wrong just when something is going on."""
+        """Sometimes inject a fault just after the register changes, to hit an operation midway."""
         draws, register = self.draws, self.cluster.dcs.register
         seq = register.seq if register else 0
         if seq != self.seen and draws.random() < self.pounces:
@@ -596,12 +601,13 @@ class Schedule:
 
 
 def play(seed: int, theme: str = "") -> Outcome:
-    """Play one schedule; of this theme, if one is named."""
+    """Play the schedule of this seed, with the given theme or else the one that the seed
+    chooses."""
     return replay(Tape(seed, {"theme": theme} if theme else None))
 
 
 def replay(tape: Tape) -> Outcome:
-    """Play this tape, or write it if it is blank."""
+    """Play a tape. If it is blank, its seed determines the run, which is recorded on it."""
     return Schedule(tape).run()
 
 

@@ -1,4 +1,4 @@
-"""Which sync set a healthy cluster has to end with, by the manual."""
+"""Determines from the manual which synchronous standby set a healthy cluster must end up with."""
 
 from collections.abc import Sequence
 
@@ -7,7 +7,7 @@ from pgregent.core.types.settings import CrossSite, Settings
 
 
 def is_settled_set(sync_set: SyncSet, primary: Settings, standbys: Sequence[Settings]) -> bool:
-    """Whether this set is right while these standbys stream from the primary."""
+    """Return whether this set is the right one while these standbys stream from the primary."""
     names = {member.name for member in sync_set.members}
     if not primary.synchronous:
         return (sync_set.k, names) == (0, {one.name for one in standbys})

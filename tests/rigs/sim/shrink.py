@@ -10,15 +10,16 @@ from tests.rigs.sim.schedule import replay
 from tests.rigs.sim.tape import Tape
 
 NOISES = 4
-"""With how many other delays a shorter tape is tried: what it shows may have moved a little."""
+"""A shorter tape is tried with this many seeds for its delays, because removing a fault shifts the
+timing on which the failure may depend."""
 
 Item = TypeVar("Item")
 Shows = Callable[[Tape], str]
-"""Plays a tape; the problem, or empty."""
+"""A function of this type plays a tape, and returns its problem, or "" if it passes."""
 
 
 def kind_of(problem: str) -> str:
-    """Which invariant was broken; "L1" for a cluster that did not get well."""
+    """Return the code of the violated invariant, or "L1" if the cluster did not become healthy."""
     found = re.match(r"[ASL]\d", problem)
     return found[0] if found else "L1" if problem else ""
 
@@ -28,8 +29,8 @@ def _play(tape: Tape) -> str:
 
 
 def shrink(tape: Tape, seconds: float, shows: Shows = _play) -> tuple[Tape, str]:
-    """A shorter tape that breaks the same invariant, and how; it takes so long at most. The same
-    tape if it breaks none."""
+    """Search for up to `seconds` for a shorter tape that violates the same invariant, and return it
+    with its problem. A tape that violates none is returned unchanged."""
     search = _Search(tape, shows(tape), shows, time.monotonic() + seconds)
     if search.kind:
         for noises in (1, NOISES):
@@ -44,7 +45,8 @@ def shrink(tape: Tape, seconds: float, shows: Shows = _play) -> tuple[Tape, str]
 
 
 class _Search:
-    """The shortest tape so far."""
+    """Tries simpler variants of a failing tape, and keeps the simplest that still fails in
+    `best`."""
 
     def __init__(self, tape: Tape, problem: str, shows: Shows, until: float) -> None:
         self.best, self.problem = tape, problem
@@ -57,7 +59,7 @@ class _Search:
         return time.monotonic() >= self.until
 
     def _try(self, tape: Tape) -> bool:
-        """Whether this tape fails in the same way; if so, keep it as the best."""
+        """Return whether this tape fails in the same way, and keep it as the best if it does."""
         others = [n for n in range(self.noises) if n != tape.noise]
         for noise in (tape.noise, *others):
             if self.is_late:
@@ -70,7 +72,8 @@ class _Search:
         return False
 
     def _fewer(self, items: list[Item], made: Callable[[list[Item]], Tape]) -> None:
-        """Leave out half of them, then quarters, … then each."""
+        """Remove the items that the failure does not need. Try without all of them, then without
+        each half, each quarter, and so on down to single items."""
         size = len(items)
         while size:
             at = 0
@@ -89,8 +92,8 @@ class _Search:
         )
 
     def fewer_choices(self) -> None:
-        """Omitted choices take their mildest value. The theme stays: its faults need its kind of
-        cluster."""
+        """Drop the choices that the failure does not need, so that they take their mildest value.
+        The theme stays, because its faults need its kind of cluster."""
         theme = {name: value for name, value in self.best.choices.items() if name == "theme"}
         self._fewer(
             [choice for choice in self.best.choices.items() if choice[0] not in theme],

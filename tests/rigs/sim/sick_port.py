@@ -1,6 +1,6 @@
-"""What the agent sees of a sick server, and which of its steps need a login.
+"""Simulates what an agent sees of the faults in sickness.py, and which of its steps need a login.
 
-It follows adapters/postgres/monitor, and notices each condition as late as that can.
+It follows adapters/postgres/monitor, and notices each condition as late as the real monitor might.
 """
 
 from dataclasses import replace
@@ -24,18 +24,18 @@ if TYPE_CHECKING:
     from tests.rigs.sim.node import Node
 
 LOGIN_TIMEOUT = 10.0
-"""Seconds for which a step waits for its login."""
+"""A step waits this many seconds for its login."""
 NOTICED_AFTER = {CPU_THROTTLED: 2.0, LOCALE_MISSING: 5.0, TABLESPACE_STALLED: 40.0}
-"""Seconds until an agent reports each of these problems."""
+"""An agent needs this many seconds to report each of these problems."""
 STUCK_AFTER = 8.0
-"""Seconds until an agent knows that a standby is stuck."""
+"""An agent needs this many seconds to notice that a standby is stuck."""
 CANNOT_FORK = "could not fork new process for connection"
 LOCKED = "sessions wait for a lock on a system catalog"
 CLONE_ERROR = "pg_basebackup: could not open file: Permission denied"
 
 
 class SickPort(Port):
-    """A port that tells the agent's own connection from new ones."""
+    """Extends Port so that new logins can fail while the agent's open connection still works."""
 
     def __init__(self, node: "Node") -> None:
         super().__init__(node)
@@ -45,7 +45,8 @@ class SickPort(Port):
         self._login_error = ""
         self._fails_since = 0.0
         self._started_sealed: tuple[Server | None, int] | None = None
-        """The server that this agent started without an upstream, and its end of WAL then."""
+        """This is the server that the agent started without an upstream, and its end of WAL
+        then."""
         self._stuck_since = float("inf")
 
     def gone(self) -> None:
@@ -65,7 +66,8 @@ class SickPort(Port):
         return self._started_sealed == (server, server.disk.end)
 
     def look(self) -> Postgres:
-        """See adapters/postgres/monitor/stuck_standby.py."""
+        """Observe the server, and report a standby that has been stuck for long enough, as
+        adapters/postgres/monitor/stuck_standby.py does."""
         seen, server, now = self._observe(), self.node.server, self.world.now
         if server is None or server.state is not PgState.STANDBY or not server.answers:
             return seen
@@ -153,7 +155,8 @@ class SickPort(Port):
             yield 0.05
 
     def _wait_for_tablespace(self, node: "Node") -> Work:
-        """A checkpoint syncs the files of every tablespace."""
+        """Wait while a tablespace of the node hangs, because a checkpoint syncs every
+        tablespace."""
         while node.tablespace_hangs:
             yield 0.1
 

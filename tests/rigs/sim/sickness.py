@@ -1,4 +1,4 @@
-"""Servers that are sick, but not dead: the faults, and how a healthy cluster must react to each."""
+"""Defines faults that impair a server without killing it, and checks the reaction to each."""
 
 from collections.abc import Callable
 
@@ -14,13 +14,13 @@ from tests.rigs.sim.sick_port import CLONE_ERROR, SickPort
 
 NEVER = float("inf")
 REPLACED_WITHIN = 15.0
-"""Seconds within which a primary that accepts no login is replaced."""
+"""A primary that accepts no login must be replaced within this many seconds."""
 CLONES_FOR, MOST_CLONES = 35.0, 5
-"""In so many seconds, a clone that keeps failing may cost the primary so many checkpoints."""
+"""Within CLONES_FOR seconds, a failing clone may cost the primary MOST_CLONES checkpoints."""
 
 
 class SickCluster(Cluster):
-    """A cluster whose agents can tell that a server is sick."""
+    """Simulates a cluster whose agents can detect the faults of this module."""
 
     port_class = SickPort
 
@@ -29,7 +29,8 @@ class SickCluster(Cluster):
 
 
 def _set_for_a_while(chaos: Chaos, owner: object, name: str, value: object) -> bool:
-    """Return False if the fault is there already."""
+    """Set an attribute of `owner` for the duration of a fault. Return False if it is already
+    set."""
     before = getattr(owner, name)
     if before not in (False, NEVER):
         return False
@@ -39,7 +40,7 @@ def _set_for_a_while(chaos: Chaos, owner: object, name: str, value: object) -> b
 
 
 def damage_wal(chaos: Chaos) -> bool:
-    """Replay falls behind on a standby, and a record of the backlog is damaged."""
+    """Hold back replay on a standby, and then damage a record that it has not replayed yet."""
     server = chaos.standby().server
     if server is None or server.state is not PgState.STANDBY or not server.settled:
         return False
@@ -50,7 +51,7 @@ def damage_wal(chaos: Chaos) -> bool:
 
 
 def _damage(chaos: Chaos, server: Server) -> None:
-    """Only if the primary has an intact copy."""
+    """Damage a record that the standby has not replayed, if the primary has an intact copy."""
     disk, register = server.disk, chaos.register
     if not (server.alive and server.blocked) or disk.damaged >= 0 or register is None:
         return
@@ -61,7 +62,7 @@ def _damage(chaos: Chaos, server: Server) -> None:
 
 
 def lock_catalog(chaos: Chaos) -> bool:
-    """As VACUUM FULL pg_authid. The standbys replay the lock."""
+    """Lock pg_authid on the primary for a while, as VACUUM FULL does. Standbys replay the lock."""
     server = chaos.cluster.primary.server if chaos.register else None
     if server is None or not server.is_promoted or server.closed or server.stopping:
         return False
@@ -80,7 +81,7 @@ def lock_catalog(chaos: Chaos) -> bool:
 
 
 def exhaust_processes(chaos: Chaos) -> bool:
-    """Sessions and walsenders go on, but there are no new ones."""
+    """Make forks fail on a host or in its server. Existing sessions and walsenders continue."""
     node = chaos.node()
     owner = chaos.random.choice((node, node.server or node))
     node.say("its host cannot fork" if owner is node else "postgres cannot fork")
@@ -88,8 +89,8 @@ def exhaust_processes(chaos: Chaos) -> bool:
 
 
 def starve_agent(chaos: Chaos) -> bool:
-    """Under a CPU limit the agent runs only now and then, while PostgreSQL commits. Each stall is
-    shorter than the leases; "freeze agent" has longer ones."""
+    """Simulate a CPU limit under which the agent runs only now and then, while PostgreSQL commits.
+    Each stall is shorter than the leases; the fault "freeze agent" has longer ones."""
     node, world = chaos.node(), chaos.world
     if not _set_for_a_while(chaos, node, "throttled_since", world.now):
         return False
@@ -113,20 +114,21 @@ def starve_agent(chaos: Chaos) -> bool:
 
 
 def remove_locale(chaos: Chaos) -> bool:
-    """From a standby's host."""
+    """Remove a database's locale from a standby's host for a while."""
     node = chaos.standby()
     node.say("its host lacks a locale")
     return _set_for_a_while(chaos, node, "lacks_locale_since", chaos.world.now)
 
 
 def fail_clones(chaos: Chaos) -> bool:
-    """A standby needs a clone, if the cluster can spare its data, and every attempt fails."""
+    """Delete a standby's data, if the cluster can spare it, and make its clones fail for a
+    while."""
     node = chaos.standby()
     return lose_data_of(chaos, node) and _set_for_a_while(chaos, node, "clones_fail", True)
 
 
 def hang_tablespace(chaos: Chaos) -> bool:
-    """Commits go on. Checkpoints, and replay on a standby, wait."""
+    """Make a tablespace's disk hang. Commits continue, but checkpoints and replay wait."""
     node = chaos.node()
     if node.tablespace_hangs:
         return False
@@ -143,8 +145,11 @@ def hang_tablespace(chaos: Chaos) -> bool:
 
 
 def settle(chaos: Chaos, seconds: float) -> str:
-    """As Cluster.settle. The vote of a standby that was restarted with damaged WAL does not count,
-    so the operator may have to accept a loss. There must be none, since an intact copy exists."""
+    """Run until the cluster is healthy, like Cluster.settle, with an operator's help.
+
+    The vote of a standby that was restarted with damaged WAL does not count, so the operator may
+    have to accept a loss. No commit may really be lost, since an intact copy exists.
+    """
     cluster = chaos.cluster
     problem = cluster.settle(OPERATOR_AFTER)
     if problem and chaos.world.struck[CUT_AT_DAMAGE]:
@@ -191,7 +196,8 @@ def _primary_is_replaced(cluster: Cluster) -> None:
 
 
 def _lock_is_waited_for(cluster: Cluster) -> None:
-    """If the primary then dies, a promotion releases the lock."""
+    """Check that a locked catalog causes no failover. In some runs, then kill the primary, and
+    check that a promotion releases the lock."""
     _primary_stays(12.0, 1.0)(cluster)
     if len(cluster.nodes) > 1 and cluster.world.chance(0.5):
         cluster.primary.kill_server()
@@ -221,7 +227,7 @@ def _clones_back_off(cluster: Cluster) -> None:
 
 
 def _damage_loses_nothing(cluster: Cluster) -> None:
-    """The primary may die before or after the standby finds the damage. S1 checks the rest."""
+    """Kill the primary before or after the standby finds the damage. S1 detects any lost commit."""
     cluster.pace = 0.2
     cluster.run(cluster.world.random.uniform(1.0, 5.0))
     cluster.primary.kill()
@@ -239,4 +245,4 @@ _SICKNESSES: dict[str, tuple[Fault, Callable[[Cluster], None]]] = {
 }
 FAULTS = {name: fault for name, (fault, _) in _SICKNESSES.items()}
 OUTCOMES = {name: outcome for name, (_, outcome) in _SICKNESSES.items()}
-"""For each fault, what runs the cluster while the fault lasts, and checks the reaction."""
+"""This maps each fault to a function that runs the cluster under it, and checks the reaction."""

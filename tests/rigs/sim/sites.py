@@ -1,4 +1,4 @@
-"""Members in several sites: sites that fail whole or are cut off, and members that move."""
+"""Defines the faults of clusters in several sites: a site fails or is cut off, or members move."""
 
 from dataclasses import replace
 from itertools import product
@@ -15,7 +15,7 @@ from tests.rigs.sim.tape import Tape
 LAYOUTS = ("aab", "abc", "abb", "aabb", "aabbc", "aaab", "abab")
 MODES = ("prefer_remote", "remote_only", "balanced", "prefer_remote", "prefer_local", "local_only")
 RESUMED_WITHIN = 6.0
-"""Seconds from the loss of a site until the next acknowledged commit."""
+"""A commit must be acknowledged within this many seconds after a site is lost."""
 
 
 def _nodes_in(chaos: Chaos, site: str) -> list[Node]:
@@ -28,7 +28,7 @@ def _links(one: list[Node], other: list[Node]) -> set[tuple[str, str, str]]:
 
 
 def lose_site(chaos: Chaos) -> bool:
-    """Its members lose their power within a few milliseconds."""
+    """Kill all members of one site within a few milliseconds, and start them again later."""
     nodes, silently = _nodes_in(chaos, chaos.node().settings.site), chaos.random.random() < 0.7
     for node in nodes:
         chaos.world.call(chaos.random.uniform(0.0, 0.02), None, _kill, node, silently)
@@ -41,7 +41,7 @@ def _kill(node: Node, silently: bool) -> None:
 
 
 def isolate_site(chaos: Chaos) -> bool:
-    """It reaches neither the other sites nor the DCS."""
+    """Cut one site off from the other sites and from the DCS for a while."""
     inside = _nodes_in(chaos, chaos.node().settings.site)
     ends = [(node.name, "dcs") for node in inside]
     to_dcs = {("dcs", *way) for a, b in ends for way in ((a, b), (b, a))}
@@ -50,7 +50,7 @@ def isolate_site(chaos: Chaos) -> bool:
 
 
 def cut_link(chaos: Chaos) -> bool:
-    """Both sites still reach the DCS."""
+    """Cut the link between two sites for a while. Both still reach the DCS."""
     one = chaos.node().settings.site
     others = sorted({node.settings.site for node in chaos.nodes()} - {one})
     if others:
@@ -59,7 +59,7 @@ def cut_link(chaos: Chaos) -> bool:
 
 
 def move_member(chaos: Chaos) -> bool:
-    """With a restart of its agent."""
+    """Change a member's site, and restart its agent to apply the change."""
     node = chaos.node()
     node.settings = replace(node.settings, site=chaos.random.choice(("a", "b", "c", "")))
     node.say(f"moves to site {node.settings.site or 'none'}")
@@ -95,7 +95,8 @@ FAULTS: dict[str, Fault] = {
 
 
 def settings(tape: Tape, *, any_mode: bool) -> dict[str, object]:
-    """The cluster's settings: of any mode, or of one that promises two sites."""
+    """Choose the settings for sites. Without `any_mode`, choose only among the modes that promise
+    to keep each commit in two sites."""
     mode = tape.choose("synchronous_cross_site", *MODES[: len(MODES) if any_mode else 3])
     failback = tape.choose("failback", "", "", "a", "b") if any_mode else ""
     return {"cross_site": CrossSite(mode), "failback_site": failback, "failback_after": 1.0}
@@ -117,4 +118,4 @@ def _primary_stays(cluster: Cluster) -> None:
 
 
 OUTCOMES = {LOSE: _commits_resume, ISOLATE: _commits_resume, CUT: _primary_stays}
-"""What has to happen while one of these lasts."""
+"""This maps each fault to a function that checks the cluster's reaction while the fault lasts."""

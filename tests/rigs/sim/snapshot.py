@@ -1,4 +1,4 @@
-"""A cluster that was up before: as the machines are found when the power is back."""
+"""Lets a schedule begin with an existing cluster, in the state that it has after a power cut."""
 
 import copy
 from dataclasses import dataclass, replace
@@ -14,7 +14,7 @@ from tests.rigs.sim.invariants import Checker
 
 @dataclass(frozen=True)
 class Snapshot:
-    """The state that survives a power cut."""
+    """Holds the state of a cluster that survives a power cut."""
 
     at: float
     register: Register
@@ -26,7 +26,8 @@ class Snapshot:
 
 @cache
 def taken(nodes: int, wanted_k: int, minimum_k: int) -> Snapshot:
-    """Make a cluster, without clients, and cut the power. The same in every process."""
+    """Create a cluster without clients, and return its snapshot. Every process gets the same
+    one."""
     given = {"synchronous_node_count": wanted_k, "minimum_k": minimum_k}
     cluster = Cluster(f"snapshot of {nodes}", nodes, **given)
     cluster.start(clients=False)
@@ -44,14 +45,15 @@ def taken(nodes: int, wanted_k: int, minimum_k: int) -> Snapshot:
 
 
 def _copied(disk: Disk) -> Disk:
-    """Records are shared: they never change, and WALs are compared by them."""
+    """Copy a data directory. WAL records are shared: they never change, and compare by identity."""
     copied = replace(disk, log=[*disk.log], histories={**disk.histories}, slots={*disk.slots})
     copied.conf = replace(disk.conf)
     return copied
 
 
 def restore(cluster: Cluster) -> None:
-    """Put such a cluster's disks, promises and register into this one, which was not started."""
+    """Load a snapshot's disks, saved states and register into a cluster that has not started
+    yet."""
     settings = next(iter(cluster.nodes.values())).settings
     snapshot = taken(len(cluster.nodes), settings.synchronous_node_count, settings.minimum_k)
     cluster.world.now = snapshot.at

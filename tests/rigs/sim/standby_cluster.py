@@ -1,6 +1,5 @@
-"""A standby cluster: the upstream cluster that it follows, what goes wrong there, and the operator
-who promotes and demotes. A demotion ends a rehearsal: what was written here meanwhile is given
-up."""
+"""Simulates a standby cluster, the faults of its upstream cluster, and an operator who promotes and
+demotes it. A demotion discards what was written since the promotion, as after a rehearsal."""
 
 from typing import Any
 
@@ -18,20 +17,20 @@ from tests.rigs.sim.node import Node
 from tests.rigs.sim.operators import change_settings
 
 MAX_TIMELINE = 10
-"""The other cluster's timelines stay below those that a promotion here takes."""
+"""The upstream cluster's timelines end here, below those that a promoted standby cluster takes."""
 GIVES_UP_AFTER = 40.0
-"""Seconds after which the operator takes a promotion back if no member's PostgreSQL runs."""
+"""The operator takes a promotion back after this many seconds if no member's PostgreSQL runs."""
 
 
 class Unchecked(Checker):
-    """Nothing is promised of the upstream cluster."""
+    """Replaces the checker for the upstream cluster, about which pgregent promises nothing."""
 
     def wrote(self, node: Node, record: Wal) -> None:
-        """Let it write."""
+        """Accept any WAL record without a check."""
 
 
 class FollowerChecker(Checker):
-    """Also knows what has to hold while the cluster follows another one."""
+    """Extends the checker with the invariants of a cluster that follows another one."""
 
     def registered(self, old: Register | None, new: Register) -> None:
         super().registered(old, new)
@@ -67,7 +66,7 @@ class FollowerChecker(Checker):
             if not streams or state is None or state.register != register:
                 return f"{node.name} does not stream: {state and state.why}"
             if node.store.stage is not Stage.NONE or state.operations.reinit:
-                return f"{node.name} is being made anew: {state.why}"
+                return f"{node.name} is being rewound or cloned: {state.why}"
             if (
                 not extends(node.disk.log, remote.disk.log)
                 or node.disk.end < remote.disk.end - 2000
@@ -77,7 +76,7 @@ class FollowerChecker(Checker):
 
 
 class StandbyCluster(Cluster):
-    """Its members follow `remote`, a primary without an agent that writes all the time."""
+    """Simulates a cluster that follows `remote`, a primary without an agent that keeps writing."""
 
     checker_class = FollowerChecker
 
@@ -102,7 +101,7 @@ def _start(remote: Node) -> None:
 
 
 def _fail_over(chaos: Chaos) -> bool:
-    """Its next primary may lack WAL that members here have."""
+    """Fail the upstream cluster over. Its new primary may lack WAL that the standby cluster has."""
     remote = chaos.cluster.host(REMOTE.name)
     disk, timeline = remote.disk, remote.disk.position.timeline + 1
     if remote.server is None or timeline > MAX_TIMELINE:
@@ -125,7 +124,8 @@ def _cut_off(chaos: Chaos) -> bool:
 
 
 def _remove_wal(chaos: Chaos) -> bool:
-    """While no member here streams from it."""
+    """Disconnect the members from the upstream cluster, and remove WAL there that they still
+    need."""
     remote = chaos.cluster.host(REMOTE.name)
     if remote.server is None or remote.server.state is not PgState.PRIMARY:
         return False
@@ -146,7 +146,8 @@ def _promote(chaos: Chaos) -> bool:
 
 
 def _give_up(chaos: Chaos) -> None:
-    """All members were being rewound or cloned: they need the upstream cluster to finish that."""
+    """Take the promotion back if no server runs. All members were then being rewound or cloned, and
+    need the upstream cluster to finish that."""
     runs = any(node.server is not None and node.server.answers for node in chaos.nodes())
     if chaos.register is not None and chaos.register.is_standby_cluster and not runs:
         _demote(chaos)
@@ -166,4 +167,4 @@ FAULTS: dict[str, Fault] = {
     "promote the cluster": _promote,
     "demote the cluster": _demote,
 }
-"""What strikes only a standby cluster."""
+"""These faults apply only to a standby cluster."""

@@ -1,4 +1,5 @@
-"""A story: a cluster in virtual time, scripted faults, and checks of how its members react."""
+"""Provides `Story`, with which a test injects chosen faults into a simulated cluster, and checks
+how the members react."""
 
 import pickle
 import re
@@ -18,11 +19,12 @@ _starts: dict[str, bytes] = {}
 
 
 class Story:
-    """Nodes n1, n2, …; n1 begins as the primary of term 1. A failed check prints the trace."""
+    """Starts a healthy simulated cluster of the nodes n1, n2, …, with n1 as the primary of term 1.
+    A failed check prints the trace."""
 
     copies_start = False
-    """Whether to copy the new cluster of an earlier story with the same arguments. The copy behaves
-    the same, and saves a third of a typical story's time. conftest.py sets this."""
+    """If true, a story copies the started cluster of an earlier story with the same arguments. The
+    copy behaves the same, and saves a third of a typical story's time. conftest.py sets this."""
 
     def __init__(self, nodes: int = 3, *, seed: int = 1, clients: bool = True, **settings: Any):
         arguments = repr((nodes, seed, clients, sorted(settings.items())))
@@ -56,7 +58,7 @@ class Story:
         return self.world.now
 
     def chapter(self) -> None:
-        """Limit later expectations to the events from now on."""
+        """Make `expect`, `silent` and `transcript` ignore everything that has happened so far."""
         self._mark = len(self.world.trace)
 
     def run(self, seconds: float) -> None:
@@ -64,7 +66,8 @@ class Story:
         self._nothing_broken()
 
     def until(self, what: str, done: Callable[[], bool], within: float) -> float:
-        """Run until the condition holds, and return the seconds that it took."""
+        """Run until `done` returns true, and return the seconds that it took. Fail after `within`
+        seconds, with `what` in the message."""
         began = self.now
         happened = done() or self.cluster.run(within, done)
         self._nothing_broken()
@@ -72,13 +75,13 @@ class Story:
         return self.now - began
 
     def serves(self, name: str) -> bool:
-        """Whether this member takes writes now."""
+        """Return whether this member is a primary that accepts writes now."""
         agent, server = self[name].agent, self[name].server
         running = server is not None and server.state is PgState.PRIMARY
         return agent is not None and running and serving(agent.state)
 
     def is_suspended(self, name: str) -> bool:
-        """Whether this member's guard has suspended its server."""
+        """Return whether this member's guard has suspended its server."""
         guard = self[name].guard
         return guard is not None and guard.suspended_since is not None
 
@@ -86,7 +89,7 @@ class Story:
         return self.until(f"{name} serves", lambda: self.serves(name), within)
 
     def acknowledges(self, name: str, within: float = 1.0) -> None:
-        """A write begun now at this member is acknowledged in time."""
+        """Begin a write on this member, and assert that it is acknowledged in `within` seconds."""
         told: list[bool] = []
         self.cluster.write(name, lambda: told.append(True))
         self.until(f"{name} acknowledges a write", lambda: bool(told), within)
@@ -101,7 +104,8 @@ class Story:
         return "; ".join(str(rule) for rule in self.register.sync_sets)
 
     def well(self, within: float = 30.0) -> None:
-        """All is well in time: one primary, all stream, every acknowledged write is there."""
+        """Assert that the cluster becomes healthy in `within` seconds: one primary serves and has
+        every acknowledged write, and all standbys stream."""
         problem = self.cluster.settle(within, steadily=0.5)
         self._nothing_broken()
         assert not problem, f"{problem}\n{self.transcript()}"
@@ -109,7 +113,8 @@ class Story:
         self._nothing_broken()
 
     def expect(self, *lines: str) -> None:
-        """These were announced in this order ("n2 suspect"), whatever else was."""
+        """Assert that these events were announced in this order, with any others in between. Each
+        line names a member and an event, such as "n2 suspect"."""
         said = [
             (f"{who} {found[1]}", found[2])
             for _, who, what in self.world.trace[self._mark :]
@@ -129,18 +134,20 @@ class Story:
             assert not found or found[1] not in events, f"{who} {what}\n{self.transcript()}"
 
     def block(self, kind: str, a: str, b: str) -> None:
-        """Nothing gets through between these two ("peers", "sql" or "dcs"), either way."""
+        """Block one kind of traffic ("peers", "sql" or "dcs") between `a` and `b`, both ways."""
         self.world.net.blocked |= {(kind, a, b), (kind, b, a)}
 
     def isolate(self, name: str, *kinds: str) -> None:
-        """Cut a member off from the other members, and for "dcs" from the DCS."""
+        """Block these kinds of traffic to and from a member: by default "peers", "sql" and
+        "dcs"."""
         for kind in kinds or ("peers", "sql", "dcs"):
             for other in ["dcs"] if kind == "dcs" else [*self.cluster.nodes, *self.cluster.gates]:
                 if other != name:
                     self.block(kind, name, other)
 
     def observes(self, name: str, **fields: Any) -> None:
-        """Until this member's server ends, its agent's observations of it have these values."""
+        """Override these fields in the agent's observations of its server, until that server
+        ends."""
         server: Any = self[name].server
 
         def look(answered_at: float) -> Postgres:

@@ -1,4 +1,4 @@
-"""Faults that permanently lose an election's winner, or a handover's target, before it opens."""
+"""Defines faults in which the next primary is lost permanently before it serves clients."""
 
 from pgregent.core.events import Switchover
 from tests.rigs.sim.chaos import Chaos
@@ -11,7 +11,8 @@ EMPTIED = "a successor loses its data before its promotion"
 
 
 def lose_winner(chaos: Chaos) -> bool:
-    """Counted when the winner is lost."""
+    """Kill the primary, and arrange to lose the election's winner. The fault is counted only when
+    the winner is lost."""
     if (primary := _await_successor(chaos, WINNER)) is not None:
         if chaos.random.random() < 0.3:
             primary.kill_server()
@@ -21,7 +22,8 @@ def lose_winner(chaos: Chaos) -> bool:
 
 
 def lose_target(chaos: Chaos) -> bool:
-    """Counted when the target is lost."""
+    """Make the primary hand its role over, and arrange to lose its successor. The fault is counted
+    only when the successor is lost."""
     if (primary := _await_successor(chaos, TARGET)) is not None:
         if primary.agent and chaos.register and chaos.random.random() < 0.3:
             primary.agent.post(Switchover(term=chaos.register.term, candidate=""))
@@ -31,7 +33,8 @@ def lose_target(chaos: Chaos) -> bool:
 
 
 def _await_successor(chaos: Chaos, fault: str) -> Node | None:
-    """Return the primary, whose successor will be lost; None if too few members are left."""
+    """Arrange to lose the next primary, and return the current one. Return None if there is no
+    primary yet, or too few members are left."""
     cluster, before = chaos.cluster, chaos.register
     if before is None or not before.term or len(chaos.nodes()) < 2:
         return None
@@ -68,7 +71,7 @@ def _await_successor(chaos: Chaos, fault: str) -> Node | None:
 
 
 def _can_lose_data(chaos: Chaos, node: Node) -> bool:
-    """Whether it has never been a primary, and all other members have their data."""
+    """Return whether the node has never been a primary, and all members have their data."""
     wrote = (node.name, node.store.incarnation) in chaos.cluster.checker.writers.values()
     return not wrote and all(map(chaos.whole, chaos.cluster.nodes.values()))
 

@@ -1,4 +1,4 @@
-"""Totals of many simulated schedules."""
+"""Adds up the results of many simulated schedules."""
 
 from collections import Counter
 from dataclasses import dataclass, field
@@ -7,12 +7,12 @@ from tests.rigs.sim.phases import PHASES
 from tests.rigs.sim.schedule import FAULTS, Outcome
 
 COVERAGE_MIN_SCHEDULES = 2000
-"""`pgregent-sim run` fails if so many schedules leave out a fault or a phase."""
+"""`pgregent-sim run` fails if a batch of at least this many schedules misses a fault or phase."""
 
 
 @dataclass
 class Tally:
-    """Totals. `failures` maps each failed seed to its problem."""
+    """Holds the totals of some schedules. `failures` maps each failed seed to its problem."""
 
     schedules: int = 0
     events: int = 0
@@ -24,7 +24,7 @@ class Tally:
     phase_counts: Counter[str] = field(default_factory=Counter[str])
 
     def count(self, seed: int, outcome: Outcome) -> None:
-        """Add one schedule."""
+        """Add the outcome of one schedule to the totals."""
         self.add(
             Tally(
                 1,

@@ -1,6 +1,6 @@
-"""What a run is made of: a seed, what was chosen once for it, and what struck when.
+"""Defines the tape, which records a run's seed, its choices of settings, and its injected faults.
 
-A tape is written while a seed is played, and can be played again, whole or with pieces left out.
+A tape is written while a seed is played. It can be played again, in full or with entries left out.
 """
 
 import hashlib
@@ -12,7 +12,8 @@ Choice = bool | int | float | str
 
 @dataclass(frozen=True, slots=True)
 class Strike:
-    """A fault that strikes at `at` (virtual seconds); `seed` is of all that it chooses itself."""
+    """Records a fault that is injected at the virtual time `at`. `seed` determines the fault's own
+    random choices, such as its target."""
 
     at: float
     fault: str
@@ -20,8 +21,12 @@ class Strike:
 
 
 class Tape:
-    """Either blank: then all follows from the seed and is written down; or with strikes given:
-    then these are played, and whatever was not chosen is at its calmest."""
+    """Determines one run of the simulator.
+
+    If `strikes` is None, the tape is blank: choices and faults follow from the seed, and are
+    recorded. Otherwise the given faults are played, and each missing choice takes its mildest
+    value.
+    """
 
     def __init__(
         self,
@@ -32,13 +37,13 @@ class Tape:
     ) -> None:
         self.seed = seed
         self.noise = noise
-        """Another one gives other delays, and the same choices and strikes."""
+        """Changing this number changes the run's small delays, but not its choices or faults."""
         self.choices = dict(choices or {})
         self.calmest: dict[str, Choice] = {}
-        """The first option of everything that was asked for."""
+        """This has the first, and so the mildest, option of each choice that the run has made."""
         self.strikes = strikes
         self.written: list[Strike] = []
-        """What struck so far."""
+        """These faults have been injected so far."""
 
     @property
     def noise_seed(self) -> str:
@@ -49,19 +54,21 @@ class Tape:
         return self.strikes is None
 
     def choose(self, name: str, *options: Any) -> Any:
-        """One of the options, once per run and name; the first is the calmest. An option that is
-        there twice is twice as likely."""
+        """Return the option that this run uses for the choice `name`. The first option must be the
+        mildest. An option that is listed twice is twice as likely."""
         self.calmest[name] = options[0]
         if self.is_blank and name not in self.choices:
             self.choices[name] = options[self._number(name) % len(options)]
         return self.choices.get(name, options[0])
 
     def _number(self, name: str) -> int:
-        """By name, so that a choice that is new, or gone, leaves the others as they are."""
+        """Hash the seed and the choice's name, so that adding or removing a choice changes no
+        other."""
         text = f"{self.seed} {name}".encode()
         return int.from_bytes(hashlib.blake2b(text, digest_size=8).digest(), "big")
 
     def recorded(self) -> "Tape":
-        """What was played, to be played again: what struck, and the choices that are not calm."""
+        """Return a tape that repeats this run. It omits the choices that have their mildest
+        value."""
         choices = {n: v for n, v in self.choices.items() if self.calmest.get(n) != v}
         return Tape(self.seed, choices, tuple(self.written), self.noise)

@@ -1,4 +1,4 @@
-"""Tapes as files: short, and readable beside the story that they play."""
+"""Saves and loads tapes as short JSON files that a person can read next to a run's trace."""
 
 import json
 from pathlib import Path
@@ -9,13 +9,14 @@ from tests.rigs.sim.schedule import FAULTS
 from tests.rigs.sim.tape import Choice, Strike, Tape
 
 REGRESSIONS = Path(__file__).parent / "regressions"
-"""Each is played by the tests, and has to end well."""
+"""The tests replay every tape in this folder, and each has to pass."""
 
 _KEYS = {"shows": str, "seed": int, "noise": int, "choices": dict, "strikes": list}
 
 
 def save(tape: Tape, path: Path, shows: str) -> None:
-    """Write the tape; `shows` says in a sentence what it showed. Replaces an older file."""
+    """Write the tape to `path`, replacing any older file. `shows` describes the failure it
+    found."""
     assert tape.strikes is not None
     strikes = [json.dumps([s.at, s.fault, s.seed]) for s in tape.strikes]
     lines = ",\n".join(f"    {line}" for line in strikes)
@@ -33,7 +34,8 @@ def save(tape: Tape, path: Path, shows: str) -> None:
 
 
 def load(path: Path) -> tuple[Tape, str]:
-    """A tape and what it shows. Refused if the file is none."""
+    """Return the tape in a file, and its description. Raise Refused if the file is no valid
+    tape."""
     try:
         found: Any = json.loads(path.read_text())
     except (OSError, UnicodeDecodeError, json.JSONDecodeError) as error:

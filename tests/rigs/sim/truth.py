@@ -1,4 +1,4 @@
-"""Compares what `pgregent why` says during an outage with what is so."""
+"""Compares what `pgregent why` says during an outage with the simulated cluster's true state."""
 
 import re
 from collections.abc import Iterator
@@ -20,13 +20,13 @@ def ask_why(agent: SimAgent) -> Verdict:
 
 
 def candidate_for_loss(said: Verdict) -> str:
-    """The member on which the operator is told to accept a loss; empty if there is none."""
+    """Return the member on which the operator is told to accept a loss, or "" if there is none."""
     found = re.search(r"--candidate (\w+) --accept-loss", said.remedy)
     return found[1] if found else ""
 
 
 def agents_to_stop(said: Verdict) -> list[str]:
-    """The members whose agents the operator is told to stop before accepting a loss."""
+    """Return the members whose agents the operator is told to stop before accepting a loss."""
     return re.findall(r"stop the agent of (\w+)", said.remedy)
 
 
@@ -37,8 +37,8 @@ def _gives_forecasts(agent: SimAgent) -> bool:
 
 
 def _keeps_promise(state: State) -> bool:
-    """Whether this standby still waits for the silent primary, as it promised for the short lease.
-    A standby that has made no promise suspects the primary sooner."""
+    """Return whether this standby still waits for the silent primary, as it promised for the short
+    lease. A standby that has made no promise suspects the primary sooner."""
     register = state.register
     if register is None or state.suspicion is not None:
         return False
@@ -47,8 +47,8 @@ def _keeps_promise(state: State) -> bool:
 
 
 def falsehoods(chaos: Chaos, agent: SimAgent) -> Iterator[str]:
-    """What this agent says wrongly, given that no commit is being acknowledged. While faults are
-    injected it may not reach the others, so it only has to admit the outage."""
+    """Yield this agent's false statements, given that no commit is being acknowledged. While faults
+    are injected it may not reach the others, so it only has to admit the outage."""
     said, nodes = ask_why(agent), chaos.nodes()
     if said.condition is Condition.WRITABLE:
         yield "a primary accepts writes"

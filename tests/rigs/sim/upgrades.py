@@ -1,4 +1,4 @@
-"""The operator's commands for a major upgrade. Only some schedules draw them."""
+"""Defines the operator's commands for a major upgrade, which some schedules inject like faults."""
 
 from pgregent.core.events import AbortUpgrade, FinishUpgrade, RollBackUpgrade, StartUpgrade
 from pgregent.core.types.register import UPGRADED
@@ -11,7 +11,7 @@ START, START_KEEPING = "upgrade", "upgrade, and keep a standby"
 
 
 def start(chaos: Chaos, kept: str = "") -> bool:
-    """Also while members are away, and again after a cancellation."""
+    """Ask the primary to begin an upgrade, even if members are down or an upgrade was canceled."""
     register = chaos.register
     agent = chaos.cluster.primary.agent if register is not None else None
     if register is None or agent is None or agent.node.files.programs == NEW_MAJOR:

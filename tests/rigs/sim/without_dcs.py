@@ -1,4 +1,4 @@
-"""Agents restart while the DCS is unavailable, and writes have to go on."""
+"""Restarts an agent while the DCS is unavailable, and checks that writes continue."""
 
 from tests.rigs.sim.chaos import Chaos
 from tests.rigs.sim.cluster import Cluster
@@ -8,11 +8,12 @@ from tests.rigs.sim.node import Node
 RESTART = "restart an agent without the DCS"
 BEGINS_WITHIN = 2.0
 DOWN_FOR = 2.0
-"""Seconds until the next agent starts, at most: well within the default lease."""
+"""The next agent starts within this many seconds, which is well within the default lease."""
 
 
 def restart_agent(chaos: Chaos) -> bool:
-    """The agent is asked to restart, or it is killed."""
+    """Make the DCS unavailable, and soon afterwards restart an agent, on request or by killing
+    it."""
     node, random = chaos.node(), chaos.random
     how = random.choice((Node.restart_agent, _kill_and_start))
     down_for = random.uniform(0.1, DOWN_FOR)
@@ -26,7 +27,7 @@ def _kill_and_start(node: Node, after: float) -> None:
 
 
 def _writes_go_on(cluster: Cluster) -> None:
-    """L13: also once the last lease that the old agent has obtained is over."""
+    """Check that writes continue even after the old agent's last lease has expired (L13)."""
     primary, server, gate = cluster.primary, cluster.primary.server, cluster.gates["gate"]
     agents = [node.agent for node in cluster.nodes.values()]
     cluster.run(10.0, lambda: any(n.agent not in (None, *agents) for n in cluster.nodes.values()))

@@ -1,4 +1,5 @@
-"""Virtual time: one heap of events, one source of chance, processes and a network that fail."""
+"""Provides the simulator's virtual time, its random numbers, and processes and a network that can
+fail."""
 
 import random
 from collections import Counter
@@ -11,23 +12,24 @@ from pgregent.core.errors import Refused, Unavailable
 
 T = TypeVar("T")
 Work = Generator[Any, Any, Any]
-"""What a process does: it yields seconds to sleep, or a Signal to wait for."""
+"""Simulated work is a generator that yields seconds to sleep, or a Signal to wait for."""
 
 
 MOST_EVENTS = 2_000_000
-"""More events than any run has between two progress checks."""
+"""A call of `World.run` that handles more events than this is taken for an endless loop."""
 Story = list[tuple[float, str, str]]
-"""The trace: time, actor and message of each event."""
+"""A run's trace lists the time, the actor and the message of each event."""
 
 
 def transcript(story: Story, *who: str) -> str:
-    """A story as text; of these only, if any are named."""
+    """Return a trace as text, limited to the actors in `who` if any are given."""
     lines = (line for line in story if not who or line[1] in who)
     return "\n".join(f"{at:9.3f} {name:5} {what}" for at, name, what in lines)
 
 
 class Proc:
-    """A process. What is scheduled for a dead one is dropped, for a frozen one held back."""
+    """Represents a process. Its scheduled calls are dropped if it is dead, and wait if it is
+    frozen."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -37,7 +39,7 @@ class Proc:
 
 
 class Signal:
-    """Fired once, with a value; its waiters then resume."""
+    """Lets tasks wait for something that happens once, and passes them its value."""
 
     def __init__(self) -> None:
         self.fired = False
@@ -59,7 +61,7 @@ class Signal:
 
 @dataclass
 class Rates:
-    """The probabilities of background faults."""
+    """Holds the probabilities of background faults."""
 
     effect_fails: float = 0.0
     answer_lost: float = 0.0
@@ -69,14 +71,15 @@ class Rates:
     crash_in_step: float = 0.0
     slow: float = 0.0
     reordered: float = 0.0
-    """How many records come late, after newer ones (as after a connection was replaced)."""
+    """This share of heartbeats arrives after newer ones, as when a connection is replaced."""
     lagging: float = 0.0
-    """How many of the replication connections are slow ones."""
+    """This share of replication connections is slow."""
 
 
 @dataclass
 class Net:
-    """Which ways are blocked: (kind, from, to); kinds: "peers", "sql", "dcs", "probes"."""
+    """Holds the blocked network paths, each as (kind, source, target). The kinds of traffic are
+    "peers", "sql", "dcs" and "probes"."""
 
     blocked: set[tuple[str, str, str]] = field(default_factory=set[tuple[str, str, str]])
 
@@ -88,7 +91,7 @@ class Net:
 
 
 class World:
-    """Everything that happens, in order."""
+    """Runs scheduled calls in the order of their virtual times, and keeps the run's trace."""
 
     def __init__(self, seed: int | str) -> None:
         self.seed = seed
@@ -99,17 +102,17 @@ class World:
         self.trace: Story = []
         self.events = 0
         self.struck: Counter[str] = Counter()
-        """How often each fault struck."""
+        """This counts how often each fault has occurred."""
         self.during: Counter[str] = Counter()
-        """How often faults struck in each phase."""
+        """This counts the faults that have occurred in each phase of the protocol."""
         self.phases: Callable[[], Iterable[str]] = tuple
-        """What is going on now."""
+        """This function returns the phases that the cluster is in now; see phases.py."""
         self.stop = False
         self._heap: list[tuple[float, int, Proc | None, Callable[..., None], tuple[Any, ...]]] = []
         self._count = 0
 
     def say(self, who: str, what: str) -> None:
-        """Keep a line for people."""
+        """Add a line to the trace."""
         self.trace.append((self.now, who, what))
 
     def hit(self, name: str) -> None:
@@ -118,13 +121,13 @@ class World:
         self.during.update(self.phases())
 
     def call(self, delay: float, proc: Proc | None, fn: Callable[..., Any], *args: Any) -> None:
-        """Have `proc` do it in `delay` seconds."""
+        """Schedule a call of `fn` in `delay` seconds, as part of the process `proc` if given."""
         self._count += 1
         at = self.now + delay if delay > 0.0 else self.now
         heappush(self._heap, (at, self._count, proc, fn, args))
 
     def at(self, time: float, fn: Callable[..., Any], *args: Any) -> None:
-        """Have it done at this very time, or now if that has passed."""
+        """Schedule a call of `fn` at exactly this time, or now if that time has passed."""
         self._count += 1
         heappush(self._heap, (max(time, self.now), self._count, None, fn, args))
 
@@ -137,7 +140,8 @@ class World:
             self.random = before
 
     def run(self, until: float, done: Callable[[], bool] | None = None) -> bool:
-        """Let things happen until the time or until `done`; whether it was done."""
+        """Run scheduled calls up to the time `until`, or until `done` holds. Return whether it
+        does."""
         heap, pop, most = self._heap, heappop, self.events + MOST_EVENTS
         while heap and not self.stop and heap[0][0] <= until:
             self.now, _, proc, fn, args = pop(heap)
@@ -157,7 +161,7 @@ class World:
         return done is not None and done()
 
     def thaw(self, proc: Proc) -> None:
-        """Let a frozen process go on with what was held back, in order."""
+        """Undo one freeze of a process. After the last one, its waiting calls run in order."""
         proc.frozen -= 1
         if proc.frozen == 0:
             held, proc.held = proc.held, []
@@ -168,7 +172,8 @@ class World:
         return probability > 0 and self.random.random() < probability
 
     def between(self, low: float, high: float) -> float:
-        """A duration: mostly short; now and then, at the rate `slow`, many times as long."""
+        """Return a random duration between `low` and `high`, more often a short one. With the
+        probability `rates.slow`, it is ten times as long."""
         at = self.random.random()
         duration = low + (high - low) * at * at
         slow = self.rates.slow
@@ -176,7 +181,8 @@ class World:
 
 
 class Task:
-    """A piece of work under way in a process. Cancelled, it stops at its next yield."""
+    """Runs a generator in a simulated process, and passes its result or error to `done`. A canceled
+    task does not continue beyond its current `yield`."""
 
     def __init__(
         self,
@@ -195,7 +201,8 @@ class Task:
         self.cancelled = True
 
     def _end(self, result: Any, error: Exception | None) -> None:
-        """A task that has ended holds no generator or closure, so that it can be pickled."""
+        """Report the result, and drop the generator and callback so that the task can be
+        pickled."""
         self.cancelled, done = True, self._done
         del self._work, self._done
         done(result, error)

@@ -1,4 +1,4 @@
-"""The pgregent-sim command, as users call it."""
+"""Tests the output and the exit codes of the command `pgregent-sim`."""
 
 import subprocess
 from collections.abc import Iterator
@@ -46,7 +46,7 @@ def test_a_failure_is_reported_and_shrunk(monkeypatch: pytest.MonkeyPatch, tmp_p
 def test_the_last_line_has_the_seeds_the_commit_and_the_totals() -> None:
     code, told = _call("run", "--seeds", "2-3", "--theme", "crashes")
     *counts, last = told.splitlines()
-    assert code == 0 and any(line.endswith(" office") for line in counts)
+    assert code == 0 and any(line.endswith(" normal operation") for line in counts)
     assert last.startswith('seeds 2-3 of the theme "crashes" on commit abc: 2 schedules, ')
     assert last.endswith("; 0 failed")
 
