@@ -1,4 +1,4 @@
-"""For every test: the plugins of tests/rigs/suites, and the fixtures that areas share.
+"""Gives every test the plugins of tests/rigs/suites, and the fixtures that the areas share.
 
 The fixtures import their rigs only when a test uses them. Otherwise each start of pytest would take
 a second longer, and each mutant starts one.

@@ -1,4 +1,4 @@
-"""The scripts under postgresql.callbacks, run by real agents with real servers."""
+"""Tests when real agents with real servers run the scripts under `postgresql.callbacks`."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""bootstrap.post_bootstrap, run by a real agent in a new cluster."""
+"""Tests how a real agent runs `bootstrap.post_bootstrap` in a new cluster."""
 
 from pathlib import Path
 

@@ -1,4 +1,5 @@
-"""Agents restart while the DCS is down. As with Patroni, their files name no other members."""
+"""Tests that real agents find each other when they restart while the DCS is down. As with Patroni,
+their files name no other members."""
 
 import os
 import signal

@@ -1,4 +1,4 @@
-"""Which callback each change triggers, and how the scripts are run."""
+"""Tests which callback each change of a member's state triggers, and how the scripts are run."""
 
 import asyncio
 import logging

@@ -1,4 +1,5 @@
-"""An error is not taken for absence, and is logged once."""
+"""Tests that something unreadable is not treated as missing, and that a lasting error is logged
+only once."""
 
 import logging
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The process's log."""
+"""Tests the formats, levels and file rotation of pgregent's own log."""
 
 import contextlib
 import json

@@ -1,4 +1,5 @@
-"""The agent's loop keeps the order that the core relies on: request, observe, save, publish."""
+"""Tests that the agent's loop keeps the order that the core relies on. For example, a reply counts
+from the time of its request, and state is saved before it is published."""
 
 import asyncio
 from collections.abc import AsyncGenerator, Collection, Mapping

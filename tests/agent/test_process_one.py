@@ -1,4 +1,5 @@
-"""An agent in the conditions of a pod: as process 1, on a volume whose modes are changed."""
+"""Tests a real agent as it runs in a pod: as process 1, on a volume whose file modes get
+changed."""
 
 import os
 import shutil

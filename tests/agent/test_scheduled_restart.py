@@ -1,4 +1,5 @@
-"""A scheduled restart starts when it is due, unless it is overdue, obsolete or paused."""
+"""Tests that a scheduled restart starts when it is due, unless it is overdue or obsolete, or the
+cluster is paused."""
 
 import asyncio
 import logging

@@ -1,4 +1,5 @@
-"""As many rounds of real faults as fit in $CHAOS_SECONDS (40), and that their tools work."""
+"""Tests a real cluster under random faults for $CHAOS_SECONDS (40 by default), and tests the tools
+that inject those faults."""
 
 import math
 import os

@@ -1,4 +1,5 @@
-"""The DCS of the chaos clusters, on this machine's loopback: drawn, named in files, and led."""
+"""Tests how the chaos rig chooses a DCS, names it in the members' files, and finds its leader. The
+DCS servers run on the loopback interface."""
 
 import random
 import subprocess

@@ -1,4 +1,5 @@
-"""Every checker sees the anomaly that it is for, and accepts what is lawful."""
+"""Tests that each checker of clients' histories finds its anomaly, and accepts correct
+histories."""
 
 import pytest
 

@@ -1,4 +1,5 @@
-"""Lists: serial executions are accepted, and each anomaly is seen under its name."""
+"""Tests that the checker of the list-append workload accepts serial executions, and reports each
+anomaly under its name."""
 
 import time
 from dataclasses import replace

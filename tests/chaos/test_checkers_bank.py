@@ -1,4 +1,5 @@
-"""The bank: real executions are accepted, and each planted anomaly is seen."""
+"""Tests that the bank workload's checker accepts correct executions, and finds planted
+anomalies."""
 
 import time
 from dataclasses import dataclass, field, replace

@@ -1,4 +1,5 @@
-"""Registers: real executions are accepted, and each planted anomaly is seen."""
+"""Tests that the checker of the register workload accepts correct executions, and finds planted
+anomalies."""
 
 import time
 from dataclasses import replace

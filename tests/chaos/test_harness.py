@@ -1,4 +1,5 @@
-"""The harness itself, against plain PostgreSQL: it must see what it is there to see."""
+"""Tests the cluster rig itself against plain PostgreSQL. Its clients must notice and record the
+failures that other tests rely on them to find."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""The workloads against plain PostgreSQL: they survive faults, and see what was planted."""
+"""Tests against plain PostgreSQL that the workloads survive faults, and find planted anomalies."""
 
 import asyncio
 import signal

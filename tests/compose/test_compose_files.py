@@ -1,4 +1,4 @@
-"""The files in deploy/compose match what pgregent generates, and pass its checks."""
+"""Tests that the files in deploy/compose match what pgregent generates, and pass its checks."""
 
 import json
 from pathlib import Path

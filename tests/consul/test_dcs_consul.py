@@ -1,4 +1,5 @@
-"""The Consul adapter against real servers. test_dcs.py has the scenarios of every DCS."""
+"""Tests the Consul adapter against real servers. tests/dcs/test_dcs.py has the scenarios that every
+DCS must pass."""
 
 import asyncio
 import re

@@ -1,4 +1,4 @@
-"""Faults that the tests of several network stores inject in the same way."""
+"""Provides the faults that the tests of several DCS adapters inject in the same way."""
 
 from collections.abc import Awaitable, Callable, Mapping
 

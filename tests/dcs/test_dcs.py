@@ -1,4 +1,5 @@
-"""Scenarios that every DCS must pass, then tests specific to the memory and the local DCS.
+"""Tests the behaviour that every DCS must have, and what is specific to the in-memory and the local
+DCS.
 
 To add a DCS, put a context manager into STORES that yields a function which creates a client.
 """

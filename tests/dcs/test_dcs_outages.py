@@ -1,4 +1,4 @@
-"""What the clients of etcd and ZooKeeper do when their server is absent, frozen or slow."""
+"""Tests the etcd and ZooKeeper adapters while their real server is absent, frozen or slow."""
 
 import asyncio
 import time

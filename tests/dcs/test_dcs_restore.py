@@ -1,4 +1,5 @@
-"""What `pgregent dcs restore --accept-loss` requests after the restore, and when it gives up."""
+"""Tests which promotion `pgregent dcs restore --accept-loss` requests after it has restored the
+register, and when it gives up."""
 
 from collections.abc import Mapping
 from typing import Any

@@ -1,4 +1,5 @@
-"""The hosts' tests on Debian 13, the way there from Debian 12, and the manual's shorter recipes."""
+"""Runs the hosts' tests and the manual's shorter recipes on Debian 13, and tests upgrading hosts
+from Debian 12."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,4 +1,5 @@
-"""Two members, a witness and a virtual IP address, installed from the wheel.
+"""Tests that a virtual IP address survives the loss of its host. The cluster has two members and a
+witness, and is installed from the wheel.
 
 The hosts have Debian's programs, moved to where PostgreSQL's RPMs put them.
 """

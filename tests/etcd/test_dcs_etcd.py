@@ -1,5 +1,5 @@
-"""Tests that need a real etcd: lost replies, dead, frozen and partitioned members, data loss,
-compaction, stalled watches, TLS, passwords.
+"""Tests the etcd adapter against real servers. It covers lost replies, dead, frozen and partitioned
+servers, data loss, compaction, stalled watches, TLS and passwords.
 
 The scenarios that every DCS must pass run against it in test_dcs.py, and those that
 ZooKeeper and etcd share in test_dcs_outages.py.

@@ -1,4 +1,5 @@
-"""The lab report's two nodes on etcd, not ZooKeeper: a failover, an outage, an empty store."""
+"""Tests a failover, a DCS outage and DCS data loss with the lab report's two nodes on a real
+etcd."""
 
 import time
 from functools import partial

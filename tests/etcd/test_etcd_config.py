@@ -1,4 +1,4 @@
-"""The section etcd3."""
+"""Tests how the configuration's section `etcd3` is read and validated."""
 
 import pytest
 

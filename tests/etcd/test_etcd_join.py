@@ -1,4 +1,4 @@
-"""How `install` and `dcs rejoin` register a server, against real etcd servers with TLS."""
+"""Tests how `install` and `dcs rejoin` add a server to a real etcd cluster that uses TLS."""
 
 import subprocess
 from collections.abc import Iterator

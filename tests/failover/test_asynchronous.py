@@ -1,4 +1,5 @@
-"""Asynchronous replication: a dead host costs at most its last commits, and those are kept."""
+"""Tests failovers of a real asynchronous cluster. The new primary may lack only the last commits of
+a dead host, and those are kept for the operator."""
 
 from collections.abc import Iterator
 from functools import partial

@@ -1,4 +1,5 @@
-"""What blocks commits is reported, and a planned operation does not block them."""
+"""Tests on a real cluster that blocked commits are reported, and that planned operations do not
+block commits."""
 
 import os
 import signal

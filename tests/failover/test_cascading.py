@@ -1,5 +1,5 @@
-"""Standbys that do not stream from the primary: one streams from another standby, one gets its WAL
-from the archive."""
+"""Tests real standbys that do not stream from the primary. One streams from another standby, and
+one gets its WAL from the archive."""
 
 import signal
 from collections.abc import Iterator

@@ -1,4 +1,5 @@
-"""The four basic events on one real cluster, under writes that are checked after each of them.
+"""Tests a crash, a freeze, a rewind and a switchover on one real cluster. Clients write throughout,
+and their commits are checked after each event.
 
 This is the only cluster of `make test`, so it needs neither root nor an installed program.
 """

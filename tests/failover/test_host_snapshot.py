@@ -1,4 +1,4 @@
-"""A member's machine comes back as it was some time ago, after all had lost their power."""
+"""Tests a real cluster in which all hosts lose power, and one returns from an older snapshot."""
 
 import json
 import sqlite3

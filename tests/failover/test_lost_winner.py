@@ -1,4 +1,5 @@
-"""The primary is lost, and then its successor before the promotion."""
+"""Tests that the third member of a real cluster takes over if the primary is lost, and then its
+successor is lost before the promotion."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Members that lack the disk of a tablespace, of pg_wal or of the data directory."""
+"""Tests real members that lack the disk of a tablespace, of pg_wal or of the data directory."""
 
 import json
 import shutil

@@ -1,4 +1,5 @@
-"""Short network faults with default timers, on real servers: no failover, and no session ends."""
+"""Tests on real servers with default timers that short network faults cause no failover, and end no
+session."""
 
 import asyncio
 import json

@@ -1,4 +1,5 @@
-"""A former primary that is tagged nostream is rewound, and then reads the archive."""
+"""Tests on a real cluster that a former primary with the tag `nostream` is rewound, and then reads
+the archive."""
 
 from pathlib import Path
 

@@ -1,5 +1,5 @@
-"""What only an operator can decide, on two nodes: a loss, as docs/operations.md says, and that a
-member is gone permanently."""
+"""Tests on two real nodes the decisions that only an operator can make: accepting a loss of commits
+as docs/operations.md describes, and removing a member permanently."""
 
 import json
 from pathlib import Path

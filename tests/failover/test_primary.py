@@ -1,4 +1,5 @@
-"""The primary fails: killed, frozen, without its agent, shut down, or killed with the next one."""
+"""Tests a real cluster whose primary is killed, freezes, loses its agent, shuts down, or is killed
+together with its successor."""
 
 import time
 

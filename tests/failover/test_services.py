@@ -1,4 +1,4 @@
-"""What stands around the servers fails: the entry point, the DCS, `up`, everything at once."""
+"""Tests a real cluster in which the entry point, the DCS, `pgregent up`, or everything fails."""
 
 import shutil
 import subprocess

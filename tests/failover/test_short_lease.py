@@ -1,5 +1,5 @@
-"""The short lease on real servers. Each test runs on three members, and in the suite `exhaustive`
-also on two and on five."""
+"""Tests the short lease of an asynchronous primary on real servers. Each test runs on three
+members, and with the mark `exhaustive` also on two and on five."""
 
 import asyncio
 import json

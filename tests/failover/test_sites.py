@@ -1,4 +1,4 @@
-"""A cluster of `up --sites`, through the commands of docs/sites.md."""
+"""Tests the commands of docs/sites.md on a real cluster of `pgregent up --sites`."""
 
 import json
 import urllib.request

@@ -1,4 +1,5 @@
-"""A cluster with WAL segments of 4 MB keeps its rows and its archive complete."""
+"""Tests that a real cluster with WAL segments of 4 MB keeps its rows and a complete archive through
+changes of primary and a major upgrade."""
 
 import os
 import signal

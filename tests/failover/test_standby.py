@@ -1,4 +1,4 @@
-"""A standby fails, and the primary while a standby is away already."""
+"""Tests a real cluster in which a standby fails, or the primary fails while a standby is down."""
 
 import time
 

@@ -1,4 +1,5 @@
-"""The primary dies while a standby has its lock on a catalog, or a stopped startup process."""
+"""Tests real failovers while a standby is stuck, because it has replayed the primary's lock on a
+catalog or its startup process is stopped."""
 
 import signal
 from contextlib import suppress

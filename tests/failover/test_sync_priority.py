@@ -1,4 +1,4 @@
-"""`sync_priority` chooses the standby that PostgreSQL waits for."""
+"""Tests on a real cluster that `sync_priority` chooses the standby for which commits wait."""
 
 from pathlib import Path
 

@@ -1,4 +1,5 @@
-"""Two nodes: commits wait for the only standby until it is no longer synchronous."""
+"""Tests failures in a real cluster of two nodes, where commits wait for the only standby until it
+is no longer synchronous."""
 
 import time
 from functools import partial

@@ -1,4 +1,5 @@
-"""The warning that a switchover empties unlogged tables, and the ways to keep their rows."""
+"""Tests on a real cluster the warning that a switchover empties unlogged tables, and the ways to
+keep their rows."""
 
 import os
 import signal

@@ -1,4 +1,4 @@
-"""`pgregent init`. tests/hosts/test_production.py installs its folders on real hosts."""
+"""Tests the folders that `pgregent init` generates. test_production.py installs them on hosts."""
 
 import json
 import subprocess

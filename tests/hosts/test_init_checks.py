@@ -1,4 +1,4 @@
-"""`pgregent init` reports the mistakes in cluster.yml."""
+"""Tests that `pgregent init` reports the mistakes in cluster.yml."""
 
 import shutil
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The operator's keys in a generated file."""
+"""Tests how the operator's own keys are merged into a file that `pgregent init` generates."""
 
 import pytest
 import yaml

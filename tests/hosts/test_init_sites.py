@@ -1,4 +1,4 @@
-"""`pgregent init` with sites."""
+"""Tests what `pgregent init` generates for a cluster in several sites."""
 
 import re
 import shlex

@@ -1,5 +1,5 @@
-"""docs/install.md and docs/operations.md as written: runs their commands on three hosts and checks
-the output, while applications write.
+"""Runs the commands of docs/install.md and docs/operations.md as written on three hosts, and checks
+their output, while applications write.
 
 The hosts install the real package of `make deb`; Debian's packages are those installed on this
 machine. A simulated power cut does not stop the kernel, so data that was

@@ -1,4 +1,4 @@
-"""systemd's own judgement of deploy/systemd."""
+"""Tests that systemd's own verification accepts the unit files in deploy/systemd."""
 
 import re
 import subprocess

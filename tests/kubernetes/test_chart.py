@@ -1,4 +1,5 @@
-"""The chart against an API server alone, which checks the objects and the Pod Security Standard."""
+"""Tests the Helm chart against a real API server without nodes, which checks the objects and the
+Pod Security Standard."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""What `pgregent kubernetes` does without a cluster."""
+"""Tests the decisions and messages of `pgregent kubernetes`, without a Kubernetes cluster."""
 
 import os
 import re

@@ -1,5 +1,5 @@
-"""The Kubernetes adapter against a real API server, with the least rights. test_dcs.py has the
-scenarios of every DCS."""
+"""Tests the Kubernetes DCS adapter against a real API server, with the least privileges.
+tests/dcs/test_dcs.py has the scenarios that every DCS must pass."""
 
 import asyncio
 import json

@@ -1,4 +1,5 @@
-"""The lab report's two nodes with Kubernetes' API server as their DCS: a failover and an outage."""
+"""Tests a failover and a DCS outage with the lab report's two nodes, whose DCS is a real Kubernetes
+API server."""
 
 import time
 from pathlib import Path

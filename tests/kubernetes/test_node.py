@@ -1,4 +1,5 @@
-"""The chart on a real Kubernetes, under checked writes. The tests share one installation."""
+"""Tests the Helm chart on a real Kubernetes, while clients write and their commits are checked. The
+tests share one installation."""
 
 import json
 import select

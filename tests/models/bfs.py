@@ -1,4 +1,5 @@
-"""A breadth-first checker: every state within the bounds, and the shortest way to a broken one."""
+"""Searches all states of a model within its bounds, breadth first, and returns the shortest path to
+a state that violates an invariant."""
 
 import gc
 from collections.abc import Callable, Generator, Iterable

@@ -1,4 +1,4 @@
-"""The models import each other by their file names."""
+"""Puts this folder on the import path, because the models import each other by file name."""
 
 import sys
 from pathlib import Path

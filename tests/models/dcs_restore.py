@@ -1,4 +1,4 @@
-"""The model of DCS data loss; the nodes' other steps are in dcs_restore_nodes.py.
+"""Models DCS data loss and the recovery. The nodes' other steps are in dcs_restore_nodes.py.
 
 Every method yields the steps that are possible now, each with the resulting state.
 """
@@ -170,7 +170,7 @@ class DcsRestore(Nodes):
         if r.primary != n.incarnation and self.bug is not Bug.BY_ANYBODY:
             return False
         if n.heir >= 0:
-            # Also if the heir holds the same copy: it has not sealed, and others may tell it.
+            # Also if the successor has the same copy: it has not sealed, and others may tell it.
             agrees = self.bug is Bug.HEIR_AGREES and n.heir in self.agreeing(s, n, r)
             if not agrees and self.bug is not Bug.HANDOVER_FORGOTTEN:
                 return False

@@ -1,4 +1,5 @@
-"""The steps of each node while the DCS has lost nothing that the node knows."""
+"""Defines a node's ordinary steps in the model of DCS data loss. It takes them while the DCS has
+lost nothing that the node knows."""
 
 from collections.abc import Iterator
 from enum import Enum, auto

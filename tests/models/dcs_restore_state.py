@@ -1,17 +1,19 @@
-"""Nodes whose DCS may forget, and what must always hold of them: the state of the DCS restore
-model.
+"""Defines the state and the invariants of the model of DCS data loss.
 
 What the model leaves out, and why that is safe:
 
 * `seq` and `round` are only compared; `normal` keeps their order, and the gaps up to a limit. So
   elections, cancellations, restarts and crashes are not bounded in number.
-* A node that is away takes no step, for as long as it likes. A peer that does not tell its copy is
-  a peer that was not heard.
-* A node that sees an election seals and votes at once: the election model has it bit by bit.
-* A write counts as acknowledged as soon as enough members have flushed it. A barrier is one: it
-  goes through when whatever was there when the names were applied is acknowledged under them.
-* A CAS without a reply waits in `slot`. It dies with the DCS's life, as sessions do.
-* Whether a peer "sees the loss" is looked up when it is counted: looking changes nothing.
+* A node that is down takes no step, for as long as it likes. A peer that does not report its copy
+  of the register is treated like one whose heartbeat was lost.
+* A node that sees an election seals and votes in one step. The election model has the separate
+  steps.
+* A write counts as acknowledged as soon as enough members have flushed it. A barrier (a test
+  commit) succeeds once all WAL from before the change of synchronous_standby_names is acknowledged
+  under the new value.
+* A CAS without a reply waits in `slot`. It is dropped when the DCS loses its data, as sessions are.
+* Whether a peer has noticed the data loss is determined only when that peer is counted, because
+  reading the DCS changes no state.
 """
 
 from functools import cache
@@ -68,13 +70,13 @@ class Slot(NamedTuple):
 class Node(NamedTuple):
     """Durable: all but `serving`, `names` and `barrier`."""
 
-    incarnation: int  # name + 10 * how often it was made anew
+    incarnation: int  # name + 10 * how often it was recreated
     log: tuple[int, ...]  # 100 * cluster + 10 * timeline + n; n = 0: the promotion and its barrier
     seen: Register | None  # its copy: the newest register seen; an electing one is the seal
     heir: int = -1  # to whom it tried to hand over from `seen`; -1: to nobody
     early: bool = False  # whether it has sealed and voted under `seen`, without an election
     names: Rule | None = None  # of a running primary
-    barrier: int = 0  # the LSN that `names` must have let through before older rules go; 0: done
+    barrier: int = 0  # the LSN that `names` must confirm before older sync sets go; 0: done
     where: int = 0  # the DCS that it is pointed at
     said: Register | None = None  # what it held when it last told of a loss (a bug)
 

@@ -1,4 +1,4 @@
-"""The election, as an executable model; its state and limits: election_state.py.
+"""Models the election. election_state.py has the model's state, and says what it leaves out.
 
 Every method yields the steps that are possible now, each with the resulting state.
 """

@@ -1,4 +1,4 @@
-"""The steps of a single node: follow, promote, act as the primary, fail."""
+"""Defines how a node in the election model follows, is promoted, acts as the primary, and fails."""
 
 from collections.abc import Iterator
 from enum import Enum, auto

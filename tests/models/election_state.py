@@ -1,21 +1,21 @@
-"""Three nodes, their register and what must always hold of them: the state of the election model.
+"""Defines the state and invariants of the election model, which has three nodes and a register.
 
 What the model leaves out, and why that is safe:
 
-* `seq` and `round` are only ever compared. Of `seq` the model keeps whether what a node has seen is
-  the newest register (`current`), of `round` whether a vote is for the running election (a new
-  one empties the votes). So elections, cancellations and restarts are not bounded in number.
+* `seq` and `round` are only ever compared. The model keeps only whether a node has seen the newest
+  register (`current`), and whether a vote is for the running election (a new election clears the
+  votes). So elections, cancellations and restarts are not bounded in number.
 * A crash leaves a node able to start again at any time, and one that stays down does nothing: so
-  crashes are not bounded either. What they lose is said in `Election.fails`.
+  crashes are not bounded either. `Election.fails` says what a crash loses.
 * A commit counts as acknowledged as soon as enough members have flushed it. Acknowledging the same
-  commit later, also after a seal, demands less: late acknowledgements are covered.
+  commit later, also after a seal, is a weaker requirement, so late acknowledgements are covered.
 * A node that has seen an election while its walreceiver is still there behaves like one that has
   not seen it: seal and vote are one step, at the moment the walreceiver is gone.
-* An early vote is one for the newest register. One for an older register counts for nothing, and
-  its member only stays sealed until it sees the next.
-* A CAS without a reply waits in `slot` and may land until another one has landed. Its sender
-  forgets it and goes on from what it sees, that is: it takes it as failed.
-* PostgreSQL counts standbys by name, not by incarnation: `acknowledge` lets it.
+* An early vote always refers to the newest register. A vote for an older register does not count,
+  and its member only stays sealed until it sees the next.
+* A CAS without a reply waits in `slot` and may land until another one has landed. Its sender treats
+  it as failed, and continues from the register that it sees.
+* PostgreSQL counts standbys by name, not by incarnation, and so does `acknowledge`.
 """
 
 from typing import Any, NamedTuple
@@ -55,14 +55,14 @@ SEALED = Register(0, -1, (), True)
 class Node(NamedTuple):
     """Durable: incarnation, WAL, seen (but for `lost`). The vote is in the DCS."""
 
-    incarnation: int  # name + 10 * how often it was made anew
+    incarnation: int  # name + 10 * how often it was recreated
     log: tuple[int, ...]  # 10 * timeline + n; n = 0: the promotion and its barrier
     seen: Register  # the newest register seen; an electing one is the seal
     current: bool  # no newer register exists
     lost: Register | None  # what a crash goes back to when `seen` was not fsynced (a bug)
     role: int
     names: Rule | None  # synchronous_standby_names of a primary, or of one to be
-    barrier: int  # the LSN that `names` must have let through before older rules go; 0: it has
+    barrier: int  # the LSN that `names` must confirm before older sync sets go; 0: it has
     source: int  # the node that its walreceiver streams from; -1: no walreceiver
     vote: Vote | None
 

@@ -1,4 +1,4 @@
-"""The model of the lease, in discrete time: until when a primary may serve.
+"""Models the lease, which limits how long a primary may serve, in discrete time.
 
 Node a is the primary of term 1. With synchronous replication the seals protect its commits, and the
 model checks how long it answers reads after a new primary, unknown to it, has begun to serve. With
@@ -203,7 +203,7 @@ class Lease:
             return bool(sealed)
         return all(sealed & {*rule.members} for rule in lacking)
 
-    # -- authority ---------------------------------------------------------------------------
+    # -- the lease ---------------------------------------------------------------------------
 
     def proves(self, s: State) -> Iterator[Step]:
         """Request, get the reply, count the lease from the request, and send the deadline to the

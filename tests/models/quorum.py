@@ -1,4 +1,5 @@
-"""Elections and joint sync set changes with `ANY 2` among up to five nodes; state: quorum_state.py.
+"""Models elections and changes of the sync set with `ANY 2` among up to five nodes. The model's
+state is in quorum_state.py.
 
 Every method yields the steps that are possible now, each with the resulting state.
 """

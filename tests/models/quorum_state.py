@@ -1,15 +1,16 @@
-"""Up to five nodes under `ANY 2`, and what must always hold of them: the state of the quorum model.
+"""Defines the state and invariants of the quorum model, which has up to five nodes and `ANY 2`.
 
 What the model leaves out beyond election_state.py, and why that is safe:
 
-* An election is one step: who votes seals at the moment of the election. One that seals earlier
-  gets no more WAL from then on, like one that is slow.
-* A CAS whose reply is lost is one that its sender has not seen yet; one that lands late is made
-  late. A primary that has not seen a sync set goes on under the names that it has.
-* To see a sync set, to apply its names and to begin a barrier is one step: each may be late.
+* An election is one step, in which all voters seal. A voter that seals earlier gets no more WAL
+  from then on, so it behaves like a slow standby.
+* A CAS whose reply is lost is modelled as a write that its sender has not seen yet, and a CAS that
+  is stored late as one that is sent late. A primary that has not seen a sync set keeps its old
+  synchronous_standby_names.
+* A primary sees a sync set, applies it and begins a barrier in one step, which may come late.
 * Which node is which does not matter: `normal` sorts them, so that a state stands for all those
   that differ in names only.
-* The mix of names that PostgreSQL goes through is in sync_set_change.py.
+* sync_set_change.py models the mix of old and new standby names during a reload.
 """
 
 from typing import Any, NamedTuple
@@ -32,7 +33,7 @@ class Node(NamedTuple):
     log: tuple[int, ...]  # 10 * timeline + n; n = 0: the promotion
     follows: int  # the term whose primary it takes WAL from; 0: sealed
     names: Rule | None = None  # of a running primary
-    barrier: int = 0  # the LSN that `names` must have let through before older rules go; 0: done
+    barrier: int = 0  # the LSN that `names` must confirm before older sync sets go; 0: done
     closed: bool = False  # stopped as a primary, its shutdown checkpoint is its last record
 
 
@@ -47,7 +48,7 @@ class State(NamedTuple):
     writes: int
     changes: int
     stops: int = 0
-    slot: Rule | None = None  # a handover whose reply is lost: the rule of the heir
+    slot: Rule | None = None  # a handover whose reply is lost: the successor's sync set
 
 
 def timeline(log: tuple[int, ...]) -> int:

@@ -1,4 +1,4 @@
-"""The model of a primary that cancels an election.
+"""Models a primary that cancels an election.
 
 election.py shows that a canceled election loses nothing. This model checks who may cancel: not a
 primary whose server no longer replies, and not one that gets no acknowledgments, which would

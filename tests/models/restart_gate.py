@@ -1,12 +1,13 @@
-"""Who may be routed to a primary that started again, as an executable model.
+"""Models when the entry point may route clients to a primary that has restarted.
 
-A crash restart, or a promotion, makes visible what was never acknowledged. A client that reads it
-at the entry point must never see it lost (S3): so no client is routed before a barrier that was
-committed after the end of recovery is acknowledged.
+A crash restart, or a promotion, makes commits visible that were never acknowledged. Once a client
+has read them through the entry point, they must not be lost (S3). So no client is routed before a
+barrier that was committed after the end of recovery is acknowledged.
 
-The election is not played here: whatever set of standbys satisfies the sync set may win at any
-moment, so the furthest of each such set must hold all that was read. A node that is promoted is
-like one that starts again with what it has on disk: `term` only tells its servers apart.
+The election is not modelled. Any group of standbys that satisfies the sync set may elect a primary
+at any moment, so the standby with the most WAL in each such group must have everything that was
+read. A node that is promoted is like one that starts again with what it has on disk: `term` only
+tells its servers apart.
 """
 
 from collections.abc import Iterator
@@ -30,7 +31,7 @@ class Bug(Enum):
 
 class State(NamedTuple):
     up: bool
-    lsn: int  # where the primary's log ends, on disk
+    lsn: int  # where the primary's WAL ends, on disk
     acked: int
     visible: int  # what a session sees: acknowledged, or replayed by recovery
     standbys: tuple[int, ...]

@@ -1,4 +1,4 @@
-"""The model of the short lease (core/fencing/short_lease.py), in discrete time.
+"""Models the short lease (core/fencing/short_lease.py) in discrete time.
 
 Node a is an asynchronous primary, and b a standby. If b is elected before the lease of lease.py has
 expired, a's guard must have suspended PostgreSQL, and must never resume it.

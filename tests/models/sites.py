@@ -1,4 +1,4 @@
-"""Sync sets that are chosen by site, and what the loss of a whole site then leaves.
+"""Models sync sets that are chosen by site, and what survives the loss of a whole site.
 
 quorum.py shows that elections and changes of the set lose nothing. Here each is one step, and one
 commit stands for all. A layout has a letter for each member's site; a capital one is a member that

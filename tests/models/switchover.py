@@ -1,4 +1,4 @@
-"""The model of a switchover; all other steps are in quorum.py.
+"""Models a switchover. All other steps of the nodes are in quorum.py.
 
 The primary stops its server, proves that any standby has the shutdown checkpoint (its
 last WAL record), and names the new primary by CAS, without an election. If the reply is lost, only
@@ -49,7 +49,7 @@ class Switchover(Quorum):
         if n.names and s.stops:
             log = (*n.log, n.log[-1] + 1)
             after = put(s, i, names=None, barrier=0, closed=True, log=log)
-            yield f"{show(s, i)} stops for good", after._replace(stops=s.stops - 1)
+            yield f"{show(s, i)} stops permanently", after._replace(stops=s.stops - 1)
         for j, m in enumerate(s.nodes):
             streams = m.names is None and m.follows == timeline(n.log) and i != j
             if n.closed and streams and m.log == n.log[: len(m.log)] and m.log != n.log:

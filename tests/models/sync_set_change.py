@@ -1,4 +1,4 @@
-"""The model of a change of the sync set; its state: sync_set_change_state.py.
+"""Models a change of the sync set. The model's state is in sync_set_change_state.py.
 
 Every method yields the steps that can be taken now, or makes the state after one.
 """

@@ -1,16 +1,18 @@
-"""A primary with its standbys b, c and d while its sync set changes, and what must hold.
+"""Defines the state and the invariants of the model in which a primary with the standbys b, c and d
+changes its sync set.
 
-The election is not played here (election.py does): whatever set of standbys satisfies every listed
-sync set may win at any moment, so the furthest of each such set must hold all that was
-acknowledged. A standby streams and replies in one step; a reply that is handled later lets fewer
-commits through.
+The election is left to election.py. Any group of standbys that satisfies every listed sync set may
+elect a primary at any moment, so the standby with the most WAL in each such group must have
+everything that was acknowledged. A standby streams and replies in one step; a reply that is handled
+later lets fewer commits through.
 
-PostgreSQL as it is: there is no one idea of synchronous_standby_names. The walsender that handles a
-reply takes k from its own, and counts every standby whose own walsender thinks that it is a member.
-Each takes new names up late, but before it handles a reply about WAL written after the postmaster
-passed the reload on. So meanwhile a mix of both sync sets lets commits through: with k > 1 it can
-be weaker than both, and is listed as a sync set of its own. A backend does not wait at all while
-`waiting`, which only the checkpointer sets, says that the names are empty.
+As in PostgreSQL, each process has its own value of synchronous_standby_names. The walsender that
+handles a reply takes k from its own value, and counts every standby whose own walsender thinks that
+it is a member. Each walsender applies a new value late, but before it handles a reply about WAL
+written after the postmaster passed the reload on. So meanwhile a mix of both sync sets lets commits
+through: with k > 1 it can be weaker than both, and is listed as a sync set of its own. A backend
+does not wait at all while `waiting`, which only the checkpointer sets, says that the names are
+empty.
 """
 
 from itertools import combinations

@@ -1,4 +1,5 @@
-"""DCS data loss: no commit is lost within the bounds, and each injected bug is found."""
+"""Tests that the model of DCS data loss loses no commit within its bounds, and that the search
+finds each injected bug."""
 
 from typing import Any
 

@@ -1,4 +1,5 @@
-"""The election: nothing is lost within the bounds, and each injected bug loses something."""
+"""Tests that the election model loses no commit within its bounds, and that the search finds each
+injected bug."""
 
 from typing import Any
 

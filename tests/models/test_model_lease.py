@@ -1,4 +1,5 @@
-"""The lease: no primary serves for longer than the lease after a new one has begun to serve."""
+"""Tests in the lease model that an old primary serves for at most one lease after a new one has
+begun to serve, and that the search finds each injected bug."""
 
 from typing import Any
 

@@ -1,4 +1,5 @@
-"""`ANY 2` among five: nothing is lost within the bounds, and each injected bug loses some."""
+"""Tests that the model of `ANY 2` among five nodes loses no commit within its bounds, and that the
+search finds each injected bug."""
 
 from typing import Any
 

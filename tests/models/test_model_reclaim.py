@@ -1,4 +1,5 @@
-"""Canceling elections ends when nothing is acknowledged; with an injected bug it never ends."""
+"""Tests in a model that a primary stops canceling elections once its commits are no longer
+acknowledged, and that the search finds each injected bug."""
 
 import pytest
 from bfs import search

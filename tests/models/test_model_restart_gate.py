@@ -1,4 +1,5 @@
-"""The restart gate: what was read at the entry point is not lost; injected bugs lose it."""
+"""Tests in the model of a restarted primary that data which was read through the entry point is
+never lost, and that the search finds each injected bug."""
 
 from typing import Any
 

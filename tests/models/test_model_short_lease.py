@@ -1,4 +1,5 @@
-"""The short lease: a standby is elected early only if the old primary is suspended."""
+"""Tests in the model of the short lease that a standby is elected early only if the old primary is
+suspended, and that the search finds each injected bug."""
 
 import pytest
 from bfs import search

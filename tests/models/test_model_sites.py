@@ -1,4 +1,5 @@
-"""While protection is reported, the other sites have every commit and can elect."""
+"""Tests in the model of sites that, while the primary reports protection against the loss of its
+site, the other sites have every commit and can elect a primary."""
 
 from typing import Any
 

@@ -1,4 +1,5 @@
-"""A switchover by the primary: nothing is lost within the bounds; each injected bug loses some."""
+"""Tests that the switchover model loses no commit within its bounds, and that the search finds each
+injected bug."""
 
 from typing import Any
 

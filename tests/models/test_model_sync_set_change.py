@@ -1,5 +1,5 @@
-"""The joint sync set change: nothing is lost within the bounds, and each injected bug loses
-some."""
+"""Tests that the model of a sync set change loses no commit within its bounds, and that the search
+finds each injected bug."""
 
 from typing import Any
 

@@ -1,4 +1,5 @@
-"""A major upgrade: nothing is lost, and the cluster can always go back or finish."""
+"""Tests in the model of a major upgrade that no commit is lost, and that the cluster can always
+revert or finish the upgrade."""
 
 from collections import defaultdict
 from collections.abc import Iterator

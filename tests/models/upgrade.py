@@ -1,4 +1,4 @@
-"""The model of a major upgrade (core/upgrade, upgrade/steps/directories.py).
+"""Models a major upgrade (core/upgrade, upgrade/steps/directories.py).
 
 Each member acts on the register that it has read last, one step of its directories at a time. A
 host or an agent may die between any two steps. No reply to a CAS is ever received, and the commit

@@ -1,4 +1,4 @@
-"""requirements.lock agrees with pyproject.toml, and is what the tests run with."""
+"""Tests that requirements.lock agrees with pyproject.toml and with the installed packages."""
 
 import re
 from collections.abc import Iterable, Iterator

@@ -1,5 +1,5 @@
-"""The wheel holds all of the package, and runs where nothing but its dependencies is installed:
-from their lower bounds to their newest versions on the newest Python."""
+"""Tests that the wheel contains the whole package, and runs with only its dependencies installed.
+These range from their lower bounds to their newest versions on the newest Python."""
 
 import os
 import shutil

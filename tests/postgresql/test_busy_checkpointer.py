@@ -1,4 +1,5 @@
-"""A busy checkpointer does not block the commits of a primary without synchronous standbys."""
+"""Tests that a busy checkpointer does not block the commits of a real primary that has no
+synchronous standbys."""
 
 import asyncio
 import os

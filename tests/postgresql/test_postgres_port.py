@@ -1,4 +1,5 @@
-"""The PostgreSQL port, real and simulated: what the simulator relies on is what PostgreSQL does."""
+"""Runs the same tests on the real PostgreSQL adapter and on the simulated one, to show that
+PostgreSQL does what the simulator assumes."""
 
 from collections.abc import AsyncGenerator, Callable
 from contextlib import AbstractAsyncContextManager

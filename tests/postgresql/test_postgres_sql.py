@@ -1,4 +1,4 @@
-"""The queries to running servers, and a failover built from them."""
+"""Tests the agent's queries on real servers, and a failover that is built from those queries."""
 
 import asyncio
 import os

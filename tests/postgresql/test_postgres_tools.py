@@ -1,4 +1,4 @@
-"""initdb, pg_basebackup, pg_rewind and finding them, with real programs and servers."""
+"""Tests how the agent finds and runs the real initdb, pg_basebackup and pg_rewind."""
 
 import asyncio
 import os

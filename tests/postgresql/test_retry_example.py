@@ -1,4 +1,4 @@
-"""The manual's example of a safe retry, on a real primary and standby."""
+"""Tests the manual's example of safely retrying a transaction, on a real primary and standby."""
 
 import asyncio
 import signal

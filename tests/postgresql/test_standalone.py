@@ -1,4 +1,4 @@
-"""`pgregent adopt --standalone`: a standalone server becomes the first member of a cluster."""
+"""Tests that `pgregent adopt --standalone` makes a real server the first member of a cluster."""
 
 import asyncio
 import signal

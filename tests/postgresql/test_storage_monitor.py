@@ -1,4 +1,4 @@
-"""The inspection of a running server's disks, on directories that stand in for those disks."""
+"""Tests how the agent inspects a running server's disks. Directories stand in for those disks."""
 
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""The agent's SQL on servers with unusual defaults, encodings, locks and locales."""
+"""Tests the agent's SQL on real servers with unusual defaults, encodings, locks and locales."""
 
 from typing import LiteralString
 

@@ -1,4 +1,5 @@
-"""The manual's remedy for pg_receivewal, on PostgreSQL without pgregent."""
+"""Tests the manual's remedy that lets pg_receivewal follow a promotion at a segment boundary, on
+PostgreSQL without pgregent."""
 
 from pathlib import Path
 

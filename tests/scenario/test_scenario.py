@@ -1,4 +1,4 @@
-"""Short runs of the production scenario. `make scenario` makes long ones."""
+"""Makes short runs of the production scenario in README.md. `make scenario` makes long ones."""
 
 from pathlib import Path
 

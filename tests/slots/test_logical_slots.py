@@ -1,4 +1,5 @@
-"""A subscriber follows its publisher through failovers, by a slot that all members keep."""
+"""Tests that a logical subscriber misses nothing through the failovers of a real cluster, whose
+members all keep its slot."""
 
 import itertools
 import threading

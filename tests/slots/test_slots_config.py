@@ -1,4 +1,4 @@
-"""The keys `slots` and `ignore_slots`."""
+"""Tests how the configuration keys `slots` and `ignore_slots` are read and stored."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""A standby's copies of the primary's slots, which advance along with the originals."""
+"""Tests a real standby's copies of the primary's slots, which advance along with the originals."""
 
 import asyncio
 from collections.abc import Mapping

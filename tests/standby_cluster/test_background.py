@@ -1,4 +1,4 @@
-"""When a member of a standby cluster is compared with the upstream cluster."""
+"""Tests when the agent compares a member of a standby cluster with the upstream cluster."""
 
 import asyncio
 from typing import Any, cast

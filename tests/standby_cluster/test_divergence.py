@@ -1,4 +1,5 @@
-"""Where a standby's WAL diverges from the timelines of the upstream cluster."""
+"""Tests finding the point at which a standby's WAL diverges from the upstream cluster's
+timelines."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What a member of a standby cluster reports about WAL that its upstream has removed."""
+"""Tests what a member of a standby cluster reports about WAL that its upstream has removed."""
 
 import asyncio
 from typing import Any, cast

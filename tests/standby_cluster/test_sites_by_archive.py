@@ -1,4 +1,4 @@
-"""Two sites that share only an archive."""
+"""Tests that two real clusters which share only a WAL archive can swap their roles."""
 
 from pathlib import Path
 

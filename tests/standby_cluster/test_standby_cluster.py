@@ -1,4 +1,4 @@
-"""A standby cluster follows its upstream, changes its leader, and takes over."""
+"""Tests that a real standby cluster follows its upstream, changes its leader, and takes over."""
 
 import re
 import subprocess

@@ -1,4 +1,4 @@
-"""Members of a standby cluster, and the cluster and the archive that they follow."""
+"""Tests how real servers of a standby cluster get WAL from the upstream cluster and its archive."""
 
 import stat
 from dataclasses import replace

@@ -1,4 +1,5 @@
-"""Tests that need a real ZooKeeper: lost replies, dead and frozen servers, data loss, TLS, ACLs.
+"""Tests the ZooKeeper adapter against real servers. It covers lost replies, dead and frozen
+servers, data loss, TLS and ACLs.
 
 The scenarios that every DCS must pass run against it in test_dcs.py, and those that
 ZooKeeper and etcd share in test_dcs_outages.py.

@@ -1,4 +1,5 @@
-"""The lab report's nodes on ZooKeeper: it is away, it forgets, a node fails, an operator asks."""
+"""Tests the lab report's two nodes on a real ZooKeeper, through a DCS outage, DCS data loss, a
+node's failure and a switchover."""
 
 import json
 import signal

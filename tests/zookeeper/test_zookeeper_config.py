@@ -1,4 +1,4 @@
-"""The section zookeeper."""
+"""Tests how the configuration's section `zookeeper` is read and validated."""
 
 import pytest
 

@@ -1,4 +1,5 @@
-"""Orderings of ZooKeeper's replies and events that cannot be forced with a real server."""
+"""Tests the ZooKeeper adapter with replies and events in orders that a real server cannot be made
+to produce."""
 
 import asyncio
 from collections.abc import Callable

@@ -1,4 +1,5 @@
-"""pg_basebackup's options: which are accepted, and the resulting arguments."""
+"""Tests which options for pg_basebackup the configuration accepts, and the arguments they
+become."""
 
 import json
 from typing import Any

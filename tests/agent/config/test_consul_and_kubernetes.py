@@ -1,4 +1,4 @@
-"""The sections `consul` and `kubernetes`."""
+"""Tests how the configuration's sections `consul` and `kubernetes` are read and validated."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""The estimates of write downtime."""
+"""Tests the estimates of write downtime that pgregent derives from a configuration."""
 
 import re
 

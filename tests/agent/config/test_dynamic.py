@@ -1,4 +1,4 @@
-"""The dynamic configuration: into the DCS, and out of it."""
+"""Tests how the dynamic configuration is converted to and from its JSON document in the DCS."""
 
 import json
 

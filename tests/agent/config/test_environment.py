@@ -1,4 +1,4 @@
-"""Settings from the environment."""
+"""Tests how settings and secrets are read from environment variables."""
 
 import re
 from pathlib import Path

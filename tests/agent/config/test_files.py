@@ -1,4 +1,4 @@
-"""A directory of files as the configuration."""
+"""Tests how a directory of files is read and merged into one configuration."""
 
 import os
 from pathlib import Path

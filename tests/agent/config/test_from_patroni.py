@@ -1,4 +1,5 @@
-"""docs/from-patroni.md lists Patroni's keys that are rejected, are ignored, or differ."""
+"""Tests that docs/from-patroni.md lists the keys of Patroni that pgregent rejects, ignores or
+treats differently."""
 
 import re
 from pathlib import Path

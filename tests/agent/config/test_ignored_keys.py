@@ -1,4 +1,5 @@
-"""Keys that Patroni ignores, or that have no effect here: each gets a warning or an error."""
+"""Tests that a configuration key which Patroni ignores, or which has no effect in pgregent, causes
+a warning or an error."""
 
 import re
 from typing import Any

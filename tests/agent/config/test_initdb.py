@@ -1,4 +1,4 @@
-"""bootstrap.initdb: which options are passed on, and which pgregent sets itself."""
+"""Tests which options of `bootstrap.initdb` are passed to initdb, and which are refused."""
 
 import pytest
 

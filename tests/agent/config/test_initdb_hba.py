@@ -1,4 +1,4 @@
-"""Who may log in to a new cluster: what Patroni would have left in pg_hba.conf."""
+"""Tests that a new cluster's pg_hba.conf allows the logins that it would allow under Patroni."""
 
 import json
 from pathlib import Path

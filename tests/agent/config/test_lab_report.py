@@ -1,4 +1,5 @@
-"""Patroni's files from a published lab report (tests/rigs/lab_report) are accepted unchanged."""
+"""Tests that Patroni's files from a published lab report (tests/rigs/lab_report) are accepted
+unchanged."""
 
 import hashlib
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Patroni's older key locations, short forms and implicit defaults."""
+"""Tests that a configuration may use Patroni's older key locations, short forms and defaults."""
 
 import re
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Configuration files: what is read, and how errors are reported."""
+"""Tests how a configuration file is read, and how its errors are reported."""
 
 from pathlib import Path
 

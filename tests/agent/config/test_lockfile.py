@@ -1,4 +1,5 @@
-"""Locks: held by one process, gone with it."""
+"""Tests that a lock file is held by one process at a time, and is released when that process
+dies."""
 
 import os
 import signal

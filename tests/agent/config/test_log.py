@@ -1,4 +1,4 @@
-"""The section `log`."""
+"""Tests how the configuration's section `log` is read and validated."""
 
 from typing import Any
 

@@ -1,4 +1,5 @@
-"""Names and addresses as long as their keys allow."""
+"""Tests values that are derived from the configuration, such as labels for very long member names,
+listen addresses, and the directory of PostgreSQL's programs."""
 
 from pathlib import Path
 

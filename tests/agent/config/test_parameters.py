@@ -1,4 +1,5 @@
-"""PostgreSQL's parameters: what is translated, dropped, warned about, and who wins."""
+"""Tests which PostgreSQL parameters in a configuration are translated, dropped or warned about, and
+whether the local or the cluster-wide value applies."""
 
 import re
 

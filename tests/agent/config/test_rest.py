@@ -1,4 +1,5 @@
-"""The sections `restapi` and `ctl`: what goes together, and that secrets are not shown."""
+"""Tests which keys of the sections `restapi` and `ctl` may be combined, and that their secrets are
+not shown."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Keys that are accepted but have no effect: a warning says so, and why."""
+"""Tests the warnings that explain why an accepted configuration key has no effect."""
 
 from typing import Any
 

@@ -1,7 +1,7 @@
-"""An agent's channel in a process of its own; it also runs on the source of an earlier release.
+"""Runs an agent's peer channel in a separate process, also on the source of an earlier release.
 
-beating_peer.py NAME HOST PORT PEER=HOST:PORT... Publishes its clock ten times a second, and prints
-each event as a line: the time, the peer, and the payload or the evidence.
+Call it as `beating_peer.py NAME HOST PORT PEER=HOST:PORT...`. It publishes its clock ten times a
+second, and prints a line for each event with the time, the peer, and the payload or the evidence.
 """
 
 import asyncio

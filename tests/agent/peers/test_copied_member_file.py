@@ -1,4 +1,5 @@
-"""A member's file is copied to a new host, and its `name` is forgotten."""
+"""Tests that a real cluster refuses an agent whose file was copied from another member without
+changing its `name`."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""A slow or failing name service: every kind of connection goes on with the last known address."""
+"""Tests that every kind of connection uses the last known address while DNS is slow or fails."""
 
 import asyncio
 import socket

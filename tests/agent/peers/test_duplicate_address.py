@@ -1,4 +1,4 @@
-"""An agent warns about another member that reports its address."""
+"""Tests that an agent warns if another member reports the same address as its own."""
 
 import pytest
 

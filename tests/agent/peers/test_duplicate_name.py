@@ -1,4 +1,4 @@
-"""An agent refuses a name that is in use, and a scope that another cluster has."""
+"""Tests that an agent refuses a name that is in use, and a scope that another cluster has."""
 
 from collections.abc import AsyncIterator
 from dataclasses import replace

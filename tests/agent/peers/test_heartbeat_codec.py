@@ -1,4 +1,5 @@
-"""Heartbeats reuse their unchanged lines, and yet are read exactly as any other record."""
+"""Tests that the heartbeat codec, which reuses unchanged lines, gives the same results as the plain
+codec for records."""
 
 import json
 from dataclasses import replace

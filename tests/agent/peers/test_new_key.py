@@ -1,4 +1,5 @@
-"""pgregent.key takes the place of the replication password, without a restart."""
+"""Tests that `pgregent.key` can replace the replication password as the key of a real cluster,
+without a restart."""
 
 from pathlib import Path
 

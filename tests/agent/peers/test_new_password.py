@@ -1,4 +1,5 @@
-"""Changing the roles' passwords, and with the replication password the cluster's key."""
+"""Tests changing the roles' passwords in a real cluster. A new replication password also changes
+the cluster's key."""
 
 from pathlib import Path
 

@@ -1,4 +1,5 @@
-"""A member decides when something has changed, and sends each peer the heartbeats that it needs."""
+"""Tests that an agent makes decisions when something has changed, not on every routine heartbeat,
+and that it sends each peer the heartbeats which that peer needs."""
 
 from dataclasses import replace
 from typing import Any

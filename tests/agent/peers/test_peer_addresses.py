@@ -1,4 +1,4 @@
-"""Which of a member's addresses is used: the one in its record, or the configured one."""
+"""Tests when an agent uses the address in a peer's record, and when the configured address."""
 
 from pgregent.agent.peer_addresses import TRY_S, PeerAddresses
 

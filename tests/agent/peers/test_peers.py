@@ -1,4 +1,5 @@
-"""The peer channel over real sockets, and over real processes where one has to die or freeze."""
+"""Tests the channel between agents over real sockets. Peers that have to die or freeze are real
+processes."""
 
 import asyncio
 import base64

@@ -1,4 +1,5 @@
-"""The peer channel, the probe and the DCS's clients after network faults, and on long links."""
+"""Tests how the peer channel, the probe and the DCS clients reconnect after real network faults,
+and on links with a long delay."""
 
 import asyncio
 import os

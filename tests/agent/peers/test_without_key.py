@@ -1,4 +1,5 @@
-"""Without a replication password anyone can sign, so an agent checks the client's address."""
+"""Tests an agent that has no secret key. Without a replication password anyone can sign a request,
+so the agent checks the client's address."""
 
 from typing import Any, cast
 

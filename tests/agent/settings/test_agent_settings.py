@@ -1,4 +1,4 @@
-"""The effects of a member's configuration file, observed from outside real agents."""
+"""Tests the effects of a member's configuration file by observing real agents from outside."""
 
 import asyncio
 import json

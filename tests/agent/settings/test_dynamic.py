@@ -1,4 +1,5 @@
-"""The dynamic configuration on a real DCS: who stores it, which one applies, and the local copy."""
+"""Tests on a real DCS which member stores the dynamic configuration, which version applies, and how
+an agent keeps its local copy."""
 
 import asyncio
 import json

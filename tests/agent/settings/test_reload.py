@@ -1,4 +1,4 @@
-"""A reload never brings back an older file or dynamic configuration."""
+"""Tests that a reload never brings back an older file or dynamic configuration."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""How an agent applies its configuration at startup."""
+"""Tests that a starting agent creates no files where a configured disk is not mounted."""
 
 from pathlib import Path
 

@@ -1,5 +1,5 @@
-"""Members of different releases update the same register: none drops fields that it does not know,
-and none mistakes a copy without them for another register."""
+"""Tests that members of different releases can update the same register. None may drop fields that
+it does not know, or mistake a copy without them for another register."""
 
 import json
 from dataclasses import dataclass, replace

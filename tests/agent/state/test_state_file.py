@@ -1,4 +1,4 @@
-"""A member's durable state survives a crash in the middle of a write."""
+"""Tests saving and loading a member's state file, which must survive a crash during a write."""
 
 from dataclasses import replace
 from pathlib import Path

@@ -1,4 +1,5 @@
-"""A member's durable state survives a failed sync, an agent restart, and then a power cut."""
+"""Tests that a member's saved state survives a failed sync, an agent restart, and then a power
+cut."""
 
 import errno
 import os

@@ -1,4 +1,5 @@
-"""A promise that was saved is on disk: nothing is written after the sync."""
+"""Tests that a member's state is on disk when a save returns, with nothing written after the
+sync."""
 
 import os
 from dataclasses import replace

@@ -1,7 +1,8 @@
-"""The lab report, from its first command to its last, with pgregent in Patroni's place.
+"""Runs the published lab report (tests/rigs/lab_report) in containers, from its first command to
+its last, with pgregent in Patroni's place.
 
 Its files are unchanged but for the Dockerfile, which starts from our image; its SQL is corrected
-where it has commas too many, and where it fixes the number of a serial column.
+where it has surplus commas, and where it fixes the number of a serial column.
 """
 
 import re

@@ -1,4 +1,5 @@
-"""deploy/compose with its third node, and our own YAML."""
+"""Tests deploy/compose in containers, with its third node and pgregent's own configuration
+files."""
 
 import pytest
 

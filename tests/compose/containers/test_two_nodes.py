@@ -1,4 +1,5 @@
-"""deploy/compose on debian:bookworm-slim: the report's YAML unchanged."""
+"""Tests the two nodes of deploy/compose in containers on debian:bookworm-slim, with the lab
+report's configuration files unchanged."""
 
 import re
 from collections.abc import Callable, Iterator

@@ -1,4 +1,5 @@
-"""The built-in entry point against real PostgreSQL 15 and against small TCP servers."""
+"""Tests the gate, which is the built-in entry point, against real PostgreSQL 15 and against small
+TCP servers."""
 
 import asyncio
 import contextlib

@@ -1,5 +1,5 @@
-"""Real applications with `sslmode=verify-full`: with their defaults through a gate on their own
-host, and with the manual's settings through the members' HAProxy."""
+"""Tests real applications that connect with `sslmode=verify-full`. They use their drivers' defaults
+through a gate on their own host, and the manual's settings through the members' HAProxy."""
 
 from itertools import product
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The gate on an application's host, with real agents and servers."""
+"""Tests a gate that runs on an application's host, with real agents and servers."""
 
 import os
 import select

@@ -1,4 +1,5 @@
-"""The agents' routing streams on real sockets, and which of them a gate believes."""
+"""Tests on real sockets how agents stream their routing information to a gate, and which agent the
+gate believes if they disagree."""
 
 import asyncio
 import socket

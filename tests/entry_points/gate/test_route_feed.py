@@ -1,4 +1,4 @@
-"""Which cluster an entry point follows after a new one was created."""
+"""Tests whether an entry point follows the old or the new cluster after a cluster was recreated."""
 
 import time
 

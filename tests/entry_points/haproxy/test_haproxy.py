@@ -1,4 +1,5 @@
-"""A real HAProxy with our configuration and watcher; small servers stand in for PostgreSQL."""
+"""Tests a real HAProxy with pgregent's configuration and watcher. In most tests, small TCP servers
+stand in for PostgreSQL."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,5 @@
-"""`pgregent haproxy`: from the agents' files to haproxy.cfg, and what is refused."""
+"""Tests how `pgregent haproxy` generates haproxy.cfg from the agents' files, and what it
+refuses."""
 
 import errno
 import signal

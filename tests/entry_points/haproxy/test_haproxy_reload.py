@@ -1,4 +1,5 @@
-"""Sessions from before a reload of HAProxy. The servers never close one, as if they were frozen."""
+"""Tests when the watcher closes sessions that began before a reload of HAProxy. The servers never
+close a session themselves, as if they were frozen."""
 
 import asyncio
 import signal

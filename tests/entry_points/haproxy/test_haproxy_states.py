@@ -1,4 +1,4 @@
-"""The state that the HAProxy watcher gives each server, tested without HAProxy."""
+"""Tests which state the HAProxy watcher gives each server, without running HAProxy."""
 
 from pgregent.adapters.entry.haproxy import Node
 from pgregent.adapters.entry.haproxy_runtime import HaproxyEntry, ServerState

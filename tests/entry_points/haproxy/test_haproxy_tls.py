@@ -1,4 +1,4 @@
-"""HAProxy and its watcher with agents that use TLS, as the commands set them up."""
+"""Tests HAProxy and its watcher, as pgregent's commands set them up, with agents that use TLS."""
 
 import shutil
 import sys

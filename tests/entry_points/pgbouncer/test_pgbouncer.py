@@ -1,4 +1,5 @@
-"""A real PgBouncer, its watcher, the gate and PostgreSQL; a stand-in agent requests the pauses."""
+"""Tests pausing and resuming a real PgBouncer, with its watcher, the gate and PostgreSQL. A
+stand-in for the agent requests the pauses."""
 
 import asyncio
 import signal

@@ -1,4 +1,4 @@
-"""`pgregent pgbouncer` and `up --pooler`: what is generated, and what is refused."""
+"""Tests what `pgregent pgbouncer` and `pgregent up --pooler` generate, and what they refuse."""
 
 from pathlib import Path
 

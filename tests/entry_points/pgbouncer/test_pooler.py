@@ -1,4 +1,5 @@
-"""`pgregent up --pooler`: planned changes fail no transaction of clients that never retry."""
+"""Tests on a cluster of `pgregent up --pooler` that planned changes fail no transaction, even for
+clients that never retry."""
 
 import base64
 import json

@@ -1,4 +1,5 @@
-"""Faults that an agent detects while its server still responds: disks, logins and settings."""
+"""Tests that an agent detects faults of disks, logins and settings while its real server still
+responds."""
 
 import os
 import signal

@@ -1,4 +1,4 @@
-"""Damage stays reported."""
+"""Tests that all reports of damaged data are kept when several threads add them at once."""
 
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial

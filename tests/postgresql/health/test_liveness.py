@@ -1,4 +1,5 @@
-"""When a server counts as alive (also if it rejects the agent), and the agent's own sessions."""
+"""Tests when a real server counts as alive, even if it rejects the agent, and how the agent's own
+sessions behave."""
 
 import asyncio
 import os

@@ -1,4 +1,5 @@
-"""Which failed logins are a fault of the server, with TLS and each kind of authentication."""
+"""Tests which failed logins count as a fault of a real server, with TLS and each kind of
+authentication."""
 
 import asyncio
 import os

@@ -1,5 +1,6 @@
-"""Standbys that do not accept connections: a transaction with more than 64 subtransactions was open
-at their last checkpoint, and only WAL from a primary shows that it has ended."""
+"""Tests real standbys that do not accept connections. A transaction with more than 64
+subtransactions was open at their last checkpoint, and only WAL from a primary shows that it has
+ended."""
 
 import contextlib
 import os

@@ -1,4 +1,4 @@
-"""Servers that run, but whose sessions wait for a lock, cannot be forked, or lack CPU time."""
+"""Tests real servers whose sessions wait for a lock, cannot be forked, or lack CPU time."""
 
 import asyncio
 import contextlib

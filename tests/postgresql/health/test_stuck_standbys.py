@@ -1,4 +1,5 @@
-"""What the agent learns of a standby without a session, and what it can still do with it."""
+"""Tests what an agent can still learn from, and do with, a real standby to which it cannot log
+in."""
 
 import asyncio
 import os

@@ -1,4 +1,5 @@
-"""PostgreSQL and the operator's commands inherit the agent's environment, minus its variables."""
+"""Tests that PostgreSQL and the operator's commands inherit the agent's environment, except for the
+agent's own variables."""
 
 from collections.abc import AsyncGenerator
 from pathlib import Path

@@ -1,4 +1,5 @@
-"""The guard with a real PostgreSQL: it owns all server processes, and kills them in time."""
+"""Tests with a real PostgreSQL that the guard controls all server processes, and suspends or kills
+them in time."""
 
 import asyncio
 import contextlib

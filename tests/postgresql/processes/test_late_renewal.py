@@ -1,4 +1,5 @@
-"""A renewal of the primary's leases that crosses the news of its exit, as in a switchover."""
+"""Tests that a lease renewal causes no warning if the primary has just exited, as in a
+switchover."""
 
 import asyncio
 import os

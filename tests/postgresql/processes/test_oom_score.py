@@ -1,4 +1,4 @@
-"""What protects the postmaster from the OOM killer does not protect its children."""
+"""Tests that a real postmaster's children do not inherit its protection from the OOM killer."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager

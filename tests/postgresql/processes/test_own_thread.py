@@ -1,4 +1,4 @@
-"""Programs and long work leave the event loop and its thread pool to the agent."""
+"""Tests that external programs and long work block neither the event loop nor its thread pool."""
 
 import asyncio
 import fcntl

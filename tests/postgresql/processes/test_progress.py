@@ -1,4 +1,5 @@
-"""Time limits count from the last progress."""
+"""Tests that the time limits of checkpoints, shutdowns and programs count from their last
+progress."""
 
 import asyncio
 import os

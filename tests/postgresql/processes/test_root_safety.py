@@ -1,4 +1,5 @@
-"""Root leaves a program that postgres can change to postgres."""
+"""Tests that a command run by root executes a program as the user postgres if that user could have
+changed the program."""
 
 import shutil
 import subprocess

@@ -1,4 +1,5 @@
-"""What a primary leaves when it is shut down, and becomes a standby."""
+"""Tests what a real primary's shutdown waits for, and what happens to its slots and unarchived WAL
+when it becomes a standby."""
 
 import asyncio
 import os

@@ -1,4 +1,5 @@
-"""A server that does not start: its settings, the machine, or its data."""
+"""Tests whether a real server's failure to start is attributed to its settings, its machine or its
+data."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""The timeout factor does not lengthen the limit that the user has set for a start."""
+"""Tests that PGREGENT_TIMEOUT_FACTOR does not lengthen the user's `primary_start_timeout`."""
 
 from collections.abc import Coroutine
 from typing import Any

@@ -1,4 +1,5 @@
-"""Inspecting and cleanly stopping a server that no guard started, and restoring its files."""
+"""Tests inspecting and cleanly stopping a real server that no guard started, and restoring its
+files."""
 
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""The watchdog device, for which a pipe stands in: what the guard writes there, and when."""
+"""Tests what the guard writes to the watchdog device, and when. A pipe stands in for the device."""
 
 import asyncio
 import os
@@ -66,7 +66,7 @@ def device(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Device]:
     made.close()
 
 
-async def test_the_device_is_fed_while_the_server_has_a_deadline(
+async def test_the_device_gets_keepalives_while_the_server_has_a_deadline(
     site: Site, device: Device
 ) -> None:
     guard = await site.guard()
@@ -81,7 +81,7 @@ async def test_the_device_is_fed_while_the_server_has_a_deadline(
         seen.extend(device.written())
         return len(seen) >= 3
 
-    await eventually("the device is fed", fed)
+    await eventually("the device gets a keepalive", fed)
     assert set(seen) == set(b"1")
     pid = site.pid()
     assert pid is not None

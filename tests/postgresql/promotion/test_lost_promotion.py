@@ -1,4 +1,4 @@
-"""A promotion whose response is lost still leaves a correct history file."""
+"""Tests on real servers that a promotion whose response is lost leaves a correct history file."""
 
 import contextlib
 from collections.abc import Sequence

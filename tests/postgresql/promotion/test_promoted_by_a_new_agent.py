@@ -1,4 +1,5 @@
-"""A standby that an earlier agent started is promoted by the current one."""
+"""Tests that an agent can promote a real standby which an earlier agent started, and then update
+its pg_hba.conf."""
 
 from dataclasses import replace
 from pathlib import Path

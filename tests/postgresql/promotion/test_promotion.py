@@ -1,4 +1,5 @@
-"""A promotion reloads only if it has to, and creates the standbys' slots as early as is safe."""
+"""Tests on real servers that a promotion reloads the configuration only if it has to, and creates
+the standbys' slots as early as is safe."""
 
 from collections.abc import Sequence
 from dataclasses import replace

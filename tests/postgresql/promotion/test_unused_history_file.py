@@ -1,4 +1,4 @@
-"""Promoting a standby that has a timeline's history file, but none of its WAL."""
+"""Tests promoting a real standby that has a timeline's history file, but none of its WAL."""
 
 from pathlib import Path
 

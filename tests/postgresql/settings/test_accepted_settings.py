@@ -1,4 +1,4 @@
-"""Settings with which PostgreSQL would not start are rejected in advance."""
+"""Tests that settings with which a real PostgreSQL would not start are rejected in advance."""
 
 import os
 import time

@@ -1,4 +1,4 @@
-"""pg_hba.conf: which logins it accepts, normally and while the server is closed to clients."""
+"""Tests which logins pg_hba.conf accepts, normally and while the server is closed to clients."""
 
 from pathlib import Path
 

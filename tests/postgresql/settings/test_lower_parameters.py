@@ -1,4 +1,4 @@
-"""A standby whose primary has a higher max_connections."""
+"""Tests a real standby whose primary has a higher value of a parameter such as max_connections."""
 
 from dataclasses import replace
 

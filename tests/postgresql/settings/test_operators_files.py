@@ -1,4 +1,5 @@
-"""The operator's files and commands: pg_hba.conf, pg_ident.conf, log files, pgpass, scripts."""
+"""Tests on real servers how the agent handles the operator's pg_hba.conf, pg_ident.conf, log files,
+password file and scripts."""
 
 import asyncio
 import os

@@ -1,4 +1,5 @@
-"""Configuration files as text. test_postgres_sql.py checks that PostgreSQL reads them correctly."""
+"""Tests the text of the configuration files that the agent writes for PostgreSQL.
+test_postgres_sql.py checks that PostgreSQL reads them correctly."""
 
 import os
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""Changing parameters and pg_hba.conf of a running server."""
+"""Tests changing the parameters and pg_hba.conf of a real server while it runs."""
 
 from dataclasses import replace
 

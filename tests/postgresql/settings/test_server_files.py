@@ -1,4 +1,4 @@
-"""How a member's configuration becomes PostgreSQL's files and connection options."""
+"""Tests how a member's configuration becomes a real server's files and connection options."""
 
 import os
 import pwd

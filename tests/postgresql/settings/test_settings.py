@@ -1,4 +1,4 @@
-"""A member's configuration file, as the agent reads it, applied to a real PostgreSQL."""
+"""Tests that the settings in a member's configuration file take effect on a real PostgreSQL."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""The default directories of a server's Unix sockets."""
+"""Tests which directories a server uses for its Unix sockets by default."""
 
 import os
 from pathlib import Path

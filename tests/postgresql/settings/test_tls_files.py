@@ -1,4 +1,5 @@
-"""What operators keep in a data directory, and what they remove from it."""
+"""Tests how a real clone or rewind treats what operators put into a data directory, such as
+certificates and tablespaces."""
 
 import os
 import stat

@@ -1,4 +1,4 @@
-"""Clones of a data directory, made next to one that is in use, on real servers."""
+"""Tests on real servers how a clone is made next to a data directory that is in use."""
 
 import asyncio
 import os

@@ -1,4 +1,5 @@
-"""Old data directories, and directories that pgregent did not create, are not removed too early."""
+"""Tests that old data directories, and directories that pgregent did not create, are not removed
+too early."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""The list of a data directory's parts that may be on other disks."""
+"""Tests how the agent lists the parts of a data directory that may be on other disks."""
 
 import os
 from pathlib import Path

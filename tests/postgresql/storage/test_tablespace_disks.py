@@ -1,4 +1,4 @@
-"""The check of tablespaces' file systems, on a real one that is frozen."""
+"""Tests that the agent reports a hanging tablespace, on a real file system that is frozen."""
 
 import threading
 

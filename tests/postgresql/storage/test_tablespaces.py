@@ -1,4 +1,4 @@
-"""What is removed with an old data directory, on disks that others use, too."""
+"""Tests which files are removed with an old data directory from disks that hold other files too."""
 
 from pathlib import Path
 

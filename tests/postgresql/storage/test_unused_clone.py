@@ -1,4 +1,4 @@
-"""A clone that is no longer needed does not retain the primary's WAL forever."""
+"""Tests on real servers that an unused clone does not make the primary retain WAL forever."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""In an election, a standby fetches missing WAL from another standby."""
+"""Tests how a real standby fetches missing WAL from another standby during an election."""
 
 from pathlib import Path
 

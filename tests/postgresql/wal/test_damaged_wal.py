@@ -1,4 +1,5 @@
-"""A real standby whose received WAL is damaged, and one whose replay only waits."""
+"""Tests detecting and repairing damaged WAL on a real standby. Replay that only waits must not
+count as damage."""
 
 import os
 import signal

@@ -1,4 +1,4 @@
-"""A standby does not report its end of WAL before recovery has read all of it."""
+"""Tests that a real standby does not report its end of WAL before recovery has read all of it."""
 
 import asyncio
 

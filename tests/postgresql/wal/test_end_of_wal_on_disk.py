@@ -1,4 +1,4 @@
-"""The end of WAL, read from the files, is where recovery finds it."""
+"""Tests that the end of WAL which the agent reads from the files is where real recovery ends."""
 
 import os
 import signal

@@ -1,4 +1,5 @@
-"""Reading and writing pg_wal without a server. Real promotions are in test_postgres_sql.py."""
+"""Tests reading and writing pg_wal without a server. Real promotions are in
+test_postgres_sql.py."""
 
 import sys
 from dataclasses import dataclass

@@ -1,7 +1,7 @@
-"""The WAL of a standby that is asked to rewind but does not need to, with real servers.
+"""Tests what happens to the WAL of a real standby that is asked to rewind but does not need to.
 
-It had part of a record after the fork, so it counted as diverged. How far it got on the next
-timeline before it was stopped is a race; these tests cover the outcomes.
+The standby had part of a record after the fork, so it counted as diverged. How far it got on the
+next timeline before it was stopped is a race; these tests cover the outcomes.
 """
 
 import asyncio

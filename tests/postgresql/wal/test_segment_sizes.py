@@ -1,4 +1,4 @@
-"""Clusters whose WAL segments are smaller or larger than initdb's default."""
+"""Tests clusters whose WAL segments are smaller or larger than initdb's default."""
 
 import asyncio
 import sys

@@ -1,4 +1,5 @@
-"""Where in its WAL segment a handover forks the timeline."""
+"""Tests on real servers when a handover switches to a new WAL segment, so that the new timeline
+forks at the start of a segment."""
 
 from collections.abc import Iterator
 from dataclasses import replace

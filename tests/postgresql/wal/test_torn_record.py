@@ -1,4 +1,5 @@
-"""A record that continues in a segment which a standby lacks hides no commit from that standby.
+"""Tests that a real standby misses no commit if its last WAL record continues in a segment that it
+lacks.
 
 A primary dies during a bulk load. On its standbys, or its own disk, the last record is cut off at
 or after the end of a segment. The new primary's timeline forks before that segment.

@@ -1,4 +1,5 @@
-"""A standby's vote covers all that it acknowledged, even just after it switched to a new primary.
+"""Tests that a real standby's vote covers all WAL that it has acknowledged, even just after it has
+switched to a new primary.
 
 A walreceiver starts a timeline in a new file, at the start of the segment that contains the fork,
 and recovery prefers that file. Here the new primary's host dies before that file reaches the fork.

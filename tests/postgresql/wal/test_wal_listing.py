@@ -1,4 +1,4 @@
-"""The listing of a large pg_wal is kept, and never hides a change."""
+"""Tests that the cached listing of a large pg_wal never hides a change of that directory."""
 
 import time
 from pathlib import Path

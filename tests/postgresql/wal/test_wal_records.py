@@ -1,4 +1,4 @@
-"""A standby's WAL ends with its last complete record."""
+"""Tests that the end of WAL which a real standby reports is the end of its last complete record."""
 
 import asyncio
 import random

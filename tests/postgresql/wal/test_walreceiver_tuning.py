@@ -1,4 +1,5 @@
-"""A standby retries quickly, and creates sparse segments, only around a failover."""
+"""Tests that a real standby reconnects quickly, and creates sparse WAL segments, only around a
+failover."""
 
 from dataclasses import replace
 from pathlib import Path

@@ -1,4 +1,5 @@
-"""The labs in which every scenario runs: the simulator under some seeds, and real servers."""
+"""Provides the fixtures that run each test on the simulator, with several seeds, and on real
+servers."""
 
 from collections.abc import AsyncGenerator
 from functools import partial

@@ -1,4 +1,4 @@
-"""The PostgreSQL operations that scenarios use, on real servers and on the simulator's alike.
+"""Defines a lab: the PostgreSQL operations that these tests use on real and simulated servers.
 
 No agent is involved. Time may be real or virtual, so always wait with `eventually`.
 """

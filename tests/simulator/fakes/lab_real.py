@@ -1,4 +1,4 @@
-"""Real servers behind the scenarios, of one installation, in a folder of their own."""
+"""Implements lab.py with real servers of one PostgreSQL installation, in a folder of their own."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""The simulator's PostgreSQL behind the scenarios: nodes without agents, in virtual time."""
+"""Implements lab.py with the simulator's PostgreSQL, on nodes without agents, in virtual time."""
 
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager

@@ -1,4 +1,4 @@
-"""The DCS operations that scenarios use, on the simulator's DCS and on real ones alike."""
+"""Gives the tests one interface to the simulator's DCS and to the real ones."""
 
 import sqlite3
 from abc import ABC, abstractmethod

@@ -1,5 +1,5 @@
-"""The simulator's DCS and the real ones: what a CAS, a read, a put and a watch can be relied on
-for."""
+"""Tests that the simulated DCS and the real ones give the same guarantees for a compare-and-swap, a
+read, a put and a watch."""
 
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager

@@ -1,4 +1,4 @@
-"""A standby that must receive no more WAL: HAZARDS 15, 16."""
+"""Tests on real and simulated PostgreSQL what it takes to stop a standby from receiving WAL."""
 
 from tests.simulator.fakes.lab import Lab, LabMaker, Part, Stop, any_of, can_happen
 

@@ -1,4 +1,5 @@
-"""Shutdowns, crashes, and servers whose postmaster is dead or frozen: HAZARDS 1, 2, 5."""
+"""Tests that real and simulated PostgreSQL behave alike in shutdowns and crashes, and with a dead
+or frozen postmaster."""
 
 import pytest
 

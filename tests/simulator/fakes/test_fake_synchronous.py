@@ -1,4 +1,4 @@
-"""Who acknowledges a commit, and who does not: HAZARDS 14, 19, 22, 23, 23a."""
+"""Tests on real and simulated PostgreSQL when a synchronous commit is acknowledged or visible."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Promotion, timelines and pg_rewind: HAZARDS 9, 10, 12, 17, 17a, 17c, 17d, 18a, 26, 27."""
+"""Tests that promotions, timelines and pg_rewind behave alike on real and simulated PostgreSQL."""
 
 import pytest
 

@@ -1,4 +1,5 @@
-"""Each test of the simulator begins without the snapshots of earlier ones."""
+"""Makes each test begin without the cached cluster snapshots of earlier tests, which an injected
+bug may have affected."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,5 @@
-"""Each assertion about the core reports a step that breaks its rule, and no other one does."""
+"""Tests that each assertion about the core reports a step that violates it, and that no other
+assertion reports that step."""
 
 from dataclasses import replace
 from typing import Any
@@ -63,7 +64,7 @@ def _publish(**changes: Any) -> Publish:
     return Publish(replace(Record(N1, 1, PgState.STANDBY), **changes))
 
 
-# Words that identify the rule, the step's changes of the saved state, and the step's effect.
+# Words that identify the assertion, the step's changes of the saved state, and the step's effect.
 CASES: list[tuple[str, dict[str, Any], Effect | None]] = [
     ("older register", {"register": replace(REGISTER, seq=6)}, None),
     ("early voter", {"sealed_seq": 6}, None),

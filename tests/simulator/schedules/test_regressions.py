@@ -1,4 +1,4 @@
-"""Regression tapes from earlier searches: each must pass."""
+"""Replays the stored tapes of simulator runs that once failed. Each must pass now."""
 
 from pathlib import Path
 

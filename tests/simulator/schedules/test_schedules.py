@@ -1,4 +1,5 @@
-"""Fixed seeds: in each schedule every invariant holds, and the cluster heals."""
+"""Plays the simulator's schedules for fixed seeds. In each, every invariant must hold, and the
+cluster must become healthy again."""
 
 import pytest
 

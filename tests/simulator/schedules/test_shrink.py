@@ -1,4 +1,5 @@
-"""Shrinking keeps the necessary faults, the violated invariant, and the time limit."""
+"""Tests that shrinking a failing tape keeps the necessary faults and the violated invariant, and
+ends within its time limit."""
 
 from types import SimpleNamespace
 

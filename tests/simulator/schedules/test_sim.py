@@ -1,4 +1,4 @@
-"""A few random schedules. They also catch mutants, which shows that schedules can find bugs."""
+"""Plays a few random schedules. They also catch mutants, which shows that schedules find bugs."""
 
 import pytest
 

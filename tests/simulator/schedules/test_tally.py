@@ -1,4 +1,4 @@
-"""Totals of many schedules, also across processes."""
+"""Tests how the results of many schedules are added up, also across processes."""
 
 import signal
 from collections import Counter

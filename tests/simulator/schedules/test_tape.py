@@ -1,4 +1,5 @@
-"""One tape: a seed, a recorded tape, a file and another process all play the same run."""
+"""Tests that a run of the simulator is the same from its seed, from its recorded tape, from a file,
+and in another process."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""What makes the stories quick enough for `make test`."""
+"""Keeps `make test` quick by marking most stories as slow, and by reusing started clusters."""
 
 from collections.abc import Iterator
 from itertools import groupby

@@ -1,4 +1,5 @@
-"""A story's outcome does not depend on which stories ran before it."""
+"""Tests that a copied simulated cluster behaves like the original, so that a story's outcome does
+not depend on which stories ran before it."""
 
 import pytest
 

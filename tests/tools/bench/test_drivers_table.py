@@ -1,4 +1,4 @@
-"""The figures and verdicts of `python -m bench.drivers`."""
+"""Tests how `python -m bench.drivers` computes its figures, and judges them against its targets."""
 
 from dataclasses import replace
 from pathlib import Path

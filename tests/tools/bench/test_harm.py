@@ -1,4 +1,5 @@
-"""The harm table: its figures, its target, and a run that goes on after failures."""
+"""Tests the figures and the target of `python -m bench.harm`, and that a run continues after
+failures."""
 
 import sys
 from dataclasses import replace

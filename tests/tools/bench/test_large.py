@@ -1,4 +1,5 @@
-"""`python -m bench.large`: its refusal, its table, and a run at a tiny size."""
+"""Tests what `python -m bench.large` refuses, the table that it prints, and a run at a tiny
+size."""
 
 import sys
 from pathlib import Path

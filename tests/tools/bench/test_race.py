@@ -1,4 +1,5 @@
-"""`make race`: the table and the chart come from stored results, and omit no competitor."""
+"""Tests that the table and the chart of `make race` come from stored results, and omit no
+competitor."""
 
 from dataclasses import replace
 from pathlib import Path

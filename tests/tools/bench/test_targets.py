@@ -1,4 +1,4 @@
-"""`make bench`: the order of the rounds, and the tables from stored results."""
+"""Tests the order in which `make bench` runs its rounds, and its tables of stored results."""
 
 from dataclasses import replace
 from pathlib import Path

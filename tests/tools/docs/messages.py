@@ -1,4 +1,4 @@
-"""docs/messages.md explains each code of the core's states and refusals, once."""
+"""Checks that docs/messages.md explains each code of the core's states and refusals once."""
 
 import ast
 import re

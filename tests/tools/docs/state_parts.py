@@ -1,4 +1,4 @@
-"""A core module's docstring ends with the parts of `State` that the module itself changes.
+"""Checks that each core module's docstring ends with the parts of `State` that it changes.
 
 `why` and `out` are not listed, since every planner sets them.
 """

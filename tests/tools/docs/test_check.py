@@ -1,4 +1,4 @@
-"""The check of the manual finds each kind of mistake, and none where there is none."""
+"""Tests that the check of the manual finds each kind of mistake, and accepts a correct manual."""
 
 from pathlib import Path
 

@@ -1,3 +1,5 @@
+"""Tests the check that finds recipes in the manual which no test runs, on a small example page."""
+
 from pathlib import Path
 
 import pytest

@@ -1,4 +1,4 @@
-"""The plugins of rigs/suites, each time in a pytest of its own on a small file of tests."""
+"""Tests the plugins of tests/rigs/suites, by running a separate pytest on small files of tests."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""Ports for servers of tests."""
+"""Tests that two test processes are never given the same port for their servers."""
 
 import subprocess
 import sys

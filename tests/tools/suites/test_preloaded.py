@@ -1,4 +1,5 @@
-"""A forked command is like one that was started anew, in all that tests rely on."""
+"""Tests that a command which is forked from a preloaded process behaves like a newly started one,
+in everything that tests rely on."""
 
 import signal
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The DCS is away, slow to answer, cut off or emptied."""
+"""Tests in the simulator how a cluster behaves when its DCS is down, slow, cut off or emptied."""
 
 from collections.abc import Callable
 from dataclasses import replace

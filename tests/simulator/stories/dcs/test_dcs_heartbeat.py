@@ -1,4 +1,5 @@
-"""DCS writes: none while idle, and heartbeats only while a member cannot reach its peers."""
+"""Tests in the simulator that an idle cluster writes nothing to the DCS, and that a member sends
+heartbeats through the DCS only while it cannot reach its peers."""
 
 from collections import deque
 

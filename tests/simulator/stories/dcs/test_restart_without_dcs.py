@@ -1,4 +1,5 @@
-"""An agent that starts without the DCS knows the other members from its own disk."""
+"""Tests in the simulator that an agent which starts without the DCS finds the other members from
+its saved state."""
 
 from dataclasses import replace
 

@@ -1,4 +1,5 @@
-"""The operator promotes a member that lacks commits, because the members with them are gone."""
+"""Tests in the simulator how the operator promotes a member that lacks commits, because the members
+that have them are gone."""
 
 from typing import Any
 
@@ -33,7 +34,7 @@ def look(story: Story, of: str) -> AcceptLoss:
 
 
 def alone(story: Story) -> None:
-    """n1 acknowledges without its only standby, and then its machine burns."""
+    """n1 acknowledges without its only standby, and then its machine is lost."""
     story["n2"].kill()
     story.until("n1 goes on alone", lambda: story.rule() == "the primary alone", 10.0)
     for _ in range(5):

@@ -1,5 +1,5 @@
-"""The entry point need not wait for a new primary's barrier, if nothing that clients can read there
-can be lost."""
+"""Tests in the simulator when clients may reach a new primary before its test commit (the barrier)
+is confirmed. They may if nothing that they can read there can be lost."""
 
 from pgregent.core.routing.routes import route
 from tests.rigs.sim.story import Story

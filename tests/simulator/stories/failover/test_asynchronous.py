@@ -1,4 +1,5 @@
-"""Asynchronous replication: commits wait for no standby, and may be lost in a failover."""
+"""Uses the simulator to test failovers with asynchronous replication, where commits wait for no
+standby and may be lost."""
 
 from dataclasses import replace
 from typing import Any

@@ -1,4 +1,5 @@
-"""Which standby takes over: the one that can serve first, then the one with the higher priority."""
+"""Tests in the simulator which standby takes over. The one that can serve first is preferred, and
+then the one with the higher priority."""
 
 from dataclasses import replace
 

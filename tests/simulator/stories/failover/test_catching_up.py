@@ -1,4 +1,5 @@
-"""In an election, a voter catches up from an ineligible member that has more WAL."""
+"""Tests in the simulator how a voter catches up from a member that has more WAL but cannot be
+elected."""
 
 from dataclasses import replace
 

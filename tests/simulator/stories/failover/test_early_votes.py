@@ -1,4 +1,5 @@
-"""After a crash, one write to the DCS elects the next primary."""
+"""Uses the simulator to test the early votes with which, after a crash, a single write to the DCS
+elects the next primary."""
 
 from dataclasses import replace
 from typing import Any

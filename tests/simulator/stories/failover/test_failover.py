@@ -1,4 +1,5 @@
-"""The primary is gone, or seems to be."""
+"""Tests in the simulator how a cluster reacts when its primary fails, or only seems to have
+failed."""
 
 from dataclasses import replace
 

@@ -1,4 +1,5 @@
-"""A second failure, milliseconds after the first: while a standby turns to the new primary."""
+"""Uses the simulator to test a second failure milliseconds after the first, while a standby is
+switching to the new primary."""
 
 import pytest
 

@@ -1,4 +1,5 @@
-"""The winner of an election or a handover fails before it opens."""
+"""Tests in the simulator what happens if the winner of an election, or the target of a handover,
+fails before it serves clients."""
 
 from dataclasses import replace
 

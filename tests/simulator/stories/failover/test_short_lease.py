@@ -1,5 +1,6 @@
-"""The short lease: an asynchronous failover is fast, and needless ones stay rare. The checker fails
-every story in which the old primary acknowledges a commit after the new one has begun to serve."""
+"""Tests in the simulator that the short lease makes asynchronous failovers fast, while needless
+ones stay rare. The checker fails every story in which the old primary acknowledges a commit after
+the new one has begun to serve."""
 
 from dataclasses import replace
 

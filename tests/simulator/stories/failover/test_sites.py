@@ -1,4 +1,5 @@
-"""Members in several sites: who confirms commits, who takes over, and what is reported."""
+"""Tests in the simulator which members confirm commits, which one takes over, and what is reported,
+when the members are in several sites."""
 
 from dataclasses import replace
 from typing import Any

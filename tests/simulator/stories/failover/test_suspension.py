@@ -1,4 +1,5 @@
-"""The guard suspends only a primary, and the agent does not take that for a failure."""
+"""Tests in the simulator that the guard suspends only a primary, and that the agent does not
+mistake a suspension for a failure."""
 
 from dataclasses import replace
 

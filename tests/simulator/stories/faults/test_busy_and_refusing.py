@@ -1,4 +1,4 @@
-"""What the core requests while a server is busy, or rejects its agent's connections."""
+"""Tests what the core requests while a server is busy, or rejects its agent's connections."""
 
 from collections.abc import Callable
 from dataclasses import replace

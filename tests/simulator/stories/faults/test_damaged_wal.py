@@ -1,4 +1,5 @@
-"""A standby has confirmed WAL that it cannot replay. The checker sees every lost commit."""
+"""Uses the simulator to test failovers in which a standby has confirmed WAL that is damaged, and
+that it cannot replay. The checker detects any lost commit."""
 
 from dataclasses import replace
 from typing import Any

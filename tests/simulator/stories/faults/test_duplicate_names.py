@@ -1,4 +1,5 @@
-"""Duplicate names: another cluster in the scope, a copied host, a copied file."""
+"""Tests in the simulator how members handle duplicate names, which come from another cluster in the
+same scope, a copied host or a copied file."""
 
 from dataclasses import replace
 

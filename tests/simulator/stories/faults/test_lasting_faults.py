@@ -1,4 +1,5 @@
-"""One member has a lasting fault, which matters only once the primary is lost: another serves."""
+"""Tests in the simulator that another member takes over if a candidate has a lasting fault which
+matters only once the primary is lost."""
 
 from collections.abc import Generator
 from dataclasses import replace

@@ -1,5 +1,5 @@
-"""A member's view of its server stays correct after a lost reply, an address change, or a restart
-of its agent."""
+"""Tests in the simulator that a member's view of its server stays correct after a lost reply, an
+address change, or a restart of its agent."""
 
 from dataclasses import replace
 from typing import Any

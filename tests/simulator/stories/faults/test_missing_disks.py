@@ -1,4 +1,5 @@
-"""A member that lacks a disk waits for it. One that has run without a disk is cloned."""
+"""Tests in the simulator that a member waits for a missing disk, and is cloned if it has run
+without that disk."""
 
 import pytest
 

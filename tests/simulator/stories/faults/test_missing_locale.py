@@ -1,5 +1,5 @@
-"""A standby that lacks a database's locale, or has a similar fault, takes over only if no other
-can."""
+"""Tests in the simulator that a standby which lacks a database's locale, or has a similar fault,
+takes over only if no other standby can."""
 
 import pytest
 

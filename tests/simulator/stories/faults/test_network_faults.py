@@ -1,4 +1,5 @@
-"""Network faults under Patroni's default timers: what is ridden out, and what a long one costs."""
+"""Tests in the simulator which network faults a cluster tolerates with Patroni's default timers,
+and what longer faults cost."""
 
 from dataclasses import replace
 from typing import Any

@@ -1,5 +1,6 @@
-"""A standby that does not accept connections: a transaction with more than 64 subtransactions was
-open when it started, and PostgreSQL waits for WAL that shows the end of that transaction."""
+"""Uses the simulator to test a standby that does not accept connections. A transaction with more
+than 64 subtransactions was open when it started, and PostgreSQL waits for WAL that shows the end of
+that transaction."""
 
 import pytest
 

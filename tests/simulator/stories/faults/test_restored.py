@@ -1,5 +1,5 @@
-"""A machine restored from a snapshot, or a disk that lost synced writes: the WAL is shorter than it
-was, but the member still has its incarnation."""
+"""Uses the simulator to test a member that has lost WAL but kept its identity, because its machine
+was restored from a snapshot or its disk lost synced writes."""
 
 from dataclasses import replace
 

@@ -1,4 +1,5 @@
-"""A backup that was restored and promoted in the primary's data directory."""
+"""Tests in the simulator what happens after a backup was restored and promoted in the primary's
+data directory."""
 
 from pgregent.core.types.durable import Stage
 from tests.rigs.sim.fake_wal import Wal

@@ -1,4 +1,5 @@
-"""Failed work is repeated after growing pauses, which hold up nothing else."""
+"""Tests in the simulator that failed work is repeated after growing pauses, which delay no other
+work."""
 
 from itertools import pairwise
 

@@ -1,4 +1,5 @@
-"""A primary that responds late keeps its role while its WAL arrives."""
+"""Tests in the simulator that a primary which responds late keeps its role as long as its WAL
+reaches the standbys."""
 
 from collections.abc import Callable
 from dataclasses import replace

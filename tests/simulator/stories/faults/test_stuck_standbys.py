@@ -1,4 +1,5 @@
-"""Standbys whose startup process is stopped, or whose agent a replayed lock keeps out."""
+"""Uses the simulator to test standbys whose startup process is stopped, or whose agent cannot log
+in because of a replayed lock."""
 
 from dataclasses import replace
 

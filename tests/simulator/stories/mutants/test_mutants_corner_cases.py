@@ -1,4 +1,5 @@
-"""Bugs that are easy to overlook, and that no other test catches (tests/mutants)."""
+"""Uses the simulator to test the corner cases that expose bugs of tests/mutants which no other test
+catches."""
 
 from collections.abc import Callable
 

@@ -1,4 +1,5 @@
-"""A DCS that was emptied: when the primary of the newest copy may write the register again."""
+"""Tests when the core lets the primary write the register again from the newest copy, after the DCS
+was emptied."""
 
 from dataclasses import replace
 

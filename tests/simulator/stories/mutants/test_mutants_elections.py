@@ -1,4 +1,5 @@
-"""Invalid votes and voters, which would lose commits if they counted."""
+"""Tests in the simulator that elections ignore invalid votes and voters, which would lose commits
+if they counted."""
 
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""Where the entry point must not route, whatever the primary says of itself."""
+"""Tests the cases in which the entry point must not route to a member that claims to be primary."""
 
 from dataclasses import replace
 

@@ -1,4 +1,5 @@
-"""Which replies renew a primary's lease, and for how long, counted from the request."""
+"""Tests which replies the core accepts as renewals of a primary's lease, and that a renewal counts
+from the time of its request."""
 
 from dataclasses import replace
 

@@ -1,4 +1,5 @@
-"""A promotion cannot be canceled, and a restarted primary shows unreplicated commits."""
+"""Tests in the simulator that the core allows for two hazards: a promotion cannot be canceled, and
+a restarted primary shows commits that no standby has."""
 
 from dataclasses import replace
 

@@ -1,4 +1,5 @@
-"""A write whose reply was lost is under way until a later one of one's own has landed."""
+"""Tests in the simulator that a member treats a register write whose reply was lost as pending,
+until one of its later writes has been stored."""
 
 import pytest
 

@@ -1,4 +1,5 @@
-"""Cases in which a sync set that is too weak, or dropped too early, would lose commits."""
+"""Uses the simulator to test the cases in which a sync set that is too weak, or is dropped too
+early, would lose commits."""
 
 from dataclasses import replace
 

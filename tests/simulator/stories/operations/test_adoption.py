@@ -1,4 +1,4 @@
-"""Migration from Patroni and back: what is rejected, and what is written."""
+"""Tests when the core refuses a migration from Patroni or back, and what it writes otherwise."""
 
 from dataclasses import replace
 from typing import Any

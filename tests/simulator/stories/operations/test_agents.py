@@ -1,4 +1,5 @@
-"""Agents come and go; their servers need not."""
+"""Tests in the simulator what happens to a server and its role when its agent dies, restarts or
+shuts down."""
 
 import pytest
 

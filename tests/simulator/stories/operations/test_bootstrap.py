@@ -1,4 +1,4 @@
-"""Which member creates the cluster."""
+"""Tests in the simulator which member creates a new cluster, also if members die meanwhile."""
 
 import pytest
 

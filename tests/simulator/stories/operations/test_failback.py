@@ -1,4 +1,4 @@
-"""The primary returns to its preferred member or site."""
+"""Tests in the simulator when the primary role returns to its preferred member or site."""
 
 from typing import Any
 

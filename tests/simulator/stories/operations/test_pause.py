@@ -1,4 +1,5 @@
-"""A paused cluster: no failover happens, and a manually stopped server stays stopped."""
+"""Tests in the simulator that a paused cluster does not fail over, and that a manually stopped
+server stays stopped."""
 
 from dataclasses import replace
 

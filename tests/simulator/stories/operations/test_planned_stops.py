@@ -1,4 +1,5 @@
-"""A primary does all its ordinary work until a planned operation tells PostgreSQL to stop."""
+"""Tests in the simulator that a primary keeps reacting to faults during a planned operation, until
+that operation tells PostgreSQL to stop."""
 
 from collections.abc import Callable
 from dataclasses import replace

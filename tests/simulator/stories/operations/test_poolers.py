@@ -1,4 +1,5 @@
-"""A primary stops for a planned change only once all poolers are paused, or after saying why."""
+"""Tests in the simulator that a primary stops for a planned change only once all connection poolers
+are paused, or after it has reported why they are not."""
 
 from collections.abc import Callable
 

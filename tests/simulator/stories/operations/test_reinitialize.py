@@ -1,4 +1,4 @@
-"""The operator reclones a standby, and no commit waits for it."""
+"""Tests in the simulator that the operator can reclone a standby without blocking commits."""
 
 from dataclasses import replace
 from itertools import count

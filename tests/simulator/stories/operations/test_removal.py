@@ -1,4 +1,5 @@
-"""A member is removed permanently: from the sync set, the DCS, all agents and the slots."""
+"""Tests in the simulator that a removed member disappears from the sync set, the DCS, all agents
+and the replication slots."""
 
 from dataclasses import replace
 

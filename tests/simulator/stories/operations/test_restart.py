@@ -1,4 +1,5 @@
-"""A requested restart causes no failover, and a rejection gives its reason."""
+"""Tests in the simulator that a requested restart causes no failover, and that a rejected one gives
+its reason."""
 
 from typing import Any
 

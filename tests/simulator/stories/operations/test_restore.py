@@ -1,4 +1,5 @@
-"""`pgregent restore`: the cut-over to a prepared data directory, under faults."""
+"""Tests in the simulator how `pgregent restore` switches a cluster to a prepared data directory,
+also under faults."""
 
 from dataclasses import replace
 from typing import Any

@@ -1,4 +1,5 @@
-"""Nothing of a role outlasts it."""
+"""Tests that the core drops the state of a member's old role, such as a suspicion, when that role
+changes."""
 
 from dataclasses import replace
 

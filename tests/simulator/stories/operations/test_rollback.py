@@ -1,4 +1,5 @@
-"""`upgrade --keep` and `--rollback`: one standby keeps the old version, and can take over."""
+"""Tests in the simulator that with `upgrade --keep` one standby keeps the old version, and can take
+over with `--rollback`."""
 
 from typing import Any
 

@@ -1,4 +1,5 @@
-"""Patroni's pre_promote and before_stop. A simulated script is its seconds and its exit code."""
+"""Uses the simulator to test Patroni's scripts `pre_promote` and `before_stop`. A simulated script
+consists of its duration and its exit code."""
 
 from dataclasses import replace
 

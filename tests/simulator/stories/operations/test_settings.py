@@ -1,4 +1,5 @@
-"""The effect of each setting on a cluster, read from a file as the agent reads it."""
+"""Tests the effect of each setting on a simulated cluster. The settings are read from a file, as
+the agent reads them."""
 
 from dataclasses import fields, replace
 from typing import Any
@@ -70,7 +71,7 @@ def test_synchronous_node_count_is_how_many_standbys_confirm() -> None:
     story.never_acknowledges("n1", for_seconds=0.8)
 
 
-def test_member_tagged_nosync_never_enters_the_rule() -> None:
+def test_member_tagged_nosync_never_enters_the_sync_set() -> None:
     """Recreated with the tag, the member streams like the others, and no commit waits for it."""
     story = Story()
     node = story["n3"]
@@ -117,7 +118,7 @@ def test_lease_bounds_how_long_a_primary_that_is_cut_off_serves() -> None:
     story.well()
 
 
-def test_standby_grace_is_how_long_a_missing_standby_stays_in_the_rule() -> None:
+def test_standby_grace_is_how_long_a_missing_standby_stays_in_the_sync_set() -> None:
     story = Story(**settings("{standby_grace: 8}"))
     story["n3"].kill()
     story.run(7.0)

@@ -1,4 +1,5 @@
-"""A requested switchover needs no rewind, and a rejection gives its reason."""
+"""Tests in the simulator that a requested switchover needs no rewind, and that a rejected one gives
+its reason."""
 
 from dataclasses import replace
 

@@ -1,4 +1,5 @@
-"""A switchover stops writes only when its candidate and its checkpoint are recent."""
+"""Tests in the simulator that a switchover stops writes only once its candidate has caught up and
+its checkpoint is recent."""
 
 from dataclasses import replace
 from typing import Any

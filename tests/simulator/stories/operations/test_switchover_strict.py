@@ -1,4 +1,5 @@
-"""No planned change of primary makes synchronous_mode_strict block commits."""
+"""Tests in the simulator that no planned change of primary makes `synchronous_mode_strict` block
+commits."""
 
 from typing import Any
 

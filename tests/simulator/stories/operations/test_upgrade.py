@@ -1,4 +1,5 @@
-"""A major upgrade: whatever fails in whichever phase, the cluster goes back or finishes."""
+"""Tests in the simulator that a major upgrade is either reverted or finished, whatever fails in
+whichever phase."""
 
 from collections.abc import Callable
 from typing import Any

@@ -1,4 +1,5 @@
-"""A new primary should have the logical slots, and know how far their consumers may have read."""
+"""Tests in the simulator that a member with the logical slots is preferred as the new primary, and
+learns how far their consumers may have read."""
 
 from dataclasses import replace
 from typing import Any

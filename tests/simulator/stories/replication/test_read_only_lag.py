@@ -1,4 +1,5 @@
-"""Which standbys the read-only port uses, by the records that the members publish."""
+"""Tests in the simulator which standbys the read-only port uses, given the lag that the members
+publish."""
 
 from dataclasses import replace
 

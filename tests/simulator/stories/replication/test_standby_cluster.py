@@ -1,4 +1,4 @@
-"""What a member of a standby cluster does with a server that does not come up."""
+"""Tests what the core does in a standby cluster when a member's server does not come up."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""Commits wait for the standbys with the highest sync_priority."""
+"""Tests in the simulator that commits wait for the standbys with the highest `sync_priority`."""
 
 from dataclasses import replace
 from typing import Any

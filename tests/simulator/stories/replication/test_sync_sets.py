@@ -1,4 +1,5 @@
-"""The sync set follows the standbys; during a change, both the old and the new set hold."""
+"""Tests in the simulator how the synchronous standby set changes as standbys come and go. During a
+change, both the old and the new set apply."""
 
 from dataclasses import replace
 

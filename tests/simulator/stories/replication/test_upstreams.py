@@ -1,4 +1,4 @@
-"""Cascading replication, and failures of the upstream standby."""
+"""Uses the simulator to test cascading replication, and failures of the upstream standby."""
 
 from dataclasses import replace
 

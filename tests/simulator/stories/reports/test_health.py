@@ -1,4 +1,5 @@
-"""A server that answers its agent, but cannot commit, accept sessions or be promoted."""
+"""Tests in the simulator how a cluster treats a server that answers its agent, but cannot commit,
+accept sessions or be promoted."""
 
 import pytest
 

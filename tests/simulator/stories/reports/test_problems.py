@@ -1,4 +1,5 @@
-"""Problems are published while they last, and announced once."""
+"""Tests in the simulator that a member's problems are published while they last, and are announced
+only once."""
 
 from dataclasses import replace
 from typing import Any

@@ -1,4 +1,4 @@
-"""What members say about the cluster's condition during an outage."""
+"""Tests in the simulator what members report about the cluster's condition during an outage."""
 
 from typing import Any
 

@@ -1,5 +1,5 @@
-"""How long a fault holds up writes, with the default timers. The tests on real servers have longer
-timers, and assert only the outcomes of these faults."""
+"""Tests in the simulator how long each fault holds up writes, with the default timers. The tests on
+real servers have longer timers, and assert only the outcomes of these faults."""
 
 from collections.abc import Callable
 from itertools import pairwise

@@ -1,4 +1,5 @@
-"""What a failover or switchover does not wait for, and what waits for the new primary."""
+"""Tests in the simulator that a failover or switchover has no needless waits, and that less urgent
+work waits for the new primary."""
 
 from copy import deepcopy
 from dataclasses import replace

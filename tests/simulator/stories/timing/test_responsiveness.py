@@ -1,4 +1,4 @@
-"""How an agent judges its own server's responses. In each case, the time is now 100 s."""
+"""Tests how an agent judges its own server's responses. In each case, the current time is 100 s."""
 
 from dataclasses import replace
 from math import inf

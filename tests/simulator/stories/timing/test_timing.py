@@ -1,4 +1,5 @@
-"""The core's durations stand in one file, and keep the relations that the protocol needs."""
+"""Tests that the core's durations are defined in one file, and have the relations to each other
+that the protocol needs."""
 
 import ast
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Run every story with several seeds, which change the order of concurrent events."""
+"""Plays every .story file with several seeds, which change the order of concurrent events."""
 
 from pathlib import Path
 

@@ -1,8 +1,9 @@
-"""Plays a story: faults in the simulated cluster, and what is to happen after each, in order.
+"""Plays a .story file, which lists faults of a simulated cluster and what must follow each.
 
-A story is text. Unindented lines act, indented ones say what follows, in this order, other things
-between: WHO EVENT [words of the reason], or WHO says WORDS. WHO is a node, `old` (the primary when
-the story began), `new` (the primary now), `s1`, `s2`, … (the others then, by name), or `any`.
+An unindented line is an action. The indented lines below it must follow in their order, with any
+other events in between. Each has the form `WHO EVENT [words of the reason]` or `WHO says WORDS`.
+WHO is a node, `old` (the primary when the story began), `new` (the primary now), `s1`, `s2`, … (the
+standbys when the story began, by name), or `any`.
 """
 
 import re
