@@ -1,4 +1,4 @@
-"""The check for retired words finds them where people read, and leaves stored names alone."""
+"""Tests that the check for retired words finds them in prose, and ignores stored names."""
 
 from pathlib import Path
 
@@ -13,6 +13,7 @@ from tests.tools.docs.words import findings
         ("page.md", "# Title\n\nSee where its log\nends.\n", 3),
         ("message.py", 'name = 1\nwhy = f"waiting for {name}, in vain"\n', 2),
         ("comment.py", "name = 1  # Its authority is over.\n", 1),
+        ("fault.py", 'why = "members leave for good"\n', 1),
         ("page.js", "const text = `Writes were out for ${ms}`;\n", 1),
     ],
 )
@@ -26,6 +27,7 @@ def test_a_retired_word_is_reported(tmp_path: Path, name: str, text: str, line: 
     ("name", "text"),
     [
         ("page.md", "The key `relayed`, a certificate authority, and the end of the log file.\n"),
+        ("fault.py", 'name = "leave for good"\n'),
         ("code.py", 'relayed = record["relayed"]\n'),
     ],
 )

@@ -1,4 +1,4 @@
-"""Finds retired words in messages, comments and the manual:
+"""Finds retired words in messages, comments, tests and the manual:
 `python -m tests.tools.docs.words [FILE…]`.
 
 The project uses the terms of PostgreSQL's manual and of Patroni. Names that users' programs read
@@ -14,8 +14,12 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
-CHECKED = ("*.md", "docs/**/*", "src/pgregent/**/*", "deploy/**/*")
+CHECKED = ("*.md", "docs/**/*", "src/pgregent/**/*", "deploy/**/*", "tests/**/*")
 SUFFIXES = {".md", ".py", ".js", ".html", ".svg", ".yml", ".yaml", ".service"}
+UNCHECKED = ("tests/tools/docs/words.py", "tests/tools/docs/test_words.py")
+"""These files have to spell out the retired words."""
+STORED_STRINGS = {"leave for good", "relay of "}
+"""The simulator's tapes store this fault and this choice by name, so these exact strings stay."""
 
 RETIRED = {
     r"logs? (ends|ended|goes|went|has diverged|is whole|was longer)": "WAL",
@@ -73,6 +77,8 @@ def findings(file: Path) -> Iterator[str]:
     """One line for each retired word in a file."""
     source = file.read_text(encoding="utf-8")
     for line, whole in _python_texts(source) if file.suffix == ".py" else [(1, source)]:
+        if whole in STORED_STRINGS:
+            continue
         text = _ONE_WORD.sub("…", whole)
         for pattern, better in _PATTERNS.items():
             for found in pattern.finditer(text.replace("\n", " ")):
@@ -82,7 +88,8 @@ def findings(file: Path) -> Iterator[str]:
 
 def checked_files() -> Iterable[Path]:
     """The files whose text users or new developers read."""
-    found = (file for pattern in CHECKED for file in ROOT.glob(pattern))
+    found = {file for pattern in CHECKED for file in ROOT.glob(pattern)}
+    found -= {ROOT / name for name in UNCHECKED}
     return sorted(file for file in found if file.suffix in SUFFIXES)
 
 
