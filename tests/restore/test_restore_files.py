@@ -9,9 +9,8 @@ import pytest
 from pgregent.adapters.postgres import conf_format
 from pgregent.adapters.postgres.datadir import replica_method
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.backups.repositories import sources
 from pgregent.backups.repositories.base_backups import BaseBackups
-from pgregent.backups.restore import workspace
+from pgregent.backups.restore import sources, workspace
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import BackupBootstrap, ReplicaMethod, Upstream

@@ -5,9 +5,9 @@ from datetime import timedelta
 
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import timelines
+from pgregent.backups.decisions.route import Archive
 from pgregent.backups.restore import own_files
 from pgregent.backups.restore.request import format_time
-from pgregent.backups.restore.route import Archive
 from pgregent.backups.restore.wal_search import WalSearch
 from pgregent.core.errors import Refused
 from pgregent.utilities.timeline_history import fork_point, parse_history, takeover_time

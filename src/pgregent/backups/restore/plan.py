@@ -11,7 +11,7 @@ from pgregent.adapters.postgres.datadir.recovery import Progress
 from pgregent.adapters.postgres.datadir.swap import check_replaceable
 from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.backups.repositories import sources
+from pgregent.backups.decisions.route import Archive, Route
 from pgregent.backups.repositories.repository import (
     Backup,
     DamagedBackup,
@@ -19,10 +19,9 @@ from pgregent.backups.repositories.repository import (
     reading,
     scratch_dir,
 )
-from pgregent.backups.restore import foreign_timelines, own_files, placement, workspace
+from pgregent.backups.restore import foreign_timelines, own_files, placement, sources, workspace
 from pgregent.backups.restore.messages import RestorePlan
 from pgregent.backups.restore.request import RestoreRequest, format_time, parse_time
-from pgregent.backups.restore.route import Archive, Route
 from pgregent.backups.restore.wal_search import WalSearch
 from pgregent.core.errors import Refused
 from pgregent.utilities.timeline_history import is_stub, live_timeline

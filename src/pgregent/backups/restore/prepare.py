@@ -18,7 +18,7 @@ from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.postgres.preflight import check_data_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import takeovers, timelines
-from pgregent.backups.repositories import sources
+from pgregent.backups.decisions.route import Archive, Route
 from pgregent.backups.repositories.repository import (
     Backup,
     DamagedBackup,
@@ -32,12 +32,12 @@ from pgregent.backups.restore import (
     new_tablespaces,
     own_files,
     placement,
+    sources,
     workspace,
 )
 from pgregent.backups.restore.messages import RestorePlan
 from pgregent.backups.restore.plan import plan as make_plan
 from pgregent.backups.restore.request import format_time
-from pgregent.backups.restore.route import Archive, Route
 from pgregent.backups.restore.wal_search import WalSearch
 from pgregent.backups.restore.workspace import Prepared, discard, prepared
 from pgregent.core.errors import Refused
