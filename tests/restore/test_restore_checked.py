@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from pgregent.backups.restore import foreign_timelines, local_copy, workspace
+from pgregent.backups.decisions import timeline_choice
+from pgregent.backups.restore import local_copy, workspace
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.utilities.wal_names import parse_lsn
 from tests.restore.restores import ROWS
@@ -133,7 +134,7 @@ async def test_no_wal_after_a_time_is_replayed(cluster: Cluster) -> None:
 async def test_the_timeline_of_a_copy_is_not_chosen_silently(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(foreign_timelines, "_HANDOVER", timedelta(0))
+    monkeypatch.setattr(timeline_choice, "_HANDOVER", timedelta(0))
     await cluster.back_up("only")
     await cluster.archive_all()
     done = await cluster.prepare()

@@ -11,6 +11,7 @@ from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.conf import own_archive
 from pgregent.adapters.postgres.datadir import clone, swap
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.decisions.archive_owner import archiver
 from pgregent.backups.repositories.stanza import read_stanza
 from pgregent.backups.restore import local_copy, ownership, placement
 from pgregent.backups.restore.request import RestoreRequest
@@ -102,7 +103,7 @@ async def test_a_copys_standby_does_not_get_the_archive_of_the_original(members:
     swap.swap(config)
     assert (await ownership.own_settings(config))["archive_mode"] == "off"
     turned_on = replace(config, parameters={**SMALL, "archive_mode": "on"})
-    assert ownership.archiver(await ownership.own_settings(turned_on)) == "true copy"
+    assert archiver(await ownership.own_settings(turned_on)) == "true copy"
 
 
 async def test_an_overridden_archive_command_names_no_stanza(config: ServerConfig) -> None:

@@ -10,6 +10,7 @@ from pgregent.adapters.postgres.server import LocalServer
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node
 from pgregent.api.signed.route import Served, signed_route
+from pgregent.backups.decisions.stanzas import StoredBackup
 from pgregent.backups.messages import (
     TAKE_BACKUP,
     ArchiveForTest,
@@ -21,7 +22,6 @@ from pgregent.backups.messages import (
     FetchDirectories,
     FetchTicket,
     ListBackups,
-    StoredBackup,
     TakeBackup,
     Ticket,
     VerifyBackup,

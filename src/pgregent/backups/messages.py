@@ -2,23 +2,10 @@
 
 from dataclasses import dataclass
 
+from pgregent.backups.decisions.stanzas import StoredBackup
 from pgregent.jobs.messages import JobState
 from pgregent.messages import signing
 from pgregent.messages.request import A_co, Request, old_option
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StoredBackup:
-    """`type` is full, diff or incr. Times are Unix times, and `size` is that of the database."""
-
-    label: str
-    type: str
-    system_id: str
-    timeline: int
-    started_at: float
-    finished_at: float
-    size: int
-    has_checksum_errors: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,9 +15,10 @@ from functools import partial
 from pgregent.adapters.postgres.own_thread import in_own_loop
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.api.node import Node, is_silent
+from pgregent.backups.decisions.stanzas import TYPES, Stanza
 from pgregent.backups.endpoints import SignedBackup
 from pgregent.backups.messages import VerifyBackup
-from pgregent.backups.repositories.stanza import TYPES, Stanza, read_own_stanza, uses_pgbackrest
+from pgregent.backups.repositories.stanza import read_own_stanza, uses_pgbackrest
 from pgregent.backups.service import BackupService
 from pgregent.config.sections.backup import BackupSchedule
 from pgregent.core.errors import Refused, Unavailable

@@ -15,6 +15,7 @@ from pgregent.adapters.postgres.queries.status import observe
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node, is_silent, primary_record
+from pgregent.backups.decisions.stanzas import StoredBackup
 from pgregent.backups.messages import (
     ArchivedWal,
     ArchiveForTest,
@@ -25,7 +26,6 @@ from pgregent.backups.messages import (
     ExchangeTests,
     FetchDirectories,
     FetchTicket,
-    StoredBackup,
 )
 from pgregent.backups.repositories.mounts import add_directories, seen_directories
 from pgregent.backups.repositories.stanza import read_stanza, require_call

@@ -5,11 +5,12 @@ from datetime import timedelta
 from pgregent.adapters.postgres.datadir.recovery import Progress
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.timelines import newest_timeline
-from pgregent.backups.decisions.route import Archive
+from pgregent.backups.decisions.target import format_time
 from pgregent.backups.messages import Span
 from pgregent.backups.repositories.repository import scratch_dir
 from pgregent.backups.restore import own_files, sources
-from pgregent.backups.restore.request import RestoreRequest, format_time
+from pgregent.backups.restore.archive import Archive
+from pgregent.backups.restore.request import RestoreRequest
 from pgregent.backups.restore.wal_search import WalSearch
 from pgregent.utilities.timeline_history import live_timeline
 from pgregent.utilities.wal_names import format_lsn

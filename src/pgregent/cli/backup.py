@@ -5,13 +5,13 @@ from typing import TypeVar
 
 import click
 
+from pgregent.backups.decisions.stanzas import StoredBackup
 from pgregent.backups.messages import (
     TAKE_BACKUP,
     BackupJob,
     CancelBackupJob,
     FetchTicket,
     ListBackups,
-    StoredBackup,
     VerifyBackup,
 )
 from pgregent.cli.options import format_option, print_json, print_table

@@ -1,10 +1,12 @@
 """Runs pgBackRest in the primary's pod, where the data directory is."""
 
-import json
 import time
 from collections.abc import Mapping
 
-from pgregent.backups.repositories.stanza import Stanza, parse_stanza
+from pgregent.backups.decisions.archive_owner import may_back_up
+from pgregent.backups.decisions.stanzas import Stanza
+from pgregent.backups.repositories import pgbackrest
+from pgregent.backups.repositories.stanza import readable_stanza
 from pgregent.config.cron import last_due
 from pgregent.core.errors import Refused
 from pgregent.kubernetes.release import Members, Release
@@ -23,7 +25,7 @@ def prepare_repository(release: Release) -> None:
     """Create the stanza unless it exists, and check that WAL arrives there. A stanza of another
     cluster stays as it is. Raises Refused, Unavailable."""
     system_id, is_empty = release.wait_for(lambda found: _identify(release, found))
-    if _read_stanza(release).system_id in ("", system_id):
+    if may_back_up(_read_stanza(release), system_id):
         _run_pgbackrest(release, "stanza-create")
         _run_pgbackrest(release, "check")
         return
@@ -46,10 +48,9 @@ def _identify(release: Release, members: Members) -> tuple[str, bool]:
 
 
 def _read_stanza(release: Release) -> Stanza:
-    quiet = ("--log-level-console=off", "--log-level-stderr=off", "--output=json")
-    argv = ("pgbackrest", f"--stanza={release.name}", *quiet, "info")
+    argv = pgbackrest.pod_info_argv(release.name)
     info = release.wait_for(lambda found: release.api.output(found.leader_status()["name"], argv))
-    return parse_stanza(*json.loads(info))
+    return readable_stanza(pgbackrest.parse_info(info))
 
 
 def run_job(release: Release, kind: str, schedules: Mapping[str, str]) -> None:
@@ -77,8 +78,7 @@ def _missed_backup(release: Release, schedules: Mapping[str, str]) -> str | None
 
 
 def _run_pgbackrest(release: Release, *arguments: str) -> None:
-    options = (f"--stanza={release.name}", "--log-level-console=info")
-    _run_on_primary(release, "pgbackrest", *options, *arguments)
+    _run_on_primary(release, *pgbackrest.pod_argv(release.name, *arguments))
 
 
 def _run_on_primary(release: Release, *argv: str) -> None:

@@ -1,15 +1,16 @@
-"""Which backup is due, and the schedule that `init` writes."""
+"""The schedule decides which backup is due, and `init` writes one for a new repository. These tests
+need no server."""
 
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
 import pytest
 import yaml
 
-from pgregent.backups.messages import StoredBackup
-from pgregent.backups.repositories.stanza import Stanza
 from pgregent.config.cron import last_due
 from pgregent.config.sections.backup import BackupSchedule
+from tests.restore.decisions.facts import listed, stanza_of
 from tests.rigs.cluster.command import run_cli
 
 WEEKLY = BackupSchedule(full="0 1 * * 0", diff="0 1 * * 1-6")
@@ -53,27 +54,11 @@ def test_a_bad_schedule_is_rejected(bad: object) -> None:
     ],
 )
 def test_a_missed_backup_is_made_up_once(taken: dict[str, str], due: str | None) -> None:
-    before_upgrade = StoredBackup(
-        label="", type="full", system_id="1", timeline=1, started_at=0, finished_at=THURSDAY, size=0
-    )
-    own = (
-        StoredBackup(
-            label="",
-            type=kind,
-            system_id="2",
-            timeline=1,
-            started_at=0,
-            finished_at=at(time),
-            size=0,
-        )
-        for kind, time in taken.items()
-    )
-    assert (
-        Stanza(name="main", system_id="2", backups=(before_upgrade, *own)).due_backup(
-            WEEKLY.due_times(THURSDAY)
-        )
-        == due
-    )
+    stanza = stanza_of(["1", "2"])
+    old, new = stanza.clusters
+    own = [listed(new, kind, at(time)) for kind, time in taken.items()]
+    stanza = replace(stanza, listed=(listed(old, "full", THURSDAY), *own))
+    assert stanza.due_backup(WEEKLY.due_times(THURSDAY)) == due
 
 
 @pytest.mark.slow

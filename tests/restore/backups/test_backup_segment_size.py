@@ -2,7 +2,8 @@
 
 import pytest
 
-from pgregent.backups.repositories.pgbackrest import infer_segment_size
+from pgregent.backups.decisions.stanzas import WalRange, infer_segment_size
+from pgregent.utilities.wal_names import parse_lsn
 
 
 @pytest.mark.parametrize(
@@ -12,6 +13,10 @@ from pgregent.backups.repositories.pgbackrest import infer_segment_size
 def test_a_backup_that_starts_in_a_segment_with_the_same_name_for_all_sizes(
     stop: str, number: int, own: int, size: int
 ) -> None:
-    names = {"start": "000000010000000100000000", "stop": f"0000000100000001{number:08X}"}
-    backup = {"lsn": {"start": "1/28", "stop": stop}, "archive": names}
-    assert infer_segment_size([backup], own << 20) == size << 20
+    wal = WalRange(
+        start_lsn=parse_lsn("1/28"),
+        start_segment="000000010000000100000000",
+        end_lsn=parse_lsn(stop),
+        end_segment=f"0000000100000001{number:08X}",
+    )
+    assert infer_segment_size([wal], [mb << 20 for mb in (own, 16, 1, 2, 4, 8)]) == size << 20

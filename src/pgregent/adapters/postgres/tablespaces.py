@@ -65,6 +65,14 @@ def real_data_dir(config: ServerConfig) -> Path:
     return data.resolve() if data.is_symlink() else data
 
 
+def all_links(config: ServerConfig) -> list[Path]:
+    """Return pg_wal and the tablespace links of the data directory, and of those set aside."""
+    data = real_data_dir(config).absolute()
+    directories = (data, *data.parent.glob(f"{data.name}.*"))
+    found = (link for d in directories for link in (d / "pg_wal", *d.glob("pg_tblspc/*")))
+    return [link for link in found if os.path.islink(link)]
+
+
 def _last_data_dir(config: ServerConfig) -> Path:
     """Return the directory whose links show this member's disks, also just after a restore."""
     data = real_data_dir(config)

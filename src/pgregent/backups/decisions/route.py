@@ -1,23 +1,35 @@
 """The archived WAL that leads from a backup along a timeline."""
 
-import asyncio
-import os
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path
+from datetime import datetime
 
-from pgregent.backups.repositories.repository import Backup, Repository
 from pgregent.core.errors import Refused
 from pgregent.utilities.timeline_history import (
-    HISTORY_NAME,
     HistoryEntry,
     fork_point,
     parse_history,
 )
 from pgregent.utilities.wal_names import SEGMENT_NAME, format_lsn, segment_name, segment_number
 
-_CONCURRENT_FETCHES = 4
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Backup:
+    """A base backup, which ends on `timeline`."""
+
+    label: str
+    system_id: int
+    major: int
+    segment_size: int
+    timeline: int
+    start_lsn: int
+    end_lsn: int
+    time: datetime
+    """A moment while the backup was taken, near its end, rounded down to a second."""
+    size: int
+    has_wal: bool = False
+    """True if it contains the WAL from its start to its end."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,27 +63,12 @@ class Route:
 
 
 @dataclass(frozen=True, slots=True)
-class Archive:
+class ArchiveListing:
     """The archive of the cluster to which `sample` belongs, as it was when it was listed."""
 
-    repository: Repository
     sample: Backup
     names: frozenset[str]
     histories: Mapping[int, bytes]
-
-    @staticmethod
-    async def read(repository: Repository, sample: Backup, scratch: Path) -> "Archive":
-        names = await repository.archived(sample)
-        # Not `filter`, which would hold the GIL until it has seen the whole archive.
-        wanted = sorted(name for name in names if HISTORY_NAME.fullmatch(name))
-        histories: dict[int, bytes] = {}
-        for at in range(0, len(wanted), _CONCURRENT_FETCHES):
-            batch = wanted[at : at + _CONCURRENT_FETCHES]
-            fetches = (repository.fetch(sample, name, scratch / name) for name in batch)
-            for error in filter(None, await asyncio.gather(*fetches, return_exceptions=True)):
-                raise error
-            histories |= {int(name[:8], 16): (scratch / name).read_bytes() for name in batch}
-        return Archive(repository, sample, names, histories)
 
     @property
     def segment_size(self) -> int:
@@ -127,14 +124,6 @@ class Archive:
             end = until
         continues = max(archived, default=0) > number
         return Route(route, end, self._lineage(timeline).name(number) if continues else "")
-
-    async def fetch(self, segment: Segment, path: Path) -> None:
-        """Copy a segment to `path`, with zeros from its fork on."""
-        await self.repository.fetch(self.sample, segment.name, path)
-        if segment.fork:
-            with open(os.open(path, os.O_WRONLY | os.O_NOFOLLOW), "wb") as file:  # noqa: ASYNC230
-                file.truncate(segment.fork % self.segment_size)
-                file.truncate(self.segment_size)
 
     def _lineage(self, timeline: int) -> "_Lineage":
         entries = parse_history(self.histories.get(timeline, b""))

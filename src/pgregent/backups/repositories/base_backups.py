@@ -13,18 +13,18 @@ from io import BytesIO
 from pathlib import Path
 
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.tablespaces import all_links
 from pgregent.adapters.postgres.wal import layout
 from pgregent.adapters.postgres.wal.control_file import read_system_id
 from pgregent.adapters.postgres.wal.segments import file_names
+from pgregent.backups.decisions.route import Backup
 from pgregent.backups.repositories.repository import (
     READ_TIMEOUT_S,
-    Backup,
     DamagedBackup,
     Tablespace,
     run,
     unreadable,
 )
-from pgregent.backups.restore import workspace
 from pgregent.core.errors import Refused
 from pgregent.utilities.wal_names import SEGMENT_NAME, parse_lsn, segment_name
 
@@ -135,7 +135,7 @@ class BaseBackups:
             return
         if not (place / "backup_label").exists():
             raise Refused(f"{place} has no backup_label, so a server has run in it: use a backup")
-        links = (at for at in workspace.links(self._config) if not at.is_relative_to(place))
+        links = (at for at in all_links(self._config) if not at.is_relative_to(place))
         used = [link.resolve() for link in links]
         for link in (place / "pg_wal", *_links(place)):
             if any(path.is_relative_to(link.resolve()) for path in used):

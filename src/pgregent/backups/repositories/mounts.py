@@ -5,16 +5,14 @@ WAL on the primary's own disk, and leave a gap in the real archive. So each memb
 directories in which any member has seen the stanza, and does not create the stanza there again.
 """
 
-import os
-import re
 import threading
 from collections.abc import Generator, Iterable
 from contextlib import contextmanager
 from pathlib import Path
 
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.backups.repositories.repository import READ_TIMEOUT_S, run, scratch_dir
-from pgregent.backups.repositories.stanza import Stanza, require_call
+from pgregent.backups.decisions.stanzas import Stanza
+from pgregent.backups.repositories.stanza import require_call
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.utilities import state_files
 from pgregent.utilities.atomic_files import exists
@@ -22,8 +20,6 @@ from pgregent.utilities.failure_log import warn_once
 
 _FILE = "stanza-directories.json"
 _SAVING = threading.Lock()
-_VALUE = re.compile(r"^(?:current|default):(?: |\n +repo1: )(.+)$", re.MULTILINE)
-"""With several repositories, pgBackRest 2.55 has a line for each that does not use the default."""
 
 
 def seen_directories(config: ServerConfig) -> list[str]:
@@ -74,18 +70,7 @@ def _logging_failure() -> Generator[None]:
 
 async def _directory(config: ServerConfig, stanza: Stanza) -> str:
     """Return the stanza's directory in the first repository; empty for an object store."""
-    if await _option(config, "repo-type") not in ("posix", "cifs"):
+    call = require_call(config)
+    if await call.option("repo-type") not in ("posix", "cifs"):
         return ""
-    return str(Path(await _option(config, "repo-path"), "backup", stanza.name))
-
-
-async def _option(config: ServerConfig, name: str) -> str:
-    """pgBackRest's help shows the value that results from its files, variables and arguments."""
-    async with scratch_dir(config) as scratch:
-        argv = [*require_call(config), "help", "info", name]
-        output = scratch / "help"
-        await run(config, argv, "`pgbackrest help` failed", output=output, timeout=READ_TIMEOUT_S)
-        found = _VALUE.search(os.fsdecode(output.read_bytes()))
-    if found is None:
-        raise Refused(f"`pgbackrest help info {name}` shows no value")
-    return found[1]
+    return str(Path(await call.option("repo-path"), "backup", stanza.name))

@@ -1,35 +1,49 @@
-"""The backups and the archive of a pgBackRest stanza."""
+"""Runs pgBackRest and parses its output. No other module knows its output's format.
+
+The program and its options come from one of the member's commands, usually archive_command.
+Functions that run it raise Refused, Unavailable.
+"""
 
 import asyncio
 import json
+import os
 import re
 import shlex
-import struct
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from datetime import UTC, datetime
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
-from pgregent.adapters.postgres.conf import wal_sizes
+from pgregent.adapters.postgres.datadir.recovery import Progress
 from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.process.environment import script_environment
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.adapters.postgres.wal.intact_records import crc32c
-from pgregent.adapters.postgres.wal.layout import SEGMENT_SIZES
+from pgregent.backups.decisions.stanzas import (
+    ListedBackup,
+    Stanza,
+    StanzaCluster,
+    StanzaRepository,
+    StoredBackup,
+    WalRange,
+)
 from pgregent.backups.repositories.repository import (
     READ_TIMEOUT_S,
-    Backup,
     Tablespace,
     run,
-    unreadable,
+    scratch_dir,
 )
-from pgregent.core.errors import Refused
-from pgregent.utilities.atomic_files import set_owner, write_file
-from pgregent.utilities.wal_names import parse_lsn, segment_name
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.wal_names import parse_lsn
 
-_SHARED_OPTION = re.compile(r"--(no-)?(stanza|config|repo\d*-|log-path|log-level-file)")
-"""The options that all commands accept."""
-_QUIET = ("--log-level-console=off", "--log-level-stderr=error")
+_SHARED_OPTIONS = ("stanza", "config", r"repo\d*-", "log-path", "log-level-file")
+"""The beginnings of the options that all commands accept."""
+_STANZA_UPGRADE_OPTIONS = (*_SHARED_OPTIONS, r"pg\d", "log-", "lock-path")
+"""stanza-upgrade accepts more of the options of archive-push."""
+_STANZA_UPGRADE_TIMEOUT_S = 300.0
+_UNREADABLE = 99
+"""The status of a repository that pgBackRest could not read."""
 _ONLY_INTO_THE_NEW_DIRECTORY = (
     "--no-delta",
     "--no-link-all",
@@ -44,10 +58,37 @@ _ARCHIVED = re.compile(
     r"([0-9A-F]{24}(?:\.partial)?)-[0-9a-f]{40}(?:\.\w+)?|([0-9A-F]{8}\.history)"
 )
 _TABLESPACE = re.compile(r"pg_tblspc/(\d+)(/.*?)?=(\{.*\})")
-_OTHER_ERROR = 99
+_COPIED = re.compile(r"DETAIL: .*, (\d+)[.\d]*%\)")
+_VALUE = re.compile(r"^(?:current|default):(?: |\n +repo1: )(.+)$", re.MULTILINE)
+"""With several repositories, pgBackRest 2.55 has a line for each that does not use the default."""
+
+T = TypeVar("T")
 
 
-def split_call(command: str) -> tuple[list[str], list[str]] | None:
+class UnparsableInfo(Refused):
+    def __init__(self, why: str) -> None:
+        super().__init__(f"could not parse the output of `pgbackrest info`: {why}")
+
+
+def call_in(command: str) -> list[str] | None:
+    """Return the program and the shared options of a plain call of pgBackRest, else None."""
+    if (words := _split_call(command)) is None:
+        return None
+    program, arguments = words
+    return [*program, *_options(arguments, _SHARED_OPTIONS)]
+
+
+def with_stanza(call: Sequence[str], stanza: str) -> list[str]:
+    """Return a result of `call_in` with another stanza."""
+    return [*(word for word in call if not word.startswith("--stanza=")), f"--stanza={stanza}"]
+
+
+def is_archive_push(command: str) -> bool:
+    """True if `command` is a plain call of pgBackRest's archive-push."""
+    return _split_archive_push(command) is not None
+
+
+def _split_call(command: str) -> tuple[list[str], list[str]] | None:
     """Split a plain call of pgBackRest: the words up to the program, and its arguments."""
     try:
         words = [] if re.search(r"[;&|`$<>(]", command) else shlex.split(command)
@@ -57,176 +98,257 @@ def split_call(command: str) -> tuple[list[str], list[str]] | None:
     return None if at is None else (words[: at + 1], words[at + 1 :])
 
 
-def call_in(command: str) -> list[str] | None:
-    """Return the program and the shared options of a plain call of pgBackRest, else None."""
-    if (words := split_call(command)) is None:
-        return None
-    call = words[0]
-    rest = iter(words[1])
-    for word in filter(_SHARED_OPTION.match, rest):
-        has_value = "=" in word or word.startswith("--no-")
-        call.append(word if has_value else f"{word}={next(rest, '')}")
-    return call
+def _split_archive_push(command: str) -> tuple[list[str], list[str]] | None:
+    words = _split_call(command)
+    return words if words is not None and "archive-push" in words[1] else None
 
 
-def infer_segment_size(backups: Sequence[Any], own_size: int) -> int:
-    """Return the size at which the backups' LSNs are in the segments that `info` names. Just after
-    each multiple of 4 GB several sizes fit, and the member's own is the likeliest."""
-    pairs = [
-        (parse_lsn(backup["lsn"][end]), backup["archive"][end][8:])
-        for backup in backups
-        for end in ("start", "stop")
-    ]
-    for size in (own_size, wal_sizes.INITDB_DEFAULT, *sorted(SEGMENT_SIZES)):
-        # An LSN on a boundary may be counted to either segment.
-        if all(
-            name in (segment_name(0, at // size, size)[8:] for at in (lsn, lsn - 1))
-            for lsn, name in pairs
-        ):
-            return size
-    return own_size
+def _options(arguments: Sequence[str], beginnings: Sequence[str]) -> list[str]:
+    """Return the options that have one of these `beginnings`, each as one word with its value."""
+    wanted = re.compile(f"--(no-)?({'|'.join(beginnings)})")
+    options: list[str] = []
+    for word, following in pairwise([*arguments, "--"]):
+        if wanted.match(word):
+            is_complete = "=" in word or word.startswith("--no-")
+            is_boolean = (
+                following.startswith("--") or following == "archive-push" or "%p" in following
+            )
+            options.append(word if is_complete or is_boolean else f"{word}={following}")
+    return options
 
 
-class PgBackRest:
-    """`call` is from `call_in`; `stanza` replaces its stanza. See repository.Repository."""
+@dataclass(frozen=True, slots=True)
+class Call:
+    """Runs pgBackRest's commands as PostgreSQL's user. `words` is a result of `call_in`."""
 
-    def __init__(self, config: ServerConfig, scratch: Path, call: list[str], stanza: str) -> None:
-        if stanza:
-            call = [*(w for w in call if not w.startswith("--stanza=")), f"--stanza={stanza}"]
-        self._config = config
-        self._scratch = scratch
-        self._call = ["env", *call, *_QUIET]
-        self._info: Any = {}
-        self._stand_in = asyncio.Lock()
-        self.description = "pgBackRest"
-        self.warnings = list[str]()
+    config: ServerConfig
+    words: Sequence[str]
 
-    async def backups(self) -> Sequence[Backup]:
-        output = await self._read("info", "--output=json")
-        try:
-            stanzas = await asyncio.to_thread(lambda: json.loads(output.read_bytes()))
-            if len(stanzas) != 1:
-                names = ", ".join(stanza["name"] for stanza in stanzas) or "none"
-                raise Refused(f"choose one of pgBackRest's stanzas with --stanza; it has: {names}")
-            self._info = stanzas[0]
-            self.description = f"pgBackRest's stanza {self._info['name']}"
-            self.warnings = [
-                f"repo{repo['key']} is unreadable: {' '.join(repo['status']['message'].split())}"
-                for repo in self._info["repo"]
-                if repo["status"]["code"] == _OTHER_ERROR
-            ]
-            if not self._info["backup"]:
-                why = "; ".join(self.warnings) or self._info["status"]["message"]
-                raise Refused(f"{self.description} cannot be used: {why}; see `pgbackrest info`")
-            size = await asyncio.to_thread(wal_sizes.segment_size, self._config)
-            return [self._backup(found, size) for found in self._info["backup"] if "lsn" in found]
-        except (ValueError, LookupError, TypeError) as error:
-            raise unreadable("the output of `pgbackrest info`", error) from error
-
-    def _backup(self, found: Any, own_size: int) -> Backup:
-        cluster = self._cluster(found)
-        peers = [b for b in self._info["backup"] if "lsn" in b and self._cluster(b) == cluster]
-        return Backup(
-            label=found["label"],
-            system_id=cluster["system-id"],
-            major=int(float(cluster["version"])),
-            segment_size=infer_segment_size(peers, own_size),
-            timeline=int(found["archive"]["stop"][:8], 16),
-            start_lsn=parse_lsn(found["lsn"]["start"]),
-            end_lsn=parse_lsn(found["lsn"]["stop"]),
-            time=datetime.fromtimestamp(found["timestamp"]["stop"], UTC),
-            size=found["info"]["size"],
+    async def info(self, *, timeout: float = READ_TIMEOUT_S, failure: str = "") -> list[Stanza]:
+        """An unreadable repository raises nothing here: see `Stanza.errors`. `failure` begins the
+        message if the program fails."""
+        return await self._read(
+            ["info", "--output=json"],
+            lambda output: parse_info(output.read_bytes()),
+            timeout=timeout,
+            failure=failure,
         )
 
-    def _cluster(self, owned: Any) -> Any:
-        """Return the entry of the cluster to which a backup or an archive belongs."""
-        clusters = {(db["id"], db["repo-key"]): db for db in self._info["db"]}
-        return clusters[owned["database"]["id"], owned["database"]["repo-key"]]
+    async def option(self, name: str) -> str:
+        """Return the value that results from pgBackRest's files, variables and arguments."""
+        text = await self._read(["help", "info", name], Path.read_bytes)
+        if (found := _VALUE.search(os.fsdecode(text))) is None:
+            raise Refused(f"`pgbackrest help info {name}` shows no value")
+        return found[1]
 
-    def _repo(self, backup: Backup) -> str:
-        found = next(b for b in self._info["backup"] if b["label"] == backup.label)
-        return f"--repo={found['database']['repo-key']}"
+    async def tablespaces(self, stanza: str, backup: ListedBackup) -> list[Tablespace]:
+        manifest = f"backup/{stanza}/{backup.stored.label}/backup.manifest"
+        return await self._read(["repo-get", f"--repo={backup.repository}", manifest], _tablespaces)
 
-    async def tablespaces(self, backup: Backup) -> Sequence[Tablespace]:
-        manifest = f"backup/{self._info['name']}/{backup.label}/backup.manifest"
-        output = await self._read("repo-get", self._repo(backup), manifest)
-        return await asyncio.to_thread(_tablespaces, output)
-
-    async def archived(self, backup: Backup) -> frozenset[str]:
+    async def archived(self, stanza: str, clusters: Iterable[StanzaCluster]) -> frozenset[str]:
+        """Return the names of the WAL files that these clusters have archived."""
         names: set[str] = set()
-        for archive in self._info["archive"]:
-            if self._cluster(archive)["system-id"] == backup.system_id:
-                repo = f"--repo={archive['database']['repo-key']}"
-                folder = f"archive/{self._info['name']}/{archive['id']}"
-                output = await self._read("repo-ls", repo, "--recurse", folder)
-                names |= await asyncio.to_thread(_archived, output)
+        for cluster in clusters:
+            listing = ["repo-ls", f"--repo={cluster.repository}", "--recurse"]
+            for archive in cluster.archives:
+                names |= await self._read([*listing, f"archive/{stanza}/{archive}"], _archived)
         return frozenset(names)
 
-    async def fetch(self, backup: Backup, name: str, path: Path) -> None:
-        async with self._stand_in:
-            place = await self._stand_in_for(backup)
-        argv = [*self._call, f"--pg1-path={place}", "--no-archive-async", "archive-get", name, path]
-        await run(self._config, argv, f"pgBackRest could not fetch {name}", timeout=READ_TIMEOUT_S)
+    async def create_stanza(self) -> None:
+        argv = self._argv("stanza-create")
+        await run(self.config, argv, "could not create the stanza", timeout=READ_TIMEOUT_S)
 
-    async def _stand_in_for(self, backup: Backup) -> Path:
-        """Return a directory with a control file that has the backup's system identifier:
-        archive-get chooses the archive by it. repo-get needs none, but does not decompress."""
-        config = self._config
-        place = self._scratch / str(backup.system_id)
-        control = place / "global" / "pg_control"
-        if control.exists():
-            return place
-        try:
-            same = config.major == backup.major
-            model = (config.data_dir / "global" / "pg_control").read_bytes() if same else b""
-        except (OSError, ValueError):
-            model = b""
-        if (content := _with_system_id(model, backup.system_id)) is None:
-            await tools.initdb(
-                config.bin_dir,
-                place,
-                superuser="postgres",
-                pwfile=None,
-                options=("--no-sync", "--locale=C"),
-                owner=config.owner,
+    async def backup(self, kind: str, progress: Progress) -> None:
+        """Take a backup of this type. pgBackRest then expires old ones."""
+
+        def on_line(line: str) -> None:
+            if copied := _COPIED.search(line):
+                progress(f"copied {copied[1]}% of the data")
+
+        ended = await tools.run(
+            self._argv(f"--type={kind}", "backup", log_level="detail"),
+            owner=self.config.owner,
+            timeout=tools.LONG_TIMEOUT_S,
+            env=script_environment(self.config.owner),
+            on_line=on_line,
+        )
+        if ended.code:
+            errors = " ".join(
+                line for line in ended.lines if not re.search("(INFO|DETAIL): ", line)
             )
-            content = _with_system_id(control.read_bytes(), backup.system_id) or b""
-        for folder in (place, control.parent):
-            folder.mkdir(exist_ok=True)
-            set_owner(folder, config.owner)
-        write_file(control, content, config.owner, durably=False)
-        return place
+            raise Unavailable(
+                "pgBackRest", f"the backup failed with exit code {ended.code}: {errors}"
+            )
 
-    def restore_command(self, backup: Backup) -> str:
+    async def archive_get(self, name: str, path: Path, *, data_dir: Path) -> None:
+        """Copy an archived file to `path`. The control file in `data_dir` selects the archive."""
+        argv = self._argv(
+            f"--pg1-path={data_dir}", "--no-archive-async", "archive-get", name, str(path)
+        )
+        await run(self.config, argv, f"pgBackRest could not fetch {name}", timeout=READ_TIMEOUT_S)
+
+    def restore_command(self) -> str:
         # Asynchronous fetching would share its spool with the member's own server.
-        call = shlex.join([*self._call, "--no-archive-async", "archive-get"])
+        call = shlex.join(self._argv("--no-archive-async", "archive-get"))
         return call.replace("%", "%%") + ' %f "%p"'
 
-    async def copy(
-        self, backup: Backup, timeline: int, place: Path, spaces: Mapping[str, Path]
+    async def restore(
+        self,
+        backup: ListedBackup,
+        timeline: int,
+        place: Path,
+        spaces: Mapping[str, Path],
+        *,
+        spool: Path,
     ) -> None:
+        """See `Repository.copy`. A restore empties `spool`, so it must not be the member's own."""
         # Later versions check that the backup leads to the target timeline, by default the latest.
-        along = "current" if timeline == backup.timeline else timeline
-        argv = [
-            *self._call,
-            self._repo(backup),
-            f"--set={backup.label}",
+        along = "current" if timeline == backup.stored.timeline else timeline
+        argv = self._argv(
+            f"--repo={backup.repository}",
+            f"--set={backup.stored.label}",
             f"--pg1-path={place}",
             f"--target-timeline={along}",
             *_ONLY_INTO_THE_NEW_DIRECTORY,
             *(f"--tablespace-map={oid}={path}" for oid, path in spaces.items()),
             *([] if spaces else ["--reset-tablespace-map"]),
-            f"--spool-path={self._scratch}",  # A restore empties it, and the member uses its own.
+            f"--spool-path={spool}",
             "restore",
-        ]
-        await run(self._config, argv, f"pgBackRest could not restore {backup.label}")
+        )
+        await run(self.config, argv, f"pgBackRest could not restore {backup.stored.label}")
 
-    async def _read(self, command: str, *arguments: str) -> Path:
-        output = self._scratch / "output"
-        argv = [*self._call, command, *arguments]
-        failure = f"`pgbackrest {command}` failed"
-        await run(self._config, argv, failure, output=output, timeout=READ_TIMEOUT_S)
-        return output
+    def _argv(self, *arguments: str, log_level: str = "off") -> list[str]:
+        logging = (f"--log-level-console={log_level}", "--log-level-stderr=error")
+        return ["env", *self.words, *logging, *arguments]
+
+    async def _read(
+        self,
+        arguments: Sequence[str],
+        parse: Callable[[Path], T],
+        *,
+        timeout: float = READ_TIMEOUT_S,
+        failure: str = "",
+    ) -> T:
+        """Run a command, and parse the file with its output in another thread."""
+        failure = failure or f"`pgbackrest {arguments[0]}` failed"
+        async with scratch_dir(self.config) as scratch:
+            output = scratch / "output"
+            await run(self.config, self._argv(*arguments), failure, output=output, timeout=timeout)
+            return await asyncio.to_thread(parse, output)
+
+
+async def upgrade_stanza(config: ServerConfig, archive_command: str) -> None:
+    """Run stanza-upgrade as `archive_command` runs archive-push, if it does. Only then does
+    pgBackRest accept WAL of another major version or system identifier."""
+    if (words := _split_archive_push(archive_command)) is None:
+        return
+    program, arguments = words
+    options = [word for word in _options(arguments, _STANZA_UPGRADE_OPTIONS) if "%p" not in word]
+    command = shlex.join(["env", *program, *options, "--no-online", "stanza-upgrade"])
+    await tools.run_command(
+        tools.shell_argv(config.data_dir, command, {}),
+        tools.data_dir_environment(config.data_dir),
+        config.owner,
+        output_file=config.state_dir / "stanza-upgrade.log",
+        timeout=_STANZA_UPGRADE_TIMEOUT_S,
+    )
+
+
+def support_check_argv(archive_command: str, *, data_dir: Path, work_dir: Path) -> list[str]:
+    """Return a command that fails unless pgBackRest supports the stopped cluster in `data_dir`. It
+    makes a repository in `work_dir`. It is empty if `archive_command` does not use pgBackRest."""
+    if (words := _split_archive_push(archive_command)) is None:
+        return []
+    return [
+        "sh",
+        "-c",
+        'exec env -i "PATH=$PATH" "$@"',
+        "sh",
+        words[0][-1],
+        "--no-config",
+        f"--repo1-path={work_dir}/repo",
+        f"--lock-path={work_dir}",
+        "--log-level-file=off",
+        "--stanza=check",
+        f"--pg1-path={data_dir}",
+        "--no-online",
+        "stanza-create",
+    ]
+
+
+def pod_argv(stanza: str, *arguments: str) -> list[str]:
+    """Return a call for a pod of the Helm chart, which prints its progress."""
+    return ["pgbackrest", f"--stanza={stanza}", "--log-level-console=info", *arguments]
+
+
+def pod_info_argv(stanza: str) -> list[str]:
+    """Return a call for a pod of the Helm chart, which prints only the input of `parse_info`."""
+    quiet = ("--log-level-console=off", "--log-level-stderr=off")
+    return ["pgbackrest", f"--stanza={stanza}", *quiet, "--output=json", "info"]
+
+
+def parse_info(output: bytes) -> list[Stanza]:
+    """Parse the output of `pgbackrest info --output=json`. Raises UnparsableInfo."""
+    try:
+        return [_stanza(info) for info in json.loads(output)]
+    except (ValueError, LookupError, TypeError) as error:
+        raise UnparsableInfo(repr(error)) from error
+
+
+def _stanza(info: Any) -> Stanza:
+    clusters = {
+        _key(db): StanzaCluster(
+            number=db["id"],
+            repository=db["repo-key"],
+            system_id=str(db["system-id"]),
+            major=int(float(db["version"])),
+            archives=tuple(a["id"] for a in info["archive"] if _key(a["database"]) == _key(db)),
+        )
+        for db in sorted(info["db"], key=_key)
+    }
+    return Stanza(
+        name=info["name"],
+        repositories=tuple(_repository(repo, clusters.values()) for repo in info["repo"]),
+        listed=tuple(_backup(found, clusters[_key(found["database"])]) for found in info["backup"]),
+        status=info["status"]["message"],
+        is_locked=info["status"].get("lock", {}).get("backup", {}).get("held", False),
+    )
+
+
+def _key(database: Any) -> tuple[int, int]:
+    """Identify a cluster. Each repository numbers its clusters by itself."""
+    return database["id"], database["repo-key"]
+
+
+def _repository(repo: Any, clusters: Iterable[StanzaCluster]) -> StanzaRepository:
+    status = repo["status"]
+    return StanzaRepository(
+        key=repo["key"],
+        clusters=tuple(cluster for cluster in clusters if cluster.repository == repo["key"]),
+        error=" ".join(status["message"].split()) if status["code"] == _UNREADABLE else None,
+    )
+
+
+def _backup(found: Any, cluster: StanzaCluster) -> ListedBackup:
+    stored = StoredBackup(
+        label=found["label"],
+        type=found["type"],
+        system_id=cluster.system_id,
+        timeline=int((found["archive"]["stop"] or "0")[:8], 16),
+        started_at=found["timestamp"]["start"],
+        finished_at=found["timestamp"]["stop"],
+        size=found["info"]["size"],
+        has_checksum_errors=bool(found.get("error")),
+    )
+    wal = None
+    if "lsn" in found and found["archive"]["stop"]:
+        wal = WalRange(
+            start_lsn=parse_lsn(found["lsn"]["start"]),
+            start_segment=found["archive"]["start"],
+            end_lsn=parse_lsn(found["lsn"]["stop"]),
+            end_segment=found["archive"]["stop"],
+        )
+    return ListedBackup(stored=stored, cluster=cluster, wal=wal)
 
 
 def _archived(listing: Path) -> set[str]:
@@ -249,13 +371,3 @@ def _tablespaces(manifest: Path) -> list[Tablespace]:
         Tablespace(oid=oid, location=location, size=sizes[oid])
         for oid, location in locations.items()
     ]
-
-
-def _with_system_id(control: bytes, system_id: int) -> bytes | None:
-    """Return a control file with another system identifier; None if it has no valid checksum. The
-    checksum's offset depends on the version."""
-    for end in range(256, min(512, len(control)), 4):
-        if struct.pack("=I", crc32c(control[:end])) == control[end : end + 4]:
-            content = struct.pack("=Q", system_id) + control[8:end]
-            return content + struct.pack("=I", crc32c(content)) + control[end + 4 :]
-    return None

@@ -9,7 +9,6 @@ import tempfile
 from collections.abc import AsyncGenerator, Generator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
-from datetime import datetime
 from pathlib import Path
 from typing import Protocol
 
@@ -17,30 +16,13 @@ from pgregent.adapters.postgres.datadir.recovery import NO_TIMEOUT_S
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import script_environment
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.backups.restore.workspace import SCRATCH_PREFIX
+from pgregent.backups.decisions.route import Backup
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import file_errors, set_owner
 
+SCRATCH_PREFIX = "restore.tmp-"
 READ_TIMEOUT_S = 600.0
 """For one listing, or one file of the archive."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Backup:
-    """A base backup, which ends on `timeline`."""
-
-    label: str
-    system_id: int
-    major: int
-    segment_size: int
-    timeline: int
-    start_lsn: int
-    end_lsn: int
-    time: datetime
-    """A moment while the backup was taken, near its end, rounded down to a second."""
-    size: int
-    has_wal: bool = False
-    """True if it contains the WAL from its start to its end."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,51 +1,21 @@
 """The pgBackRest stanza into which a member archives. Functions raise Refused, Unavailable."""
 
-import asyncio
-import json
-from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Any
+from collections.abc import Sequence
 
 from pgregent.adapters.postgres.conf import auto_conf
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.backups.messages import StoredBackup
-from pgregent.backups.repositories.pgbackrest import call_in
-from pgregent.backups.repositories.repository import READ_TIMEOUT_S, run, scratch_dir
+from pgregent.backups.decisions.archive_owner import may_back_up
+from pgregent.backups.decisions.stanzas import Stanza
+from pgregent.backups.repositories.pgbackrest import Call, UnparsableInfo, call_in
+from pgregent.backups.repositories.repository import READ_TIMEOUT_S
 from pgregent.core.errors import Refused, Unavailable
-
-TYPES = ("full", "diff", "incr")
-"""A backup of one type also serves as one of the later types."""
-_UNREADABLE = 99
-"""The status of a repository that pgBackRest could not read."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Stanza:
-    name: str
-    system_id: str
-    """That of the cluster which may archive here; empty if the stanza has not been created."""
-    backups: tuple[StoredBackup, ...]
-    """Oldest first, including those from before a major upgrade."""
-    is_locked: bool = False
-    """True while pgBackRest takes or expires a backup on this host."""
-
-    def backups_of(self, system_id: str) -> list[StoredBackup]:
-        return [backup for backup in self.backups if backup.system_id == system_id]
-
-    def due_backup(self, due_times: Mapping[str, float]) -> str | None:
-        """Return the type of backup to take now, given when each type was last due."""
-        for rank, kind in enumerate(TYPES, 1):
-            serving = (b for b in self.backups_of(self.system_id) if b.type in TYPES[:rank])
-            if kind in due_times and all(b.finished_at < due_times[kind] for b in serving):
-                return kind
-        return None
 
 
 def uses_pgbackrest(config: ServerConfig) -> bool:
     return call_in(config.parameters.get("archive_command", "")) is not None
 
 
-def require_call(config: ServerConfig, log_level: str = "off") -> list[str]:
+def require_call(config: ServerConfig) -> Call:
     """Return pgBackRest with the options of archive_command. The member's other commands do not
     count, because they may read the stanza of another cluster."""
     if (call := call_in(config.parameters.get("archive_command", ""))) is None:
@@ -53,20 +23,27 @@ def require_call(config: ServerConfig, log_level: str = "off") -> list[str]:
             f"the archive_command of {config.name} is not a plain call of pgBackRest: set up "
             "pgBackRest as docs/backup.md describes"
         )
-    return ["env", *call, f"--log-level-console={log_level}", "--log-level-stderr=error"]
+    return Call(config, call)
 
 
 async def read_stanza(config: ServerConfig, timeout: float = READ_TIMEOUT_S) -> Stanza:
-    """Run `pgbackrest info`. An unreadable repository is an error, not an empty stanza."""
-    argv = [*require_call(config), "--output=json", "info"]
+    """Run `pgbackrest info`, and check its result with `readable_stanza`."""
+    call = require_call(config)
     _require_no_override(config)
-    async with scratch_dir(config) as scratch:
-        output = scratch / "info"
-        await run(config, argv, "`pgbackrest info` failed", output=output, timeout=timeout)
-        try:
-            return await asyncio.to_thread(lambda: parse_stanza(*json.loads(output.read_bytes())))
-        except (ValueError, LookupError, TypeError) as error:
-            raise Refused(f"could not parse the output of `pgbackrest info`: {error!r}") from error
+    return readable_stanza(await call.info(timeout=timeout))
+
+
+def readable_stanza(stanzas: Sequence[Stanza]) -> Stanza:
+    """Return the only stanza. An unreadable repository is ignored if another one has a backup.
+    Otherwise it is an error, because the stanza would seem to be new or empty."""
+    if len(stanzas) != 1:
+        raise UnparsableInfo(f"found {len(stanzas)} stanzas, expected one")
+    stanza = stanzas[0]
+    if stanza.errors and not stanza.listed:
+        error = next(iter(stanza.errors.values()))
+        # The further lines of an object store's error are the headers of the request.
+        raise Unavailable("pgBackRest's repository", error.partition("***")[0].strip())
+    return stanza
 
 
 def _require_no_override(config: ServerConfig) -> None:
@@ -84,38 +61,10 @@ def _require_no_override(config: ServerConfig) -> None:
 
 async def read_own_stanza(config: ServerConfig, system_id: str) -> Stanza:
     """Like `read_stanza`, but refuse the stanza of another cluster."""
-    if (stanza := await read_stanza(config)).system_id not in ("", system_id):
+    stanza = await read_stanza(config)
+    if not may_back_up(stanza, system_id):
         raise Refused(
             f"the stanza {stanza.name} belongs to another cluster: use another repository, or if "
             "that cluster is lost, restore it with `pgregent restore --original-is-gone`"
         )
     return stanza
-
-
-def parse_stanza(info: Any) -> Stanza:
-    """`info` is one entry of the output of `pgbackrest info`."""
-    errors = [r["status"]["message"] for r in info["repo"] if r["status"]["code"] == _UNREADABLE]
-    if errors and not info["backup"]:
-        # The further lines of an object store's error are the headers of the request.
-        raise Unavailable("pgBackRest's repository", " ".join(errors[0].split("***")[0].split()))
-    clusters = {(db["id"], db["repo-key"]): str(db["system-id"]) for db in info["db"]}
-    backups = tuple(
-        StoredBackup(
-            label=found["label"],
-            type=found["type"],
-            system_id=clusters[found["database"]["id"], found["database"]["repo-key"]],
-            timeline=int((found["archive"]["stop"] or "0")[:8], 16),
-            started_at=found["timestamp"]["start"],
-            finished_at=found["timestamp"]["stop"],
-            size=found["info"]["size"],
-            has_checksum_errors=bool(found.get("error")),
-        )
-        for found in info["backup"]
-    )
-    is_locked = info["status"].get("lock", {}).get("backup", {}).get("held", False)
-    return Stanza(
-        name=info["name"],
-        system_id=clusters[max(clusters)] if clusters else "",
-        backups=backups,
-        is_locked=is_locked,
-    )

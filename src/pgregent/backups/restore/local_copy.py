@@ -18,11 +18,13 @@ from pgregent.adapters.postgres.conf.auto_conf import parse_settings
 from pgregent.adapters.postgres.datadir.recovery import Progress
 from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.tablespaces import all_links
+from pgregent.backups.decisions.target import format_time
 from pgregent.backups.repositories.repository import run, scratch_dir
-from pgregent.backups.restore import placement, prepare, workspace
+from pgregent.backups.restore import placement, prepare
 from pgregent.backups.restore.messages import RestorePlan
 from pgregent.backups.restore.plan import plan
-from pgregent.backups.restore.request import RestoreRequest, format_time
+from pgregent.backups.restore.request import RestoreRequest
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import file_errors, make_dir, write_file
 
@@ -141,7 +143,7 @@ def _delete(directory: Path, *, itself: bool) -> None:
 def _check_directory(config: ServerConfig, directory: Path) -> None:
     real = directory.resolve()
     uid = config.owner.uid if config.owner else os.geteuid()
-    used = [path.resolve() for path in (config.data_dir, *workspace.links(config))]
+    used = [path.resolve() for path in (config.data_dir, *all_links(config))]
     used += [parent for parent in real.parents if (parent / "PG_VERSION").exists()]
     if any(real.is_relative_to(path) for path in used) or used[0].is_relative_to(real):
         why = "overlaps a data directory, its WAL or a tablespace"

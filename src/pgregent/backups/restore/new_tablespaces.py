@@ -12,7 +12,8 @@ from pathlib import Path
 
 from pgregent.adapters.postgres.wal import layout
 from pgregent.adapters.postgres.wal.intact_records import crc32c, intact_record
-from pgregent.backups.decisions.route import Archive, Segment
+from pgregent.backups.decisions.route import Segment
+from pgregent.backups.restore.archive import Archive
 from pgregent.backups.restore.wal_search import WalSearch
 from pgregent.core.errors import Refused
 from pgregent.utilities.wal_names import SEGMENT_NAME, format_lsn, segment_number

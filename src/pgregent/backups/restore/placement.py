@@ -14,7 +14,8 @@ from typing import TypeVar
 from pgregent.adapters.postgres import tablespaces
 from pgregent.adapters.postgres.datadir.recovery import KEPT_SEGMENTS
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.backups.repositories.repository import Backup, Tablespace
+from pgregent.backups.decisions.route import Backup
+from pgregent.backups.repositories.repository import Tablespace
 from pgregent.backups.restore.workspace import leftovers
 from pgregent.core.errors import Refused
 

@@ -18,9 +18,10 @@ from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.postgres.preflight import check_data_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import takeovers, timelines
-from pgregent.backups.decisions.route import Archive, Route
+from pgregent.backups.decisions import coverage, timeline_choice
+from pgregent.backups.decisions.route import Backup, Route
+from pgregent.backups.decisions.target import format_time
 from pgregent.backups.repositories.repository import (
-    Backup,
     DamagedBackup,
     Repository,
     reading,
@@ -35,14 +36,13 @@ from pgregent.backups.restore import (
     sources,
     workspace,
 )
+from pgregent.backups.restore.archive import Archive
 from pgregent.backups.restore.messages import RestorePlan
 from pgregent.backups.restore.plan import plan as make_plan
-from pgregent.backups.restore.request import format_time
 from pgregent.backups.restore.wal_search import WalSearch
 from pgregent.backups.restore.workspace import Prepared, discard, prepared
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import file_errors, fsync_dir, remove_file, write_file
-from pgregent.utilities.timeline_history import live_timeline
 from pgregent.utilities.wal_names import format_lsn, parse_lsn
 
 TIMELINE_MARGIN = 10
@@ -275,17 +275,11 @@ def _judge_databases(plan: RestorePlan, errors: Mapping[str, str]) -> Warnings:
 def _route(archive: Archive, backup: Backup, plan: RestorePlan) -> tuple[int, Route]:
     request = plan.request
     timeline = plan.timeline
-    if not (request.time or request.lsn or request.name or request.timeline):
-        live = live_timeline(archive.histories, None, timeline)
-        timeline = live if archive.leads_to(backup, live) else timeline
+    if not request.timeline:
+        timeline = timeline_choice.after_copying(archive, backup, request.target, timeline)
     route = archive.route(backup, timeline)
-    if not plan.target and request.lsn:
-        # The target was the very end of the archive, which may have grown since.
-        end = parse_lsn(request.lsn)
-        segments = [s for s in route.segments if s.number * archive.segment_size < end]
-        return timeline, Route(segments, end, "")
     if not plan.target:
-        route.refuse_gap()
+        route = coverage.to_the_end(route, request.target, archive.segment_size)
     return timeline, route
 
 

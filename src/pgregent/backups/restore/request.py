@@ -9,6 +9,14 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timezone
 from zoneinfo import ZoneInfo, available_timezones
 
+from pgregent.backups.decisions.target import (
+    EndOfArchive,
+    LsnTarget,
+    RecoveryTarget,
+    RestorePoint,
+    TimeTarget,
+    format_time,
+)
 from pgregent.core.errors import Refused
 from pgregent.messages.request import old_option
 from pgregent.utilities.wal_names import format_lsn, parse_lsn
@@ -41,6 +49,17 @@ class RestoreRequest:
     """The only backup to use: pgBackRest's label, or the name or path of a directory."""
     ignored_databases: tuple[str, ...] = old_option((), since=(0, 4))
     """Those that need not accept a connection after the recovery."""
+
+    @property
+    def target(self) -> RecoveryTarget:
+        """Other modules use this, and not the fields from which it is made."""
+        if self.time:
+            return TimeTarget(parse_time(self.time))
+        if self.lsn:
+            return LsnTarget(parse_lsn(self.lsn))
+        if self.name:
+            return RestorePoint(self.name)
+        return EndOfArchive()
 
     def __post_init__(self) -> None:
         if sum(map(bool, (self.time, self.lsn, self.name))) > 1:
@@ -94,8 +113,3 @@ def _in_zone(local: datetime, zone: str) -> list[datetime]:
     meant = abbreviated if any(t.tzname() == zone for t in named) else abbreviated + named
     offsets = {offset for time in meant if (offset := time.utcoffset()) is not None}
     return [local.replace(tzinfo=timezone(offset)) for offset in sorted(offsets)]
-
-
-def format_time(time: datetime) -> str:
-    """Format a time in UTC, so that PostgreSQL and `parse_time` read it."""
-    return time.astimezone(UTC).isoformat(" ").removesuffix(":00")

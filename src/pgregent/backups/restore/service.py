@@ -15,7 +15,8 @@ from pgregent.adapters.postgres.own_thread import in_own_loop
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.api.node import Node
-from pgregent.backups.repositories.stanza_upgrade import upgrade_stanza
+from pgregent.backups.decisions.archive_owner import archiver
+from pgregent.backups.repositories.pgbackrest import upgrade_stanza
 from pgregent.backups.restore import own_files, ownership, placement, workspace
 from pgregent.backups.restore.cut_over import old_data_dir, undo_warnings
 from pgregent.backups.restore.messages import (
@@ -199,7 +200,7 @@ async def update_stanza(
     config: ServerConfig, restore: Restore, system_id: str, *, original_is_gone: bool
 ) -> None:
     """Give pgBackRest's stanza the restored system identifier, unless it is another cluster's."""
-    command = ownership.archiver(await ownership.own_settings(config))
+    command = archiver(await ownership.own_settings(config))
     if original_is_gone or await ownership.owns_stanza(config, command, restore, system_id):
         await upgrade_stanza(config, command)
 
@@ -233,7 +234,7 @@ async def _finish(
         await own_files.carry_over(config, new.path, int(new.system_id))
     elif not undo:
         own = await ownership.own_settings(config)
-        if ownership.archiver(own) or not new.original_is_gone:
+        if archiver(own) or not new.original_is_gone:
             lines = own_archive.own_lines(config, own)
     workspace.save(config, replace(new, own_archive_lines=lines))
     return PreparedData(

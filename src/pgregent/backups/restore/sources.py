@@ -9,6 +9,7 @@ from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.backups.repositories import pgbackrest
 from pgregent.backups.repositories.base_backups import BaseBackups
 from pgregent.backups.repositories.repository import Repository
+from pgregent.backups.repositories.stanza_backups import StanzaBackups
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.core.errors import Refused
 from pgregent.ports.postgres import BackupBootstrap
@@ -24,7 +25,10 @@ def repository(config: ServerConfig, request: RestoreRequest, scratch: Path) -> 
     archive = request.archive or next((d for d in map(archive_directory, commands) if d), "")
     call = next(filter(None, map(pgbackrest.call_in, commands)), None)
     if request.stanza or (call and not request.backups and not request.archive):
-        return pgbackrest.PgBackRest(config, scratch, call or ["pgbackrest"], request.stanza)
+        words = call or ["pgbackrest"]
+        if request.stanza:
+            words = pgbackrest.with_stanza(words, request.stanza)
+        return StanzaBackups(config, scratch, pgbackrest.Call(config, words))
     if request.backups and archive:
         return BaseBackups(config, scratch, request.backups, archive)
     if archive:

@@ -11,8 +11,9 @@ from pgregent.adapters.postgres.datadir.recovery import Progress
 from pgregent.adapters.postgres.process.tools import CommandFailed
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import layout
-from pgregent.backups.decisions.route import Archive, Segment
+from pgregent.backups.decisions.route import Segment
 from pgregent.backups.repositories.repository import READ_TIMEOUT_S, run
+from pgregent.backups.restore.archive import Archive
 from pgregent.core.errors import Refused
 from pgregent.utilities.wal_names import format_lsn, parse_lsn, segment_name
 

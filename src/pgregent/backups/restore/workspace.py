@@ -13,12 +13,12 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import tablespaces
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.repositories.repository import SCRATCH_PREFIX
 from pgregent.utilities import state_files
 from pgregent.utilities.atomic_files import remove_file
 
 PREPARED_FILE = "restore.prepared.json"
 PLACES_FILE = "restore.places"
-SCRATCH_PREFIX = "restore.tmp-"
 _SCRATCH_TTL_S = 3600.0
 """After this, a temporary directory is a killed agent's, and not that of a running check."""
 
@@ -83,13 +83,9 @@ def leftovers(config: ServerConfig) -> list[Path]:
     # Once it has been moved into place, the others hold its data, wherever it is now.
     if not os.path.isdir(work_dir):
         return []
-    used = {os.path.realpath(at) for at in links(config) if not at.is_relative_to(work_dir)}
+    used = {
+        os.path.realpath(at)
+        for at in tablespaces.all_links(config)
+        if not at.is_relative_to(work_dir)
+    }
     return [Path(place) for place in (*others, work_dir) if os.path.realpath(place) not in used]
-
-
-def links(config: ServerConfig) -> list[Path]:
-    """Return pg_wal and the tablespace links of the data directory, and of those set aside."""
-    data = tablespaces.real_data_dir(config).absolute()
-    directories = (data, *data.parent.glob(f"{data.name}.*"))
-    found = (link for d in directories for link in (d / "pg_wal", *d.glob("pg_tblspc/*")))
-    return [link for link in found if os.path.islink(link)]

@@ -14,7 +14,7 @@ from pgregent.adapters.postgres.archive import archive_status
 from pgregent.adapters.postgres.conf import dry_run
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.server_config import ARCHIVE_SLOT, LogicalSlotConfig, ServerConfig
-from pgregent.backups.repositories import stanza_upgrade
+from pgregent.backups.repositories import pgbackrest
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.upgrade.check import logins, rehearsal
 from pgregent.upgrade.check.report import Report
@@ -266,7 +266,7 @@ class _Check:
             "cluster that reads the archive must be cloned again"
         )
         command = cluster.settings["archive_command"]
-        if "pgbackrest" in command and not stanza_upgrade.is_used(command):
+        if "pgbackrest" in command and not pgbackrest.is_archive_push(command):
             notes.append("archiving will fail until you run `pgbackrest stanza-upgrade`")
         if (waiting := len(archive_status.ready_files(self.config))) > _LONG_BACKLOG:
             notes.append(f"{waiting} WAL files are not archived yet, and writes will wait for that")
@@ -313,7 +313,7 @@ class _Check:
             await programs.allow_plugins(new, self.config)
             await self._check_sessions(programs, new, databases, slots)
             command = cluster.settings["archive_command"] if major != self.config.major else ""
-            if why := await stanza_upgrade.why_unsupported(programs, command, new.data_dir):
+            if why := await _why_pgbackrest_fails(programs, command, new.data_dir):
                 report.blockers.append(
                     f"pgBackRest could not archive for PostgreSQL {major} ({why}): install a newer "
                     "pgBackRest, also on the repository's host"
@@ -369,3 +369,14 @@ class _Check:
                         f"in database {database.name}, run ALTER EXTENSION {name} UPDATE "
                         f"afterwards (from {version} to {available[name]})"
                     )
+
+
+async def _why_pgbackrest_fails(programs: Programs, archive_command: str, data_dir: Path) -> str:
+    """Return pgBackRest's error for the stopped cluster in `data_dir`; empty if it has none."""
+    argv = pgbackrest.support_check_argv(
+        archive_command, data_dir=data_dir, work_dir=programs.work_dir
+    )
+    if not argv:
+        return ""
+    ended = await programs.run(Path("env"), *argv)
+    return ended.output_tail if ended.code else ""

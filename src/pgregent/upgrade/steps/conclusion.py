@@ -7,7 +7,7 @@ from psycopg.sql import SQL, Identifier
 from pgregent.adapters.postgres import sql
 from pgregent.adapters.postgres.process.tools import LONG_TIMEOUT_S
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.backups.repositories import stanza_upgrade
+from pgregent.backups.repositories.pgbackrest import upgrade_stanza
 from pgregent.core.errors import Bug, Refused, Unavailable
 from pgregent.upgrade.steps import facts
 
@@ -41,7 +41,7 @@ class Conclusion:
             command = (await facts.cluster(conn)).settings["archive_command"]
             names = await facts.database_names(conn) if analyze else []
         try:
-            await stanza_upgrade.upgrade_stanza(config, command)
+            await upgrade_stanza(config, command)
         except (Refused, Unavailable) as error:
             failures["run `pgbackrest stanza-upgrade`, which has failed"] = str(error)
         # As `vacuumdb --analyze-in-stages` does, which would skip partitioned tables.

@@ -1,0 +1,41 @@
+"""Lists the WAL archive of one cluster, and fetches its files."""
+
+import asyncio
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+from pgregent.backups.decisions.route import ArchiveListing, Backup, Segment
+from pgregent.backups.repositories.repository import Repository
+from pgregent.utilities.timeline_history import HISTORY_NAME
+
+_CONCURRENT_FETCHES = 4
+
+
+@dataclass(frozen=True, slots=True)
+class Archive(ArchiveListing):
+    """A listing, together with the repository that has the files."""
+
+    repository: Repository
+
+    @staticmethod
+    async def read(repository: Repository, sample: Backup, scratch: Path) -> "Archive":
+        names = await repository.archived(sample)
+        # Not `filter`, which would hold the GIL until it has seen the whole archive.
+        wanted = sorted(name for name in names if HISTORY_NAME.fullmatch(name))
+        histories: dict[int, bytes] = {}
+        for at in range(0, len(wanted), _CONCURRENT_FETCHES):
+            batch = wanted[at : at + _CONCURRENT_FETCHES]
+            fetches = (repository.fetch(sample, name, scratch / name) for name in batch)
+            for error in filter(None, await asyncio.gather(*fetches, return_exceptions=True)):
+                raise error
+            histories |= {int(name[:8], 16): (scratch / name).read_bytes() for name in batch}
+        return Archive(sample, names, histories, repository)
+
+    async def fetch(self, segment: Segment, path: Path) -> None:
+        """Copy a segment to `path`, with zeros from its fork on."""
+        await self.repository.fetch(self.sample, segment.name, path)
+        if segment.fork:
+            with open(os.open(path, os.O_WRONLY | os.O_NOFOLLOW), "wb") as file:  # noqa: ASYNC230
+                file.truncate(segment.fork % self.segment_size)
+                file.truncate(self.segment_size)
