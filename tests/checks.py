@@ -39,7 +39,7 @@ def undescribed_keys() -> Iterator[str]:
 
 def outdated_mutants() -> Iterator[str]:
     for mutant in MUTANTS:
-        where = f'tests/mutants/catalogue.py: "{mutant.name}"'
+        where = f'tests/mutants: "{mutant.name}"'
         file, _, test = mutant.caught_by.partition("::")
         try:
             source = (ROOT / "src" / "pgregent" / mutant.file).read_text()

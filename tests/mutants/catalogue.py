@@ -1,33 +1,7 @@
-"""The injected bugs, and the test that catches each (README.md)."""
+"""Lists the injected bugs, and the test that catches each. README.md explains them."""
 
-from dataclasses import dataclass
-
-
-@dataclass(frozen=True, slots=True)
-class Mutant:
-    """A change of `file` (below src/pgregent) that takes `new` for `old`, which is there once."""
-
-    name: str
-    file: str
-    old: str
-    new: str
-    why: str
-    """The consequence of the bug."""
-    caught_by: str
-    """A test's node id."""
-    says: str
-    """Part of the catcher's assertion message; the invariant's name if one is violated."""
-    breaks_safety: bool = True
-    """Whether the bug can lose a commit, allow two primaries, defeat fencing or destroy data."""
-    needs: str = ""
-    """The catcher's mark `needs`, if it has one."""
-
-    def applied_to(self, source: str) -> str:
-        """Raises ValueError unless `old` is in the source exactly once."""
-        if (count := source.count(self.old)) != 1:
-            raise ValueError(f"{self.file} has the mutant's text {count} times, expected once")
-        return source.replace(self.old, self.new)
-
+from tests.mutants.backups import BACKUP_MUTANTS
+from tests.mutants.mutant import Mutant
 
 SYNC_SETS = "tests/simulator/stories/mutants/test_mutants_sync_sets.py::"
 STRICT = "tests/simulator/stories/operations/test_switchover_strict.py::"
@@ -70,6 +44,7 @@ ADMISSION = "tests/simulator/stories/failover/test_admission.py::"
 MISSING_DISKS = "tests/simulator/stories/faults/test_missing_disks.py::"
 
 MUTANTS: tuple[Mutant, ...] = (
+    *BACKUP_MUTANTS,
     # Missing disks
     Mutant(
         name="a server starts without a disk",
@@ -1669,7 +1644,7 @@ state.dcs.read_at = state.now
         file="core/fencing/lease.py",
         old="state.in_election else register.term",
         new="register.electing else register.term",
-        why="A replaced primary serves stale reads, and a lost register is restored over its heir.",
+        why="A replaced primary serves stale reads, and a lost register overwrites a newer one.",
         caught_by=EARLY_VOTES + "test_early_voters_renew_no_lease",
         says="the guard suspends n1",
     ),

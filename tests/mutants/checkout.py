@@ -1,4 +1,4 @@
-"""A copy of the checkout, in which a mutant is injected and its catcher runs."""
+"""Injects a mutant into a copy of the checkout, and runs its catcher there."""
 
 import json
 import os
@@ -10,7 +10,7 @@ from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.mutants.catalogue import Mutant
+from tests.mutants.mutant import Mutant
 
 ROOT = Path(__file__).resolve().parents[2]
 

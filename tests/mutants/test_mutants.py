@@ -5,8 +5,9 @@ from typing import Any
 
 import pytest
 
-from tests.mutants.catalogue import GATE, MUTANTS, Mutant
+from tests.mutants.catalogue import GATE, MUTANTS
 from tests.mutants.checkout import copy_to, why_not_caught
+from tests.mutants.mutant import Mutant
 
 pytestmark = pytest.mark.slow
 

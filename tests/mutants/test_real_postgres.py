@@ -1,4 +1,5 @@
-"""What the PostgreSQL adapter must not get wrong, on a real server that makes it hard."""
+"""These tests catch the mutants of the PostgreSQL adapter. Each puts a real server into a state in
+which a careless seal, barrier or rewind would go wrong."""
 
 import asyncio
 import os

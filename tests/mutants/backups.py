@@ -1,0 +1,148 @@
+"""Lists the bugs that are injected into the choices of backup, timeline and archive owner."""
+
+from tests.mutants.mutant import Mutant
+
+BACKUP = "tests/restore/decisions/test_backup_choice.py::"
+TIMELINE = "tests/restore/decisions/test_timeline_choice.py::"
+OWNER = "tests/restore/decisions/test_archive_owner.py::"
+
+BACKUP_MUTANTS: tuple[Mutant, ...] = (
+    # The choice of a backup
+    Mutant(
+        name="restore from a backup that ends after the target",
+        file="backups/decisions/backup_choice.py",
+        old="backup.end_lsn <= target.lsn",
+        new="backup.start_lsn <= target.lsn",
+        why="Recovery cannot stop at the target.",
+        caught_by=BACKUP + "test_the_newest_intact_backup_before_the_target_comes_first",
+        says="too late",
+    ),
+    Mutant(
+        name="restore from a backup with a later commit",
+        file="backups/decisions/backup_choice.py",
+        old="last_commit is None or last_commit <= at",
+        new="True",
+        why="The restored data contains the mistake that it should precede.",
+        caught_by=BACKUP + "test_a_backup_in_the_second_of_the_target_is_judged_by_its_commits",
+        says="not True",
+    ),
+    Mutant(
+        name="restore from a backup after the fork",
+        file="backups/decisions/route.py",
+        old=" and backup.end_lsn <= fork",
+        new="",
+        why="The backup has changes that the chosen timeline has abandoned.",
+        caught_by=BACKUP + "test_a_backup_from_after_the_fork_is_left_out",
+        says="abandoned",
+    ),
+    Mutant(
+        name="restore from the newest backup of any cluster",
+        file="backups/decisions/backup_choice.py",
+        old="(own or earlier)[-1]",
+        new="earlier[-1]",
+        why="After the rollback of an upgrade, the abandoned cluster is restored.",
+        caught_by=BACKUP + "test_the_members_own_cluster_is_preferred",
+        says="another cluster",
+    ),
+    Mutant(
+        name="restore from another backup than the named one",
+        file="backups/decisions/backup_choice.py",
+        old="_path_parts(label) in (path, path[-1:])",
+        new="backup.label.endswith(label)",
+        why="The data is replaced by a backup that the operator has not chosen.",
+        caught_by=BACKUP + "test_a_label_is_a_path_or_a_name",
+        says="another backup",
+    ),
+    Mutant(
+        name="restore takes a gap for the end of the archive",
+        file="backups/decisions/route.py",
+        old="max(archived, default=0) > number",
+        new="False",
+        why="The commits after the gap are lost without a message.",
+        caught_by=BACKUP + "test_no_restore_ends_silently_at_a_gap",
+        says="DID NOT RAISE",
+    ),
+    # The choice of a timeline
+    Mutant(
+        name="restore to a time follows the newest timeline",
+        file="backups/decisions/timeline_choice.py",
+        old="archive.histories, at, first",
+        new="archive.histories, None, first",
+        why="The commits that an earlier restore has abandoned are missing.",
+        caught_by=TIMELINE + "test_a_time_before_a_restore_is_on_the_abandoned_timeline",
+        says="[3, 3, 3] == [1, 3, 3]",
+    ),
+    Mutant(
+        name="restore misses a failover during its copying",
+        file="backups/decisions/timeline_choice.py",
+        old="live if archive.leads_to(backup, live) else planned",
+        new="planned",
+        why="The commits of the new primary are lost.",
+        caught_by=TIMELINE + "test_only_a_restore_without_a_target_follows_a_later_failover",
+        says="1 == 2",
+    ),
+    Mutant(
+        name="restore follows a timeline that the member never had",
+        file="backups/decisions/timeline_choice.py",
+        old="if timeline > own:",
+        new="if False:",
+        why="The data of a promoted copy replaces that of the cluster.",
+        caught_by=TIMELINE + "test_a_timeline_above_the_members_own_is_refused",
+        says="DID NOT RAISE",
+    ),
+    Mutant(
+        name="restore takes every fork for a failover",
+        file="backups/decisions/timeline_choice.py",
+        old=" and end <= forks.get(other, 0)",
+        new="",
+        why="The commits that followed the promotion of a copy are lost.",
+        caught_by=TIMELINE + "test_a_timeline_that_went_on_beside_its_successor_is_noticed",
+        says="[] == [1]",
+    ),
+    # The owner of an archive
+    Mutant(
+        name="stanza is checked in one repository only",
+        file="backups/decisions/archive_owner.py",
+        old="if any(ids[-1]",
+        new="if all(ids[-1]",
+        why="A copy archives into the original's second repository.",
+        caught_by=OWNER + "test_a_stanza_must_be_new_or_ours_in_every_repository",
+        says="DID NOT RAISE",
+    ),
+    Mutant(
+        name="stanza in an unreadable repository counts as new",
+        file="backups/decisions/archive_owner.py",
+        old="if stanza.errors:",
+        new="if False:",
+        why="A copy archives into the original's repository once that is back.",
+        caught_by=OWNER + "test_a_stanza_must_be_new_or_ours_in_every_repository",
+        says="DID NOT RAISE",
+    ),
+    Mutant(
+        name="stanza is taken back by a former owner",
+        file="backups/decisions/archive_owner.py",
+        old="ids[-1] == old_id",
+        new="old_id in ids",
+        why="The present owner can no longer archive.",
+        caught_by=OWNER + "test_only_our_stanza_gets_the_restored_system_identifier",
+        says="not True",
+    ),
+    Mutant(
+        name="restore trusts an unknown archive_command",
+        file="backups/decisions/archive_owner.py",
+        old='former in ("", digest(command))',
+        new="former == digest(command)",
+        why="A copy overwrites the original's archived WAL.",
+        caught_by=OWNER + "test_another_command_must_differ_from_the_originals",
+        says="DID NOT RAISE",
+    ),
+    Mutant(
+        name="stanza belongs to its first cluster",
+        file="backups/decisions/stanzas.py",
+        old="max(self.clusters",
+        new="min(self.clusters",
+        why="A cluster backs up into another cluster's stanza.",
+        caught_by=OWNER + "test_only_the_newest_cluster_of_a_stanza_backs_up",
+        says="not True",
+    ),
+)
