@@ -1,4 +1,4 @@
-"""An S3-compatible server on loopback: SeaweedFS from conda-forge."""
+"""Runs SeaweedFS from conda-forge as an S3-compatible server on the loopback address."""
 
 import json
 import socket

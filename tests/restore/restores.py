@@ -1,4 +1,4 @@
-"""A server with a history of rows, which is restored, and judged with psql."""
+"""Writes rows to a real server, restores its backups, and reads the restored rows with psql."""
 
 import asyncio
 import subprocess

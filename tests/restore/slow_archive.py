@@ -1,4 +1,5 @@
-"""An archive whose `cp` can be slow, fail or hang, and restores from it by stock PostgreSQL."""
+"""Provides an archive whose `cp` can be slow, fail or hang, and restores from it with PostgreSQL
+alone."""
 
 import shutil
 import subprocess

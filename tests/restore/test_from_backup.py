@@ -1,5 +1,5 @@
-"""bootstrap.method: real agents create a cluster from a backup of another one, as docs/backup.md
-says."""
+"""With bootstrap.method, real agents create a cluster from another cluster's backup, as
+docs/backup.md describes."""
 
 import re
 from collections.abc import AsyncIterator, Mapping

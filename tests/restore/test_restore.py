@@ -1,4 +1,4 @@
-"""`pgregent restore` as an operator uses it, judged by the rows that a client of the gate sees."""
+"""`pgregent restore` runs on a real cluster, and a client of the gate checks the restored rows."""
 
 import subprocess
 from pathlib import Path

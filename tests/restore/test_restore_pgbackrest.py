@@ -1,4 +1,4 @@
-"""Prepares restores from pgBackRest, with a member's real server and archiving."""
+"""A member with a real server prepares restores from pgBackRest's backups and archive."""
 
 import os
 import shutil

@@ -1,4 +1,5 @@
-"""Prepares restores from base backups and the archive of `pgregent wal-archive`."""
+"""A member with a real server prepares restores from base backups and the archive of `pgregent
+wal-archive`. The first tests check how a target is parsed."""
 
 import asyncio
 import os

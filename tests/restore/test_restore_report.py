@@ -1,4 +1,4 @@
-"""What `pgregent restore` says before the operator confirms."""
+"""`pgregent restore` points out a shared archive before the operator confirms."""
 
 import pytest
 

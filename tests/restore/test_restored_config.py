@@ -1,4 +1,5 @@
-"""Which dynamic configuration a new cluster has after a restore."""
+"""After a restore, a new cluster has the backup's dynamic configuration, except for its own
+addresses, state and archive."""
 
 from pgregent.config.restored import with_backup
 

@@ -1,4 +1,5 @@
-"""After a clean stop of the whole cluster, the archive alone restores the last acknowledged row."""
+"""After a clean stop of a whole real cluster, the archive alone restores the last acknowledged
+row."""
 
 import signal
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,4 +1,5 @@
-"""Who archives the WAL of a former primary that exits while it hears no other member."""
+"""A former primary that exits while it hears no other member must not archive WAL that has
+diverged."""
 
 import pytest
 

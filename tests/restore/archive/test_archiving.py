@@ -1,4 +1,5 @@
-"""After a failover the archive is complete, or the agent reports that it is not."""
+"""After a failover of real servers, the archive is complete, or the agent reports that it is
+not."""
 
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""Standbys that get WAL from an archive, and replicas made by the operator's own commands."""
+"""Real standbys get WAL from an archive, and the operator's own commands can create them."""
 
 import asyncio
 import os

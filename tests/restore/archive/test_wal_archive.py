@@ -1,4 +1,5 @@
-"""`pgregent wal-archive` as archive_command and restore_command of real servers, and killed."""
+"""`pgregent wal-archive` works as the archive_command and restore_command of real servers, and
+leaves no partial file when it is killed."""
 
 import os
 import shlex

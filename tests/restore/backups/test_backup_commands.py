@@ -1,4 +1,5 @@
-"""`pgregent backup` and the schedule, with the options of `init` for an encrypted S3 bucket."""
+"""`pgregent backup` and the schedule take and test backups of a real cluster. The repository is an
+encrypted S3 bucket, with the options that `init` writes."""
 
 import json
 import signal

@@ -1,4 +1,5 @@
-"""What `doctor` and the metrics say about a real pgBackRest repository."""
+"""`doctor` and the metrics tell a real pgBackRest repository without backups from one that cannot
+be read."""
 
 import json
 import re

@@ -1,4 +1,5 @@
-"""A failback waits for a backup by the real pgBackRest, and for unlogged tables."""
+"""A failback waits until the real pgBackRest has finished its backup, and until the operator allows
+it to empty unlogged tables."""
 
 import json
 import os

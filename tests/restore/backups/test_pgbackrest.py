@@ -1,4 +1,4 @@
-"""What docs/backup.md says of pgBackRest, with the real one."""
+"""The real pgBackRest creates a replica and a new cluster, as docs/backup.md describes."""
 
 import os
 import pwd

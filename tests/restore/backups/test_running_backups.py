@@ -1,4 +1,4 @@
-"""What a failback finds on real servers."""
+"""The checks before a failback find running backups and unlogged tables on real servers."""
 
 import psycopg
 import pytest

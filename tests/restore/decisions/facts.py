@@ -49,7 +49,7 @@ def archive_of(
 
 
 def stanza_of(*owners: Sequence[str] | None) -> Stanza:
-    """Each argument has the system identifiers of one repository, or is None if it is unreadable."""
+    """An argument has the system identifiers of a repository, or is None if it is unreadable."""
     repositories = []
     for key, ids in enumerate(owners, 1):
         clusters = tuple(
