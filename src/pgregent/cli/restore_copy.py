@@ -64,7 +64,7 @@ async def _make(config: ServerConfig, request: RestoreRequest, place: Path, chec
         if task is not None and signal.getsignal(number) != signal.SIG_IGN:  # As under nohup.
             asyncio.get_running_loop().add_signal_handler(number, task.cancel)
     plan = await local_copy.check(config, request, place, steps.show)
-    until = request.time or request.lsn or request.name or "the end of the archive"
+    until = str(request.target)
     say(
         f"The copy in {place} {'would use' if check else 'uses'} the backup {plan.backup} of "
         f"{plan.backup_time}, recovered to {until}"

@@ -27,7 +27,7 @@ def print_plan(
         click.echo(f"{name} would go back to {plan.old_data}")
         later = "commits since the restore"
     else:
-        target = request.time or request.lsn or request.name or "the end of the archive"
+        target = str(request.target)
         backup = f"the backup {plan.backup} of {plan.backup_time}"
         click.echo(
             f"{name} would restore {backup if plan.backup else 'a backup'} "

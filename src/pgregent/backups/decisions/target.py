@@ -1,7 +1,10 @@
 """The recovery target, which says where a restore ends.
 
-A new kind of target needs a class here, a field of `RestoreRequest`, an option in `cli/restore.py`,
-and a case in `_Planner._locate` of `restore/plan.py`, which finds the target in the archive.
+A new kind of target needs:
+
+- a class here, as a member of `RecoveryTarget`;
+- a field and an entry of `_TARGETS` in `restore/request.py`, and an option in `cli/restore.py`;
+- a case in `_Planner._locate` of `restore/plan.py`, which finds it with `restore/wal_search.py`.
 """
 
 from dataclasses import dataclass

@@ -5,6 +5,7 @@ from contextlib import suppress
 from typing import TypedDict
 
 from pgregent.api.client import Status, Statuses
+from pgregent.backups.decisions.target import EndOfArchive
 from pgregent.backups.restore.messages import (
     ArchiveWal,
     CancelPreparation,
@@ -123,7 +124,7 @@ class Restore:
         register = _register(statuses.best)
         last = _last_restore(statuses.best)
         self.old_system_id = register["system_id"] if register else None
-        self._has_target = undo or bool(request.time or request.lsn or request.name)
+        self._has_target = undo or request.target != EndOfArchive()
         self._jobs = Follower(target=target, show=self._show_step)
         self._common = _CommonFields(
             run=secrets.token_hex(8),

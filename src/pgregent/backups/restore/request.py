@@ -1,10 +1,12 @@
 """The backup and the recovery target that the operator asks for.
 
 A new option is a plain field of `RestoreRequest` with a default, and an option of the same name in
-`cli/restore.py`. `old_option` is only for those that release 0.4.0 had.
+`cli/restore.py`. `old_option` is only for those that release 0.4.0 had. For a new kind of recovery
+target, begin with `decisions/target.py`.
 """
 
 import re
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timezone
 from zoneinfo import ZoneInfo, available_timezones
@@ -15,17 +17,22 @@ from pgregent.backups.decisions.target import (
     RecoveryTarget,
     RestorePoint,
     TimeTarget,
-    format_time,
 )
 from pgregent.core.errors import Refused
 from pgregent.messages.request import old_option
-from pgregent.utilities.wal_names import format_lsn, parse_lsn
+from pgregent.utilities.wal_names import parse_lsn
 
 # Stricter than `fromisoformat`, which reads 07.49 as a fraction of a second after 07:00.
 _TIME = re.compile(
     r"(\d{4}-?\d\d-?\d\d)(?:[ T_](\d\d(?::?\d\d(?::?\d\d(?:[.,]\d+)?)?)?))? ?"
     r"(?:([+-]\d\d(?::?[0-5]\d){0,2})(?: ?[A-Z]{3,5})?|([A-Z][A-Z_/-]*))"
 )
+_TARGETS: Mapping[str, Callable[[str], RecoveryTarget]] = {
+    "time": lambda text: TimeTarget(parse_time(text)),
+    "lsn": lambda text: LsnTarget(_parse_position(text.strip())),
+    "name": RestorePoint,
+}
+"""The fields of `RestoreRequest` that give a recovery target, each with its parser."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,32 +60,31 @@ class RestoreRequest:
     @property
     def target(self) -> RecoveryTarget:
         """Other modules use this, and not the fields from which it is made."""
-        if self.time:
-            return TimeTarget(parse_time(self.time))
-        if self.lsn:
-            return LsnTarget(parse_lsn(self.lsn))
-        if self.name:
-            return RestorePoint(self.name)
-        return EndOfArchive()
+        given = self._given_targets()
+        return _TARGETS[given[0]](getattr(self, given[0])) if given else EndOfArchive()
+
+    def _given_targets(self) -> list[str]:
+        return [field for field in _TARGETS if getattr(self, field)]
 
     def __post_init__(self) -> None:
-        if sum(map(bool, (self.time, self.lsn, self.name))) > 1:
-            raise Refused("give only one of --time, --lsn and --name")
+        if len(self._given_targets()) > 1:
+            *others, last = (f"--{field}" for field in _TARGETS)
+            raise Refused(f"give only one of {', '.join(others)} and {last}")
         if sum(map(bool, (self.stanza, self.backups or self.archive, self.method))) > 1:
             raise Refused("give only one source: --stanza, --backup with --archive, or --method")
         if self.label and self.method:
             raise Refused("--set does not work with --method, whose command chooses the backup")
-        if self.time:
-            object.__setattr__(self, "time", format_time(parse_time(self.time)))
-        if self.lsn:
-            text = self.lsn.strip()
-            lsn = int(text) if re.fullmatch("[0-9]{1,19}", text) else parse_lsn(text)
-            object.__setattr__(self, "lsn", format_lsn(lsn))
+        for field in self._given_targets():
+            object.__setattr__(self, field, str(self.target))
         if not 0 <= self.timeline < 1 << 32:
             raise Refused(f"--timeline: found {self.timeline}, expected a timeline's number")
         for path in filter(None, (*self.backups, self.archive)):
             if not path.startswith("/"):
                 raise Refused(f"{path} is a relative path: give its absolute path on the member")
+
+
+def _parse_position(text: str) -> int:
+    return int(text) if re.fullmatch("[0-9]{1,19}", text) else parse_lsn(text)
 
 
 def parse_time(text: str) -> datetime:
