@@ -201,14 +201,20 @@ def test_a_full_tablespace_and_the_certificate_of_postgresql(cluster: Cluster) -
     disk.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=10m", "tmpfs", disk], check=True)
     try:
+        # The agent would take an empty tablespace for a missing disk, and stop the server.
+        major = (data / "PG_VERSION").read_text().strip()
+        (database := disk / f"PG_{major}_1" / "1").mkdir(parents=True)
+        (database / "99999").touch()
+        for path in (disk, *disk.rglob("*")):
+            os.chown(path, data.stat().st_uid, -1)
         (link := data / "pg_tblspc" / "99999").symlink_to(disk)
         for size, severity in ((9 << 20, "warning"), (10 << 20, "critical")):
-            (disk / "filler").write_bytes(bytes(size))
+            (disk / "filler").write_bytes(bytes(size - (64 << 10)))  # The agent writes here too.
             text = f"{disk} has only {10 - (size >> 20)} MB"
             assert expect(cluster, ("disk_space", name, text))[0].severity == severity
         link.unlink()
     finally:
-        subprocess.run(["umount", disk], check=True)
+        subprocess.run(["umount", "--lazy", disk], check=True)  # The agent still has it open.
     certificate, key = Authority(cluster.base).issue("server", days=10)
     os.chown(key, data.stat().st_uid, -1)
     with altered(cluster, name, ssl_cert_file=str(certificate), ssl_key_file=str(key), ssl="on"):
