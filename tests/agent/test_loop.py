@@ -127,6 +127,7 @@ def member(state_dir: Path, dcs: MemoryDcs, clock: Clock) -> tuple[Agent, Listen
         state,
         store=store,
         server=NoServer(),  # pyright: ignore[reportArgumentType]
+        upgrades=None,
         dcs=dcs,
         keys=KEYS,
         clock=clock,

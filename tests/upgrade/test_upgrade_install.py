@@ -7,6 +7,7 @@ import pytest
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.register import ANALYZING, Upgrade
 from pgregent.upgrade.steps import directories
+from pgregent.upgrade.steps.upgrader import Upgrader
 from tests.rigs.postgresql.trio import real_trio
 
 
@@ -31,7 +32,7 @@ async def test_the_data_directory_of_a_running_server_is_not_replaced(bin_dir: P
         directories.complete(config)
 
         with pytest.raises(Unavailable):
-            await server.upgrade.install(upgrade, keep=True)
+            await Upgrader(server, fetch=None).install(upgrade, keep=True)
 
         assert (config.data_dir / "global/pg_control").exists()
         assert not directories.old_dir(config).exists()

@@ -67,13 +67,20 @@ from pgregent.core.synchronous.sync_sets import placeholder_names, synchronous_s
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Incarnation, SyncSet
 from pgregent.ports.clock import Clock
-from pgregent.ports.postgres import Answer, Donor, PostgresServer, Upstream
+from pgregent.ports.postgres import Answer, Donor, PostgresServer, Upgrades, Upstream
 
 log = logging.getLogger("pgregent")
 
 Result = Sealed | Promoted | Created | None
 _NEEDS_NO_OBSERVATION = (Seal, CatchUp, CompleteWal, Follow, Promote, ApplySyncSet)
 """After these effects, the result tells the core enough about the server."""
+
+
+def _log_if_bug(effect: object, error: Exception) -> None:
+    if not isinstance(error, Refused | Unavailable | OSError):
+        log.error(
+            "internal error in %s: please report this bug", type(effect).__name__, exc_info=error
+        )
 
 
 class Executor:
@@ -88,8 +95,11 @@ class Executor:
         post: Callable[[Event], None],
         records: Callable[[], Mapping[str, Record]],
         state: State,
+        *,
+        upgrades: Upgrades,
     ) -> None:
         self._server = server
+        self._upgrades = upgrades
         self._clock = clock
         self._post = post
         self._records = records
@@ -258,7 +268,7 @@ class Executor:
         self._post(UpgradeEnded(effect, failure, result, postgres))
 
     async def _upgrade_step(self, effect: UpgradeEffect) -> Upgraded | Installed | None:
-        steps = self._server.upgrade
+        steps = self._upgrades
         match effect:
             case PrepareUpgrade(upgrade):
                 await steps.prepare(upgrade)
@@ -314,6 +324,7 @@ class Executor:
             await self._server.keep_slots(effect.members, effect.downstreams, cascading, primary)
         except Exception as error:
             log.warning("could not update the members' replication slots: %s", error)
+            _log_if_bug(effect, error)
 
     async def _set_deadline(self, effect: Deadline) -> None:
         asked_at = self._clock.now()
@@ -321,6 +332,7 @@ class Executor:
             await self._server.set_deadline(effect.at, effect.grace)
             self._post(DeadlineConfirmed(at=effect.at, asked_at=asked_at))
         except Exception as error:
+            _log_if_bug(effect, error)
             self._warn_if_running(
                 f"could not extend the primary's lease, so it may be stopped soon: {error}"
             )
@@ -330,6 +342,7 @@ class Executor:
             if await self._server.suspend_at(effect.at):
                 self._post(SuspendConfirmed(effect))
         except Exception as error:
+            _log_if_bug(effect, error)
             self._warn_if_running(f"could not renew the primary's short lease: {error}")
 
     def _warn_if_running(self, message: str) -> None:

@@ -52,7 +52,7 @@ from pgregent.ports import peers as channel
 from pgregent.ports.clock import Clock
 from pgregent.ports.dcs import Dcs
 from pgregent.ports.peers import Introduction, Introductions, Peers
-from pgregent.ports.postgres import PostgresServer
+from pgregent.ports.postgres import PostgresServer, Upgrades
 from pgregent.ports.time_limits import time_limit
 
 PROMOTION_WAIT_S = 10.0
@@ -73,6 +73,7 @@ class Agent:
         *,
         store: StateFile,
         server: PostgresServer,
+        upgrades: Upgrades,
         dcs: Dcs,
         keys: Keys,
         clock: Clock,
@@ -98,7 +99,7 @@ class Agent:
         self._timer: asyncio.TimerHandle | None = None
         self._tick_at: float | None = None
         self._encoder = HeartbeatEncoder()
-        self._executor = Executor(server, clock, self.post, self.records, state)
+        self._executor = Executor(server, clock, self.post, self.records, state, upgrades=upgrades)
         self._saved: Durable | None = None
         self._poller = ServerPoller(state, server, self._executor, clock, self.post)
         self._done = asyncio.Event()

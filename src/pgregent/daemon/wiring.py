@@ -68,6 +68,7 @@ from pgregent.messages.status import ProcessIds
 from pgregent.ports import dcs as port
 from pgregent.ports.peers import Introduction
 from pgregent.upgrade.endpoints import SignedUpgrade, fetch_bundle
+from pgregent.upgrade.steps.upgrader import Upgrader
 from pgregent.web_page.site import Site
 
 log = logging.getLogger("pgregent")
@@ -95,8 +96,10 @@ async def serve(
     server = LocalServer(server_config, events.set_aside, config.pgregent.lease)
     forward = SignedClient(key, tls)
     server.on_address = on_address
+    upgrader = Upgrader(server, partial(fetch_bundle, forward))
     agent = Agent(
         state,
+        upgrades=upgrader,
         store=store,
         server=server,
         dcs=dcs,
@@ -119,7 +122,7 @@ async def serve(
         clock=clock.now,
         server_version=server.version,
         slots=lambda: server.slots.kept,
-        upgrade_step=lambda: server.upgrade.step,
+        upgrade_step=lambda: upgrader.step,
         dcs_survey=dcs_survey(config),
     )
     access = build_access(config, agent, key, [a.host for a in config.pgregent.peers.values()])
@@ -143,7 +146,6 @@ async def serve(
     restarts = RestartService(
         node, agent.post, lambda: find_obstacle(server.config), keeper.flush if keeper else None
     )
-    server.passwords.find_obstacle = partial(passwords.find_obstacle, node, forward)
     switchovers = SwitchoverService(state, agent.post, forward.switchover, failover)
     site = Site(node, Events(node, events.recent, tls), forward)
     watch = BackupWatch(server, node, is_playground=config.local is not None)
@@ -157,7 +159,7 @@ async def serve(
             partial(check_change, reload, dynamic_config, server, state),
         ),
         site,
-        SignedUpgrade(node, key, server, agent.post),
+        SignedUpgrade(node, key, server, upgrader, agent.post),
         backup=(backup_jobs := SignedBackup(node, server, forward)),
         restore=SignedRestore(node, key, server, agent.post),
         gates=(gates := RouteStream(node)),
@@ -183,7 +185,7 @@ async def serve(
     )
     runner = await _listen(rest.application([*channel.routes(), *routes], access), config, port_tls)
     await channel.start()
-    _set_server_callbacks(server, agent, forward)
+    _set_server_callbacks(server, agent, node, forward)
     agent.on_heartbeat = gates.on_heartbeat
     agent.peers = channel
     _handle_signals(agent, reload)
@@ -267,9 +269,11 @@ async def _listen(
     return runner
 
 
-def _set_server_callbacks(server: LocalServer, agent: Agent, forward: SignedClient) -> None:
+def _set_server_callbacks(
+    server: LocalServer, agent: Agent, node: Node, forward: SignedClient
+) -> None:
+    server.passwords.find_obstacle = partial(passwords.find_obstacle, node, forward)
     server.fetch_wal = partial(fetch_wal, forward)
-    server.upgrade.fetch = partial(fetch_bundle, forward)
     server.cut_over = cut_over.set_aside
     server.request_restart = partial(_restart_standby, agent)
     server.storage.restart_agent = lambda: agent.post(RestartAgent())

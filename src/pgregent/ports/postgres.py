@@ -141,9 +141,6 @@ class Upgrades(Protocol):
 class PostgresServer(Protocol):
     """One member's server."""
 
-    @property
-    def upgrade(self) -> Upgrades: ...
-
     async def open(
         self, on_exit: OnExit, on_suspension: Callable[[SuspensionChanged], None]
     ) -> None:

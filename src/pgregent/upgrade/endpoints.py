@@ -35,6 +35,7 @@ from pgregent.upgrade.messages import (
     StartMajorUpgrade,
     UseBinDir,
 )
+from pgregent.upgrade.steps.upgrader import Upgrader
 
 _CHECK = "check"
 """The key of the job: a member runs one check at a time."""
@@ -44,11 +45,17 @@ class SignedUpgrade:
     """The routes respond 409 with the reason if a request is rejected."""
 
     def __init__(
-        self, node: Node, key: Key, server: LocalServer, post: Callable[[Event], None]
+        self,
+        node: Node,
+        key: Key,
+        server: LocalServer,
+        upgrader: Upgrader,
+        post: Callable[[Event], None],
     ) -> None:
         self._node = node
         self._key = key
         self._server = server
+        self._upgrader = upgrader
         self._post = post
         self._jobs = JobTable(cancelled="the check was cancelled", keeps_outcomes=True)
 
@@ -149,7 +156,7 @@ class SignedUpgrade:
 
     async def _send_bundle(self, request: FetchCatalogs) -> web.Response | Started:
         """Respond with a signed chunk, or with 202 if pg_upgrade has not ended yet."""
-        chunk = await self._server.upgrade.read_bundle(request.id, request.offset)
+        chunk = await self._upgrader.read_bundle(request.id, request.offset)
         if chunk is None:
             return Started()
         signature = signing.sign(self._key, request.signed_context, chunk)

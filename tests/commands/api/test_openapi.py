@@ -70,7 +70,7 @@ def test_the_document_lists_the_agents_routes(document: Any) -> None:
         signed_operations(subject, lambda _: None),
         SignedConfig(b"key", EmptyConfig(), reload),
         Site(subject, Events(subject, tuple, None), SignedClient(b"key", None)),
-        SignedUpgrade(subject, b"key", cast(Any, None), lambda _: None),
+        SignedUpgrade(subject, b"key", cast(Any, None), cast(Any, None), lambda _: None),
         backup=SignedBackup(subject, cast(Any, None), SignedClient(b"key", None)),
         restore=SignedRestore(subject, b"key", cast(Any, None), lambda _: None),
         gates=RouteStream(subject),

@@ -31,7 +31,7 @@ async def test_only_a_running_server_is_worth_a_warning(
         durable=Durable(incarnation=Incarnation(name="n1", id="a")),
         started_at=0.0,
     )
-    executor = Executor(n1, clock, confirmed.append, dict, state)
+    executor = Executor(n1, clock, confirmed.append, dict, state, upgrades=None)
 
     async def count_warnings(at: float) -> int:
         caplog.clear()

@@ -64,7 +64,6 @@ from pgregent.core.types.observation import PgState, Postgres
 from pgregent.core.types.register import Position, Restore
 from pgregent.core.wal.divergence import diverged_at
 from pgregent.ports.postgres import FOLLOWED, Answer, Donor, OnExit, Upstream
-from pgregent.upgrade.steps.upgrader import Upgrader
 from pgregent.utilities.asyncio_tasks import FileRunner, Poll
 from pgregent.utilities.atomic_files import write_file
 
@@ -131,13 +130,8 @@ class LocalServer:
         self.request_restart: Callable[[str], None] = lambda why: None
         """Called with the reason when the running standby needs a restart."""
         self.slots = MemberSlots(self._observer, self._files)
-        self.upgrade = Upgrader(
-            self._config,
-            self._observer,
-            self._live,
-            self.use_bin_dir,
-            self._supervisor.stop_unguarded,
-        )
+        self.upgrade_progress = 0
+        """Grows while this standby builds its upgraded cluster, which keeps the primary waiting."""
         self._password_tried_at = float("-inf")
         self._corrected_timeline = 1
 
@@ -148,6 +142,11 @@ class LocalServer:
         self._supervisor.on_exit = on_exit
         await unmanaged.shut_down(self.config)
         await self._supervisor.connect()
+
+    @property
+    def parts(self) -> tuple[Observer, LiveConfig, Supervisor]:
+        """What a major upgrade shares with this server, in order to replace its version."""
+        return self._observer, self._live, self._supervisor
 
     def _config(self) -> ServerConfig:
         return self.config
@@ -216,7 +215,7 @@ class LocalServer:
         present = (*self._archiving.problems, *self._background.problems, *observed.problems)
         present += (*self._observer.problems, *self._background.failing_work)
         present += self.passwords.problems
-        steps = observed.promotion_steps + self.upgrade.progress
+        steps = observed.promotion_steps + self.upgrade_progress
         supervisor = self._supervisor
         observed = updated(observed, problems=present, promotion_steps=steps)
         watchdog_error = supervisor.watchdog.attempts.report

@@ -10,15 +10,14 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, slot_files
 from pgregent.adapters.postgres.archive import archive_status
-from pgregent.adapters.postgres.live_config import LiveConfig
-from pgregent.adapters.postgres.monitor.observer import Observer
 from pgregent.adapters.postgres.own_thread import in_own_loop
 from pgregent.adapters.postgres.process import installation
 from pgregent.adapters.postgres.process.progress import CHECKPOINTER, POLL_EVERY, Progress
+from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.tablespaces import real_data_dir
 from pgregent.adapters.postgres.wal.control_file import ControlData, controldata
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.errors import Refused
 from pgregent.core.events import Upgraded
 from pgregent.core.types.register import Upgrade
 from pgregent.ports.postgres import Upstream
@@ -65,31 +64,15 @@ there is no bundle yet, and no bytes at its end."""
 log = logging.getLogger("pgregent")
 
 
-async def _no_peer_client(api_url: str, upgrade_id: int, offset: int) -> bytes | None:
-    raise Unavailable("peer", f"cannot fetch files from {api_url}: no peer client is set up")
-
-
 class Upgrader:
     """Implements ports.postgres.Upgrades, which documents the methods."""
 
-    def __init__(
-        self,
-        config: Callable[[], ServerConfig],
-        observer: Observer,
-        live: LiveConfig,
-        use_bin_dir: Callable[[Path], Awaitable[None]],
-        stop_unguarded: Callable[[], Awaitable[object]],
-    ) -> None:
-        self._config = config
-        self._observer = observer
-        self._live = live
-        self._use_bin_dir = use_bin_dir
-        self._stop_unguarded = stop_unguarded
-        self.fetch: FetchBundle = _no_peer_client
+    def __init__(self, server: LocalServer, fetch: FetchBundle) -> None:
+        self._server = server
+        self._observer, self._live, self._supervisor = server.parts
+        self._fetch_chunk = fetch
         self.step = ""
         """What the running step has last done, for people."""
-        self.progress = 0
-        """Grows while this standby builds its new cluster, and so keeps the primary waiting."""
         self._lock = asyncio.Lock()
         """A step begins only after the one that it replaces has stopped its programs."""
         self._files = FileRunner("upgrade")
@@ -105,7 +88,7 @@ class Upgrader:
         log.info("upgrade: %s", step)
 
     def _workspace(self) -> contextlib.AbstractAsyncContextManager[programs.Programs]:
-        config = self._config()
+        config = self._server.config
         assert self._cluster is not None
         return programs.workspace(
             _work_dir(config), config.owner, self._cluster, _data_dirs(config)
@@ -113,7 +96,7 @@ class Upgrader:
 
     async def prepare(self, upgrade: Upgrade) -> None:
         async with self._lock:
-            config = self._config()
+            config = self._server.config
             self.step = ""
             await asyncio.to_thread(_check_version, config, upgrade)
             async with config.local_session() as conn:
@@ -138,7 +121,7 @@ class Upgrader:
             await run.check(new.bin_dir / "pg_resetwal", "-l", first, new.data_dir)
 
     async def drain(self) -> None:
-        async with self._lock, self._config().local_session() as conn:
+        async with self._lock, self._server.config.local_session() as conn:
             self._drained = consumers.Drained()
             if await consumers.logical_slots(conn):
                 await self._live.lock_out_writers()
@@ -146,7 +129,7 @@ class Upgrader:
 
     async def run(self, upgrade: Upgrade) -> Upgraded:
         async with self._lock:
-            config = self._config()
+            config = self._server.config
             before = await self._files(self._check_stopped_cluster, config, upgrade)
             await in_own_loop(config.data_dir, partial(self._pg_upgrade, config, upgrade, before))
             after = await self._files(_finish_new_cluster, config, upgrade, before)
@@ -200,11 +183,11 @@ class Upgrader:
                 await self._bundle_written.wait()
         if self._bundle_of != upgrade_id:
             return None
-        return await asyncio.to_thread(_read_chunk, self._config().state_dir / BUNDLE, offset)
+        return await asyncio.to_thread(_read_chunk, self._server.config.state_dir / BUNDLE, offset)
 
     async def copy(self, upgrade: Upgrade, source: Upstream) -> None:
         async with self._lock, self._counting_restartpoints():
-            config = self._config()
+            config = self._server.config
             self.step = ""
             plan = await self._files(directories.read_plan, config)
             if plan is not None and plan.complete and plan.id == upgrade.id:
@@ -228,14 +211,14 @@ class Upgrader:
     async def _download(self, upgrade: Upgrade, source: Upstream, path: Path) -> None:
         await self._files(write_file, path, b"", durably=False)
         offset = 0
-        while (chunk := await self.fetch(source.api_url, upgrade.id, offset)) != b"":
+        while (chunk := await self._fetch_chunk(source.api_url, upgrade.id, offset)) != b"":
             if chunk is not None:
                 await self._files(_append, path, chunk)
                 offset += len(chunk)
                 self._advance()
 
     def _advance(self) -> None:
-        self.progress += 1
+        self._server.upgrade_progress += 1
 
     @contextlib.asynccontextmanager
     async def _counting_restartpoints(self) -> AsyncGenerator[None]:
@@ -256,21 +239,21 @@ class Upgrader:
 
     async def install(self, upgrade: Upgrade, keep: bool) -> bool:
         async with self._lock:
-            config = self._config()
+            config = self._server.config
             await _stop_programs(config)
-            await self._stop_unguarded()
+            await self._supervisor.stop_unguarded()
             bin_dir = await asyncio.to_thread(_new_bin_dir, config, upgrade)
             if keep:
                 await self._files(directories.install, config, upgrade.id)
             await self._remove_leftovers(config)
             if bin_dir != config.bin_dir:
-                await self._use_bin_dir(bin_dir)
+                await self._server.use_bin_dir(bin_dir)
             self._observer.primary_flush_lsn = self._observer.upstream_lsn = 0
             return await self._files(directories.system_id, config) != upgrade.old_system_id
 
     async def revert(self) -> None:
         async with self._lock:
-            config = self._config()
+            config = self._server.config
             await _stop_programs(config)
             await self._remove_leftovers(config)
 
@@ -287,7 +270,7 @@ class Upgrader:
                 analyze = not upgrade.is_rollback  # The kept member has its statistics.
                 if self._conclusion.upgrade_id != upgrade.id:
                     self._conclusion = conclusion.Conclusion(upgrade.id)
-                config = self._config()
+                config = self._server.config
                 work = partial(self._conclusion.run, config, self._report, analyze=analyze)
                 await in_own_loop(config.data_dir, work)
             finally:
@@ -295,7 +278,7 @@ class Upgrader:
 
     async def remove_old(self, upgrade: Upgrade) -> None:
         async with self._lock:
-            await self._files(directories.remove_old, self._config(), upgrade.major)
+            await self._files(directories.remove_old, self._server.config, upgrade.major)
 
 
 def _work_dir(config: ServerConfig) -> Path:
