@@ -79,6 +79,7 @@ check: dev
 	$(BIN)/ruff format --check
 	$(BIN)/lint-imports
 	$(BIN)/pyright
+	$(BIN)/python -m tests.tools.unknown_keys
 	$(BIN)/python -m tests.checks
 
 SEEDS = 1-500

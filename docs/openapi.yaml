@@ -15,7 +15,7 @@ tags:
   - {name: page, description: the web page}
   - {name: configuration, description: the dynamic configuration}
   - {name: actions, description: operations on the member or the cluster}
-  - {name: signed, description: "requests of pgregent's own commands, signed with the cluster's key"}
+  - {name: signed, description: "requests of pgregent's own commands, signed with the cluster's key; a request with an unknown field gets 400 and the code unknown_option"}
 paths:
   /:
     get:
@@ -945,7 +945,7 @@ paths:
   /pgregent/upgrade:
     post:
       tags: [signed]
-      summary: start, abort or finish a major upgrade on the primary, or roll it back on the kept member
+      summary: start, abort or finish a major upgrade on the primary, roll it back on the kept member, or cancel its check
       security: [{signature: []}]
       responses:
         "202":

@@ -16,6 +16,7 @@ from tests.tools.docs import (
     config_tables,
     messages,
     recipes,
+    source_style,
     state_parts,
     words,
 )
@@ -59,6 +60,7 @@ def mistakes() -> Iterator[str]:
     yield from messages.mistakes()
     yield from recipes.mistakes(ROOT)
     yield from state_parts.mistakes()
+    yield from source_style.mistakes(ROOT)
     yield from outdated_mutants()
     yield from workflows.mistakes()
 

@@ -1,6 +1,6 @@
 """Each alert in deploy/monitoring/alerts.yml fires when it should, and only then.
 
-Prometheus' promtool evaluates the rules on prepared time series.
+Prometheus' promtool evaluates the alerts on prepared time series.
 """
 
 import subprocess
