@@ -11,7 +11,7 @@ from pgregent.core.fitness.wraparound import OldestId
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.register import Register
 from pgregent.doctor.probe_results import Probes
-from pgregent.messages.status import MemberStatus, Status
+from pgregent.messages.status import MemberStatus, ProblemStatus, Status
 from pgregent.ports.health import DcsFacts, Disk
 from pgregent.ports.unchecked import Unchecked
 
@@ -123,7 +123,7 @@ class Cluster:
     register: Register | None
     statuses: Mapping[str, Status | None]
     """Each agent's own status; None if it did not answer."""
-    problems: Mapping[str, list[dict[str, str]]]
+    problems: Mapping[str, list[ProblemStatus]]
     facts: Mapping[str, Facts] = field(default_factory=dict[str, Facts])
     probes: Mapping[str, Probes] = field(default_factory=dict[str, Probes])
 
