@@ -120,3 +120,25 @@ def test_pg_wal_may_be_newer_than_the_data_directory(config: ServerConfig) -> No
         inspection.run(config, running=True, marks=True)
     markers.write_list(config, older)
     assert Inspection().prepare_start(config) is None
+
+
+def after_new_wal(config: ServerConfig) -> markers.KnownPart:
+    inspection = Inspection()
+    inspection.wal_end = Position(1, 100)
+    assert inspection.run(config, running=True, marks=True) is None
+    known = markers.read_list(config)["pg_wal"]
+    assert known.wal_counter
+    return known
+
+
+def test_new_wal_leaves_the_marker_as_older_agents_expect(config: ServerConfig, wal: Path) -> None:
+    known = after_new_wal(config)
+    assert (wal / known.marker).read_text() == f"{known.counter:020}\n"
+
+
+def test_recreated_markers_fit_a_list_that_was_not_saved(config: ServerConfig, wal: Path) -> None:
+    known = after_new_wal(config)
+    for file in wal.glob("pgsql_tmp*"):
+        file.unlink()
+    markers.create(config, known)
+    assert Inspection().run(config, running=True, marks=True) is None

@@ -24,7 +24,8 @@ from pgregent.utilities.atomic_files import create_file, file_mode, fsync_dir
 LIST_FILE = f"global/{DISK_MARKER}disks.json"
 """It is in a subdirectory, because pg_rewind does copy such a name from the top level."""
 _DIGITS = 20
-_LINE = _DIGITS + 1
+_WAL_SUFFIX = "_wal"
+"""The WAL's counter has a file of its own, because older agents compare the whole marker."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,7 +38,7 @@ class KnownPart:
     """The marker's file name; empty if the location has none."""
     counter: int = 0
     wal_counter: int = 0
-    """The second line of pg_wal's marker, which advances whenever the WAL has grown."""
+    """A second counter for pg_wal, which advances whenever the WAL has grown; 0 if none exists."""
     doubt: str = ""
     """The value of a `StorageCondition` if the server has run without this part."""
 
@@ -60,15 +61,14 @@ def check(known: KnownPart, location: str) -> Marker:
     if not known.marker:
         return Marker.NOT_EXPECTED
     try:
-        content = Path(location, known.marker).read_bytes()
+        counter = Path(location, known.marker).read_text(errors="replace")
+        if known.wal_counter:
+            wal_counter = Path(location, known.marker + _WAL_SUFFIX).read_text(errors="replace")
+            # Recovery replays WAL that is newer than the list, but older WAL lacks commits.
+            if wal_counter < _text(known.wal_counter):
+                return Marker.OUTDATED
     except (FileNotFoundError, NotADirectoryError):
         return Marker.ABSENT
-    text = content.decode(errors="replace")
-    counter = text[:_LINE]
-    wal_counter = text[_LINE:]
-    # Recovery replays WAL that is newer than the data directory, but older WAL lacks commits.
-    if known.wal_counter and wal_counter < _text(known.wal_counter):
-        return Marker.OUTDATED
     # The marker is advanced before the list, so a crash can leave it one ahead.
     is_current = counter in map(_text, (known.counter, known.counter + 1))
     return Marker.CURRENT if is_current else Marker.OUTDATED
@@ -78,35 +78,44 @@ def create(config: ServerConfig, part: KnownPart) -> KnownPart:
     """Mark the part's location, and return the changed record. The marker keeps its name, so that
     the disk that was marked before counts as outdated."""
     name = part.marker if _is_marker(part.marker) else f"{DISK_MARKER}{secrets.token_hex(8)}"
-    path = Path(part.location, name)
-    try:
-        path.unlink(missing_ok=True)
-        _create(config, path, _text(part.counter + 1))
-        fsync_dir(path.parent)
-    except OSError:
-        path.unlink(missing_ok=True)
-        raise
-    return replace(part, marker=name, counter=part.counter + 1, wal_counter=0)
+    if part.wal_counter:
+        _create_counter(config, Path(part.location, name + _WAL_SUFFIX), part.wal_counter)
+    _create_counter(config, Path(part.location, name), part.counter + 1)
+    return replace(part, marker=name, counter=part.counter + 1)
 
 
 def advance(known: KnownPart) -> int:
     """Raise the marker's counter, and return it."""
-    _write_line(known, 0, known.counter + 1)
+    _overwrite_counter(Path(known.location, known.marker), known.counter + 1)
     return known.counter + 1
 
 
-def advance_wal(known: KnownPart) -> int:
-    """Raise the marker's `wal_counter`, and return it."""
-    _write_line(known, 1, known.wal_counter + 1)
+def advance_wal(config: ServerConfig, known: KnownPart) -> int:
+    """Raise the `wal_counter` on the disk, and return it."""
+    path = Path(known.location, known.marker + _WAL_SUFFIX)
+    if known.wal_counter:
+        _overwrite_counter(path, known.wal_counter + 1)
+    else:
+        _create_counter(config, path, 1)
     return known.wal_counter + 1
 
 
-def _write_line(known: KnownPart, line: int, counter: int) -> None:
+def _create_counter(config: ServerConfig, path: Path, counter: int) -> None:
+    try:
+        path.unlink(missing_ok=True)
+        _create(config, path, _text(counter))
+        fsync_dir(path.parent)
+    except OSError:
+        path.unlink(missing_ok=True)
+        raise
+
+
+def _overwrite_counter(path: Path, counter: int) -> None:
     """This creates no file, so it needs no free space, and cannot mark the mount point of a disk
     that has just been unmounted."""
-    fd = os.open(Path(known.location, known.marker), os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+    fd = os.open(path, os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
     try:
-        os.pwrite(fd, _text(counter).encode(), line * _LINE)
+        os.write(fd, _text(counter).encode())
         os.fdatasync(fd)
     finally:
         os.close(fd)
@@ -115,6 +124,7 @@ def _write_line(known: KnownPart, line: int, counter: int) -> None:
 def remove(known: KnownPart) -> None:
     if _is_marker(known.marker):
         Path(known.location, known.marker).unlink(missing_ok=True)
+        Path(known.location, known.marker + _WAL_SUFFIX).unlink(missing_ok=True)
 
 
 def _is_marker(name: str) -> bool:

@@ -54,7 +54,7 @@ class Upkeep:
                 marked = _marked(config, part, known.get(key), advances=advances)
                 if part.is_wal and marked.marker and wal_end != self._marked_wal_end:
                     with suppress(OSError):
-                        marked = replace(marked, wal_counter=markers.advance_wal(marked))
+                        marked = replace(marked, wal_counter=markers.advance_wal(config, marked))
                 new[key] = replace(marked, doubt=doubt)
             elif key in known or running:
                 before = known.get(key, KnownPart(location=part.location, has_data=True))
