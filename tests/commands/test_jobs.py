@@ -147,3 +147,16 @@ async def test_a_job_with_another_subject_begins_after_the_clean_up() -> None:
     while (await jobs.poll("key")).result is None:
         pass
     assert work.events == ["began", "cleaned up"] * 2
+
+
+async def test_a_job_also_waits_for_the_clean_up_of_the_last_job_but_one() -> None:
+    jobs = JobTable(cancelled="", keeps_outcomes=False)
+    work = Work()
+    work.may_clean_up.clear()
+    for name in ("first", "second", "third"):
+        await jobs.run("key", work, owner=name, subject=name)
+    work.may_clean_up.set()
+    work.may_end.set()
+    while (await jobs.poll("key")).result is None:
+        pass
+    assert work.events == ["began", "cleaned up"] * 2

@@ -120,7 +120,12 @@ class JobTable:
 async def _do(work: Work[T], job: _Job, *, instead_of: _Job | None) -> T:
     if instead_of is not None:
         instead_of.cancel()
-        await asyncio.wait({instead_of.task})
+        try:
+            await asyncio.wait({instead_of.task})
+        except asyncio.CancelledError:
+            # The next job waits only for this one, and must not begin during that clean-up.
+            await asyncio.wait({instead_of.task})
+            raise
     try:
         with file_errors("could not access", name_file=True):
             return await work(job.show)
