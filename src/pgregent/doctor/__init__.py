@@ -10,9 +10,7 @@ If a check needs a fact that `Cluster` lacks, add it to the first of these types
   refreshes it regularly, and the metrics can show it.
 - `Problem` (a kind in core/types/problem_kinds.py), if it needs an alert, or if the core or
   `pgregent why` must know it. The agent watches for it all the time, mostly in
-  adapters/postgres/monitor/. Each problem becomes a finding without a check of its own, and a gauge
-  through `PROBLEMS` in api/metrics.py. Add its alert to deploy/monitoring/alerts.yml, to
-  docs/monitoring.md and to tests/monitoring/test_alerts.py.
+  adapters/postgres/monitor/. The docstring of problem_kinds.py lists the steps.
 - `Unapplied` (agent/unapplied.py), if a configured setting is not in effect. `pgregent edit-config`
   and `pgregent reload` report these too.
 - `Facts` (facts.py, filled by gather.py and queries.py), if a quick read finds it. Facts are

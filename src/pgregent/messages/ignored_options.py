@@ -32,8 +32,8 @@ def without_ignored_options(request: T, fetch_status: Callable[[], Status]) -> T
         else:
             raise Refused(
                 f"{fetch_status()['name']}: its agent is of an older release, which would ignore "
-                f'the option "{declared.name}"; upgrade that agent, or leave the option out',
-                "unknown_option",
+                f'the option "{declared.name}"; first upgrade pgregent there',
+                "old_release",
             )
     return replace(cast(Any, request), **changes)
 

@@ -4,9 +4,9 @@ A request is a frozen dataclass that names its path and the type of its answer. 
 it to `client.agent_requests.ask_agent`, and the agent serves it with `api.signed.route`.
 
 To add an option, add a field with a default. It is sent only if it has another value, and an agent
-that does not know it refuses the request. Agents up to 0.4.0 would ignore it instead, so commands
-do not send them such a request (see `ignored_options.py`). A new field of an answer needs a default
-too, because older agents leave it out.
+that does not know it refuses the request. Agents up to 0.4.0 would ignore it instead. Their status
+lacks `refuses_unknown_fields`, so commands do not send them such a request (`ignored_options.py`).
+A new field of an answer needs a default too, because older agents leave it out.
 """
 
 from dataclasses import dataclass, field

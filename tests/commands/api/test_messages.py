@@ -92,7 +92,7 @@ async def test_no_option_is_sent_to_an_agent_that_would_ignore_it(
     async with old_agent(release, received) as port:
         with pytest.raises(Refused) as refused:
             await ask(port, asked)
-    assert refused.value.code == "unknown_option"
+    assert refused.value.code == "old_release"
     assert not received
 
 

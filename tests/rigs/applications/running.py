@@ -51,8 +51,10 @@ def _program(driver: str) -> tuple[list[str | Path], dict[str, str]]:
 
 
 class Application:
-    """A process whose workers each insert a row into TABLE, and pause. Unless it has the driver's
-    `defaults`, it uses the string of `pgregent dsn` and the pool from the manual's own text.
+    """A process whose workers keep inserting rows into TABLE, with a pause after each row.
+
+    It connects with the string that `pgregent dsn` prints, and with the pool that
+    docs/applications.md shows. If `defaults` is true, it uses the driver's default settings.
     `prefix` is a command that executes it, for example in a namespace."""
 
     def __init__(

@@ -527,8 +527,8 @@ class Checker:
 
     @staticmethod
     def _reasons(register: Register, expected: list["Node"]) -> str:
-        """Return "" if each member of the healthy cluster reports its true state (L3), or else the
-        first wrong report."""
+        """Return "" if each member of the healthy cluster reports its true state, or else the
+        first wrong report. This is the invariant L3 of README.md."""
         name, term = register.primary.name, register.term
         for node in expected:
             why = node.agent.state.why if node.agent else ""

@@ -53,7 +53,7 @@ async def respond(served: Served[R], body: Body) -> web.Response:
     try:
         request = read_request(served.kind, body)
     except UnknownField as error:
-        why = f"{error}: upgrade this agent, which is of release {__version__}, or leave it out"
+        why = f"{error}: upgrade this agent, which is of release {__version__}"
         return error_response(400, why, "unknown_option")
     except Malformed as error:
         raise web.HTTPBadRequest(reason=str(error)) from None

@@ -4,7 +4,11 @@ A new kind of target needs:
 
 - a class here, as a member of `RecoveryTarget`;
 - a field and an entry of `_TARGETS` in `restore/request.py`, and an option in `cli/restore.py`;
-- a case in `_Planner._locate` of `restore/plan.py`, which finds it with `restore/wal_search.py`.
+- a case in `_Planner._locate` of `restore/plan.py`, which finds it with `restore/wal_search.py`;
+- a test in tests/restore, a sentence in docs/backup.md, and a regenerated docs/commands.md.
+
+The planner turns most targets into an `LsnTarget`. So PostgreSQL gets the `parameters` of a new
+kind only with `restore --method`, where the archive cannot be searched first.
 """
 
 from dataclasses import dataclass
@@ -68,7 +72,8 @@ class RestorePoint:
 LocatedTarget = EndOfArchive | TimeTarget | LsnTarget
 """A target that can be compared with a backup. Any other is first searched for in the WAL."""
 RecoveryTarget = LocatedTarget | RestorePoint
-"""`str` gives a target as the operator reads it, and `parameters` as PostgreSQL does."""
+"""`str` gives a target as the value of its option. That text is shown to the operator, but also
+sent to the agent, so the option's parser must accept it."""
 
 
 def time_of(target: RecoveryTarget) -> datetime | None:

@@ -163,11 +163,6 @@ class Restore:
         return usual, planned
 
     def _plan(self, name: str) -> RestorePlan | UndoPlan:
-        has_new_options = self._request.label or self._request.ignored_databases
-        if has_new_options and not self._agents[name].checks:
-            raise Refused(
-                f"for --set and --ignore-database, first upgrade pgregent on {name}", "old_release"
-            )
         return self._jobs.run(name, PlanRestore(**self._common, wanted=self._request))
 
     def check_members(self, restoring: str, data: RestorePlan | UndoPlan | PreparedData) -> None:

@@ -25,6 +25,7 @@ _NEW_TABLESPACE = re.compile(r'CREATE \d+ "(/.*)')
 _LAST_READ = re.compile(r"error in WAL record at (\w+/\w+)")
 
 Records = list[tuple[int, str]]
+"""The LSN of each WAL record, and the text that pg_waldump prints for it after "desc:"."""
 
 
 class WalSearch:

@@ -1,4 +1,16 @@
-"""The kinds of a `Problem`. Scripts, metrics and other releases know them by these values."""
+"""The kinds of a `Problem`. Scripts, metrics and other releases know them by these values.
+
+A problem is a finding of `pgregent doctor` that has an alert. It needs no check function, but:
+
+1. its kind here, and a monitor that reports it, called from adapters/postgres/monitor/health.py;
+2. a severity and a remedy in `KINDS` (doctor/findings.py), and a gauge in api/metrics.py;
+3. an alert in deploy/monitoring/alerts.yml, with a case in tests/monitoring/test_alerts.py;
+4. a section in docs/troubleshooting.md, and entries in docs/monitoring.md for the finding, the
+   metric and the alert.
+
+A problem also prevents a failback to its member, unless core/operations/failback.py exempts its
+kind. A primary of an older release does not know a new exemption.
+"""
 
 ARCHIVE_FAILING = "archive_failing"
 """WAL waits for the archive, and archiving it fails."""

@@ -1,4 +1,8 @@
-"""What agents and poolers send each other. Other releases read it, so its JSON keys stay."""
+"""What agents and poolers send each other. Other releases read it, so its JSON keys stay.
+
+If you add a heartbeat field that changes constantly, list it in `BEAT_FIELDS` or `WAL_FIELDS` in
+core/codec.py. Otherwise every heartbeat makes all peers decide (see core/pace.py).
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,4 +1,5 @@
-"""Tests when the core refuses a migration from Patroni or back, and what it writes otherwise."""
+"""Tests when a migration from Patroni or back is refused, and which register and saved state an
+accepted migration produces."""
 
 from dataclasses import replace
 from typing import Any
