@@ -26,6 +26,7 @@ from pgregent.api.client import fetch_statuses
 from pgregent.api.forward import SignedClient
 from pgregent.api.signed.wal import fetch_wal
 from pgregent.core.errors import Unavailable
+from pgregent.messages.operations import EndDamping
 from pgregent.ports.time_limits import time_limit
 from tests.rigs.api.members import node, primary, served
 from tests.rigs.waiting import LIMIT_S, eventually
@@ -112,7 +113,7 @@ async def connect(kind: str, host: str, to: Listener) -> None:
             finally:
                 await channel.close()
         case "forward":
-            await SignedClient(KEY, None).start(url, "/", {})
+            await SignedClient(KEY, None).start(url, EndDamping(term=1))
         case "wal":
             await fetch_wal(SignedClient(KEY, None), url, 1, 0, 1)
         case "commands":
