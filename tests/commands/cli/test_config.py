@@ -149,7 +149,7 @@ def test_all_errors_are_reported_before_warnings(tmp_path: Path) -> None:
 
 @pytest.mark.needs("postgresql-15")
 def test_postgresql_is_started_without_parameters_that_it_does_not_know(tmp_path: Path) -> None:
-    text = (REPORT.parent / "config" / "patroni" / "removed-parameter.yml").read_text()
+    text = (REPORT.parents[1] / "patroni/files/patroni/removed-parameter.yml").read_text()
     file = tmp_path / "agent.yml"
     file.write_text(text.replace("/srv/pg/data", str(tmp_path / "data")))
     done = check(file)
