@@ -33,10 +33,11 @@ class Gate:
         self._client()
 
     def heard(self, record: Record) -> None:
-        """Note a heartbeat, unless a newer one is known, as adapters/entry/route_feed.py does."""
+        """Note a heartbeat, unless a newer one is recent, as adapters/entry/route_feed.py does."""
         name, register = record.incarnation.name, record.register
         before = self.records.get(name)
-        if before is None or record.beat >= before.record.beat:
+        is_silent = before is None or self.world.now - before.at > STALE_AFTER
+        if is_silent or record.beat >= before.record.beat:
             self.records[name] = TimedRecord(record, self.world.now)
         if register is not None and (self.newest is None or replaces(register, self.newest)):
             self.newest = register
