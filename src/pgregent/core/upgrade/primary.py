@@ -27,7 +27,7 @@ from pgregent.core.routing.poolers import ensure_paused, pause_refusal
 from pgregent.core.state import State
 from pgregent.core.state.operations import Pause, Upgrading
 from pgregent.core.synchronous.sync_sets import make_sync_set
-from pgregent.core.timing import CATCH_UP_LIMIT, UPGRADE_PAUSE, UPGRADE_WAIT
+from pgregent.core.timing import CATCH_UP_LIMIT, STEP_TIMEOUT, UPGRADE_PAUSE, UPGRADE_WAIT
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.register import (
     ANALYZING,
@@ -269,7 +269,7 @@ def _commit_when_ready(
     remaining = {m.name for m in listed} - failed - {upgrade.kept}
     can_succeed = could_count and len(remaining) >= needed and upgrade.kept not in failed
     is_worthwhile = state.now < operation.enough_at + CATCH_UP_LIMIT if enough else can_succeed
-    if working and waited < UPGRADE_WAIT and is_worthwhile:
+    if working and waited < _progress_timeout(state, upgrade, list(working)) and is_worthwhile:
         state.explain(
             "upgrading",
             f"upgrade: waiting for {', '.join(working)} to link the new cluster's files",
@@ -288,6 +288,15 @@ def _commit_when_ready(
     state.explain("upgrading", "upgrade: storing the new cluster in the DCS")
     done = replace(upgrade, start_lsn=result.checkpoint_lsn, members=(state.me, *ready))
     write_new_term(state, _committed(state, register, done, result.system_id, counted))
+
+
+def _progress_timeout(state: State, upgrade: Upgrade, awaited: list[str]) -> float:
+    """Seconds for which the stopped primary waits while the `awaited` standbys make no progress.
+    The kept standby builds no files. If it runs, and neither has the last checkpoint nor replays
+    WAL, it has missed the end of the stream, and waiting only prolongs the downtime."""
+    record = state.recent_record(upgrade.kept) if awaited == [upgrade.kept] else None
+    is_running = record is not None and record.state is PgState.STANDBY
+    return STEP_TIMEOUT if is_running else UPGRADE_WAIT
 
 
 def _committed(
