@@ -113,6 +113,23 @@ KINDS = {
     "repository_unreadable": Kind(
         severity=WARNING, remedy="run `pgbackrest info` on this member's host"
     ),
+    "backup_damaged": Kind(
+        severity=CRITICAL,
+        remedy="keep the older backups; repair the pages, then run `pgregent backup run`",
+    ),
+    "backup_failing": Kind(
+        severity=WARNING, remedy="`pgregent backup run` shows the cause; correct it"
+    ),
+    "backup_test_overdue": Kind(
+        severity=WARNING, remedy="`pgregent backup test` shows the cause; correct it"
+    ),
+    "foreign_timeline": Kind(
+        severity=CRITICAL,
+        remedy="find the copy that writes to this archive, and give it an archive of its own",
+    ),
+    "foreign_archive": Kind(
+        severity=CRITICAL, remedy="give this cluster an archive of its own; see docs/backup.md"
+    ),
     "backup_untested": Kind(severity=NOTE, remedy="run `pgregent backup test`"),
     "backup_unknown": Kind(
         severity=NOTE, remedy="monitor the backups with the tool that takes them"
