@@ -26,8 +26,8 @@ def cluster_timing() -> dict[str, float]:
 
 
 def member_environment() -> dict[str, str]:
-    """Return the timeout factor and `cluster_timing()` as environment variables, for a member whose
-    files have to stay as the manual has them."""
+    """Return the environment variables that give a member the tests' longer timeouts. A test that
+    follows the manual uses them, because it must not edit the member's configuration file."""
     timing = cluster_timing().items()
     return environment() | {f"PGREGENT_{key.upper()}": f"{s:g}" for key, s in timing}
 

@@ -15,7 +15,7 @@ Changes: durable, operations, role, server.
 
 from dataclasses import replace
 
-from pgregent.core.cluster.lost_register import RESTORE_SKIPPED_TERMS
+from pgregent.core.cluster.lost_register import LOST_REGISTER_SKIPPED_TERMS
 from pgregent.core.effects import Seal, Stop
 from pgregent.core.events import Switchover
 from pgregent.core.failover.standby_leader import (
@@ -43,7 +43,7 @@ from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Vote
 from pgregent.core.types.register import NOBODY, Register, Term
 
-SKIPPED_TERMS = RESTORE_SKIPPED_TERMS + 8
+SKIPPED_TERMS = LOST_REGISTER_SKIPPED_TERMS + 8
 """How many term (timeline) numbers a standby cluster skips when it is promoted. The upstream
 cluster may still use them, even after a restore of its DCS, which skips terms too."""
 STAYS_STOPPED = Reason(

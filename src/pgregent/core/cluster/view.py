@@ -47,7 +47,7 @@ def accept_register(state: State, register: Register) -> None:
     state.durable = replace(state.durable, register=register, sealed_seq=0)
     state.dcs.seq_seen_at = state.now
     state.dcs.absent_since = None
-    _note_register_restored(state, register)
+    _note_register_recreated(state, register)
     if changed:
         state.dcs.register_seen_at = state.now
         if register.electing:
@@ -101,7 +101,7 @@ def handle_register_read(
         if newest is None:
             return
         if register.is_copy_of(newest):
-            _note_register_restored(state, newest)
+            _note_register_recreated(state, newest)
             if register != newest:
                 # This copy came from a member of an older release, and lacks the newer fields.
                 state.durable = replace(state.durable, register=register)
@@ -156,7 +156,7 @@ def _note_register_lost(state: State, shown: int) -> None:
     state.dcs.loss.seq = shown
 
 
-def _note_register_restored(state: State, register: Register) -> None:
+def _note_register_recreated(state: State, register: Register) -> None:
     """Record that the DCS holds the newest register. If it had lost it, announce the recovery."""
     if state.dcs.lost:
         state.announce("dcs_restored", register.why)
@@ -235,7 +235,7 @@ def handle_cas_result(state: State, answer: CasAnswer) -> None:
         return
     state.dcs.cas = None
     if answer.done:
-        _note_register_restored(state, answer.effect.register)
+        _note_register_recreated(state, answer.effect.register)
         accept_register(state, answer.effect.register)
         state.server.written_seq = answer.effect.register.seq
         if state.register is not None and state.register.is_copy_of(answer.effect.register):
