@@ -877,6 +877,20 @@ paths:
         "403": {$ref: "#/components/responses/Forbidden"}
         "408": {$ref: "#/components/responses/Error"}
         "409": {description: it has another one}
+  /pgregent/regular-facts:
+    post:
+      tags: [signed]
+      summary: this member's facts and last probes, for the agents' regular checks
+      security: [{signature: []}]
+      responses:
+        "200":
+          description: the facts; internal to pgregent
+          content:
+            application/json: {schema: {type: object}}
+        "400": {$ref: "#/components/responses/Error"}
+        "401": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "408": {$ref: "#/components/responses/Error"}
   /pgregent/probes:
     post:
       tags: [signed]

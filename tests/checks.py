@@ -14,6 +14,7 @@ from tests.tools.docs import (
     check,
     command_tables,
     config_tables,
+    finding_tables,
     messages,
     recipes,
     source_style,
@@ -29,6 +30,9 @@ def outdated_tables() -> Iterator[str]:
         text = (ROOT / "docs" / page).read_text(encoding="utf-8")
         if config_tables.fill_page(text, module.tables()) != text:
             yield f"docs/{page} is outdated: run `python -m {module.__name__} docs/{page}`"
+    for path, text in finding_tables.files().items():
+        if path.read_text(encoding="utf-8") != text:
+            yield f"{path.relative_to(ROOT)} is outdated: run `python -m {finding_tables.__name__}`"
 
 
 def undescribed_keys() -> Iterator[str]:

@@ -15,8 +15,9 @@ groups:
       # The second condition is for agents of older releases.
       - alert: PgregentCommitsWait
         expr: >-
-          max by (scope) (pgregent_commits_blocked) == 1
-          or sum by (scope) (patroni_postgres_streaming) < max by (scope) (pgregent_rule_k)
+          (max by (scope) (pgregent_commits_blocked) == 1
+          or sum by (scope) (patroni_postgres_streaming) < max by (scope) (pgregent_rule_k))
+          unless on (scope) pgregent_finding_ignored{kind="commits_blocked"}
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -32,7 +33,9 @@ groups:
           runbook: docs/troubleshooting.md#an-agent-does-not-start
 
       - alert: PgregentDcsUnreachable
-        expr: time() - patroni_dcs_last_seen > 60
+        expr: >-
+          time() - patroni_dcs_last_seen > 60
+          unless on (scope) pgregent_finding_ignored{kind="dcs_unreachable"}
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.name }} of {{ $labels.scope }} cannot reach the DCS, or the DCS has lost its data"
@@ -47,7 +50,9 @@ groups:
           runbook: docs/messages.md#members-are-missing
 
       - alert: PgregentPostgresDown
-        expr: patroni_postgres_running == 0
+        expr: >-
+          patroni_postgres_running == 0
+          unless on (scope) pgregent_finding_ignored{kind="postgres_down"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -56,7 +61,9 @@ groups:
 
       # Exclude a delayed standby from this alert, PgregentStandbyStuck and PgregentStandbyBehind.
       - alert: PgregentStandbyDoesNotStream
-        expr: patroni_replica == 1 and patroni_postgres_streaming == 0
+        expr: >-
+          patroni_replica == 1 and patroni_postgres_streaming == 0
+          unless on (scope) pgregent_finding_ignored{kind="not_streaming"}
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -64,7 +71,9 @@ groups:
           runbook: docs/troubleshooting.md#a-standby-does-not-come-back
 
       - alert: PgregentCatalogLocked
-        expr: pgregent_catalog_locked == 1
+        expr: >-
+          pgregent_catalog_locked == 1
+          unless on (scope) pgregent_finding_ignored{kind="catalog_locked"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -72,7 +81,9 @@ groups:
           runbook: docs/troubleshooting.md#a-system-catalog-is-locked
 
       - alert: PgregentCpuThrottled
-        expr: pgregent_cpu_throttled == 1
+        expr: >-
+          pgregent_cpu_throttled == 1
+          unless on (scope) pgregent_finding_ignored{kind="cpu_throttled"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -80,7 +91,9 @@ groups:
           runbook: docs/troubleshooting.md#a-cpu-limit-is-used-up
 
       - alert: PgregentStandbyStuck
-        expr: pgregent_standby_stuck == 1
+        expr: >-
+          pgregent_standby_stuck == 1
+          unless on (scope) pgregent_finding_ignored{kind="standby_stuck"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -88,7 +101,9 @@ groups:
           runbook: docs/troubleshooting.md#a-standby-gets-no-wal
 
       - alert: PgregentLocaleMissing
-        expr: pgregent_locale_missing == 1
+        expr: >-
+          pgregent_locale_missing == 1
+          unless on (scope) pgregent_finding_ignored{kind="locale_missing"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -96,7 +111,9 @@ groups:
           runbook: docs/troubleshooting.md#a-locale-is-missing
 
       - alert: PgregentMemberUnfit
-        expr: pgregent_member_unfit == 1
+        expr: >-
+          pgregent_member_unfit == 1
+          unless on (scope) pgregent_finding_ignored{kind="member_unfit"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -104,7 +121,9 @@ groups:
           runbook: docs/troubleshooting.md#a-member-is-unfit
 
       - alert: PgregentStorageMissing
-        expr: pgregent_storage_missing == 1
+        expr: >-
+          pgregent_storage_missing == 1
+          unless on (scope) pgregent_finding_ignored{kind="storage_missing"}
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -112,7 +131,9 @@ groups:
           runbook: docs/troubleshooting.md#a-disk-is-missing
 
       - alert: PgregentStorageIncomplete
-        expr: pgregent_storage_incomplete == 1
+        expr: >-
+          pgregent_storage_incomplete == 1
+          unless on (scope) pgregent_finding_ignored{kind="storage_incomplete"}
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -120,14 +141,18 @@ groups:
           runbook: docs/troubleshooting.md#a-member-has-run-without-a-disk
 
       - alert: PgregentChecksumFailure
-        expr: pgregent_checksum_failure == 1
+        expr: >-
+          pgregent_checksum_failure == 1
+          unless on (scope) pgregent_finding_ignored{kind="checksum_failure"}
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}: pages on {{ $labels.name }} have failed their checksums"
           runbook: docs/troubleshooting.md#a-checksum-fails
 
       - alert: PgregentTablespaceStalled
-        expr: pgregent_tablespace_stalled == 1
+        expr: >-
+          pgregent_tablespace_stalled == 1
+          unless on (scope) pgregent_finding_ignored{kind="tablespace_stalled"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -135,7 +160,9 @@ groups:
           runbook: docs/troubleshooting.md#a-tablespace-hangs
 
       - alert: PgregentWorkFailing
-        expr: pgregent_work_failing == 1
+        expr: >-
+          pgregent_work_failing == 1
+          unless on (scope) pgregent_finding_ignored{kind="work_failing"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -143,7 +170,9 @@ groups:
           runbook: docs/troubleshooting.md#work-keeps-failing
 
       - alert: PgregentWraparound
-        expr: pgregent_wraparound == 1
+        expr: >-
+          pgregent_wraparound == 1
+          unless on (scope) pgregent_finding_ignored{kind="wraparound"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -151,7 +180,9 @@ groups:
           runbook: docs/troubleshooting.md#transaction-ids-run-out
 
       - alert: PgregentDurabilityReduced
-        expr: pgregent_durability_reduced == 1
+        expr: >-
+          pgregent_durability_reduced == 1
+          unless on (scope) pgregent_finding_ignored{kind="durability_reduced"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -159,7 +190,9 @@ groups:
           runbook: docs/troubleshooting.md#a-setting-lets-commits-be-lost
 
       - alert: PgregentSiteUnprotected
-        expr: pgregent_site_unprotected == 1
+        expr: >-
+          pgregent_site_unprotected == 1
+          unless on (scope) pgregent_finding_ignored{kind="site_unprotected"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -167,7 +200,9 @@ groups:
           runbook: docs/sites.md#while-a-site-is-missing
 
       - alert: PgregentSiteUnknown
-        expr: pgregent_site_unknown == 1
+        expr: >-
+          pgregent_site_unknown == 1
+          unless on (scope) pgregent_finding_ignored{kind="site_unknown"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -178,6 +213,7 @@ groups:
         expr: >-
           max by (scope) (patroni_xlog_location)
           - on (scope) group_right () (patroni_xlog_replayed_location > 0) > 1e8
+          unless on (scope) pgregent_finding_ignored{kind="replay_lag"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -185,7 +221,9 @@ groups:
           runbook: docs/troubleshooting.md#replication-lags
 
       - alert: PgregentReplayPaused
-        expr: patroni_xlog_paused == 1
+        expr: >-
+          patroni_xlog_paused == 1
+          unless on (scope) pgregent_finding_ignored{kind="replay_paused"}
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -193,7 +231,9 @@ groups:
           runbook: docs/troubleshooting.md#replication-lags
 
       - alert: PgregentArchiveFailing
-        expr: pgregent_archive_failing == 1
+        expr: >-
+          pgregent_archive_failing == 1
+          unless on (scope) pgregent_finding_ignored{kind="archive_failing"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -202,14 +242,18 @@ groups:
 
       # This alert and PgregentSlotLost fire for a day, or until <data_dir>.pgregent/incidents.json is removed.
       - alert: PgregentArchiveGap
-        expr: pgregent_archive_gap == 1
+        expr: >-
+          pgregent_archive_gap == 1
+          unless on (scope) pgregent_finding_ignored{kind="archive_gap"}
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} reports a gap in the WAL archive; take a base backup"
           runbook: docs/troubleshooting.md#the-archive-has-a-gap
 
       - alert: PgregentNoBackup
-        expr: max by (scope) (pgregent_last_backup_timestamp_seconds) == 0
+        expr: >-
+          max by (scope) (pgregent_last_backup_timestamp_seconds) == 0
+          unless on (scope) pgregent_finding_ignored{kind="no_backup"}
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -218,7 +262,9 @@ groups:
 
       # Eight days allow for weekly backups. Lower the limit if yours are daily.
       - alert: PgregentBackupOld
-        expr: time() - max by (scope) (pgregent_last_backup_timestamp_seconds != 0) > 691200
+        expr: >-
+          time() - max by (scope) (pgregent_last_backup_timestamp_seconds != 0) > 691200
+          unless on (scope) pgregent_finding_ignored{kind="backup_old"}
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -226,7 +272,9 @@ groups:
           runbook: docs/monitoring.md#backups
 
       - alert: PgregentBackupTestFailed
-        expr: max by (scope) (pgregent_backup_test_failed) == 1
+        expr: >-
+          max by (scope) (pgregent_backup_test_failed) == 1
+          unless on (scope) pgregent_finding_ignored{kind="backup_test_failed"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -234,7 +282,9 @@ groups:
           runbook: docs/monitoring.md#backups
 
       - alert: PgregentRepositoryUnreadable
-        expr: pgregent_repository_unreadable == 1
+        expr: >-
+          pgregent_repository_unreadable == 1
+          unless on (scope) pgregent_finding_ignored{kind="repository_unreadable"}
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -242,7 +292,9 @@ groups:
           runbook: docs/monitoring.md#backups
 
       - alert: PgregentSlotMissing
-        expr: pgregent_slot_missing == 1
+        expr: >-
+          pgregent_slot_missing == 1
+          unless on (scope) pgregent_finding_ignored{kind="slot_missing"}
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -250,14 +302,18 @@ groups:
           runbook: docs/troubleshooting.md#a-standby-lacks-a-logical-slot
 
       - alert: PgregentSlotLost
-        expr: pgregent_slot_lost == 1
+        expr: >-
+          pgregent_slot_lost == 1
+          unless on (scope) pgregent_finding_ignored{kind="slot_lost"}
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} reports that a logical replication consumer is out of sync"
           runbook: docs/troubleshooting.md#a-logical-slot-was-lost
 
       - alert: PgregentSlotUnprotected
-        expr: pgregent_slot_unprotected == 1
+        expr: >-
+          pgregent_slot_unprotected == 1
+          unless on (scope) pgregent_finding_ignored{kind="slot_unprotected"}
         for: 10m
         labels: {severity: info}
         annotations:
@@ -265,7 +321,9 @@ groups:
           runbook: docs/troubleshooting.md#a-logical-consumer-can-get-ahead
 
       - alert: PgregentFailoverLag
-        expr: pgregent_failover_lag == 1
+        expr: >-
+          pgregent_failover_lag == 1
+          unless on (scope) pgregent_finding_ignored{kind="failover_lag"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -299,14 +357,18 @@ groups:
           runbook: docs/troubleshooting.md#failovers-are-damped
 
       - alert: PgregentCertificateExpires
-        expr: min by (scope, name) (pgregent_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
+        expr: >-
+          min by (scope, name) (pgregent_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
+          unless on (scope) pgregent_finding_ignored{kind="certificate_expiry"}
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: a certificate or CA of {{ $labels.name }} expires within 30 days, or has expired; pgregent doctor names it"
           runbook: docs/security.md#renew-certificates
 
       - alert: PgregentPaused
-        expr: max by (scope) (patroni_is_paused) == 1
+        expr: >-
+          max by (scope) (patroni_is_paused) == 1
+          unless on (scope) pgregent_finding_ignored{kind="paused"}
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -314,9 +376,945 @@ groups:
           runbook: docs/commands.md#resume
 
       - alert: PgregentRestartPending
-        expr: patroni_pending_restart == 1
+        expr: >-
+          patroni_pending_restart == 1
+          unless on (scope) pgregent_finding_ignored{kind="pending_restart"}
         for: 1d
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.scope }}: changed parameters on {{ $labels.name }} need a restart; run pgregent restart --pending"
           runbook: docs/commands.md#restart
+
+      # If no cluster at all is scraped, PgregentNoPrimary fires. Silence this alert for a cluster that
+      # you have removed: it ends after three days.
+      - alert: PgregentNoAgent
+        expr: >-
+          group by (scope) (last_over_time(pgregent_up[3d])) unless on (scope) pgregent_up
+          and on () pgregent_up
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.scope }}: Prometheus gets no metrics from any agent of this cluster"
+          runbook: docs/monitoring.md#what-silence-means
+
+      # A target that is down raises PgregentAgentDown instead.
+      - alert: PgregentMemberNotScraped
+        expr: >-
+          max by (scope, member) (pgregent_peer_up) == 1
+          unless on (scope, member) label_replace(
+            pgregent_up or (last_over_time(pgregent_up[1d]) and on (job, instance) up{job="pgregent"} == 0),
+            "member", "$1", "name", "(.*)")
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: {{ $labels.member }} is running, but Prometheus does not scrape its agent"
+          runbook: docs/monitoring.md#what-silence-means
+
+      - alert: PgregentChecksStale
+        expr: pgregent_checks_stale == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: the regular checks have stopped on {{ $labels.name }}; read its agent's log"
+          runbook: docs/monitoring.md#what-silence-means
+
+      - alert: PgregentPrivateFinding
+        expr: max by (scope) (pgregent_finding{kind="private",severity!="note"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: there is a finding that only pgregent doctor shows"
+          runbook: docs/monitoring.md#doctor
+
+      # The remaining rules are generated from the kinds of findings.
+      - alert: PgregentNoAgent
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="no_agent",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentNoAgent",kind=""}
+          unless on (scope) ALERTS{alertname=~"PgregentNoPrimary"}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: no_agent}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no agent answers; start the agents, or check the way to their REST ports"
+          runbook: docs/monitoring.md#what-silence-means
+
+      - alert: PgregentNoPrimary
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="no_primary",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentNoPrimary",kind=""}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: no_primary}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no primary accepts writes; run `pgregent why`; see docs/troubleshooting.md#no-primary"
+          runbook: docs/troubleshooting.md#no-primary
+
+      - alert: PgregentCommitsWait
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="commits_blocked",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentCommitsWait",kind=""}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: commits_blocked}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: commits are blocked; bring a standby back; see docs/troubleshooting.md#commits-hang"
+          runbook: docs/troubleshooting.md#commits-hang
+
+      - alert: PgregentNoCandidate
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="no_candidate",severity!="note"})
+          unless on (scope) ALERTS{alertname=~"PgregentNoSecondCopy|PgregentPaused|PgregentFailoverLag|PgregentCommitsWait"}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: no_candidate}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no standby could take over; resolve the other findings, or add a standby that may be promoted"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentPaused
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="paused",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentPaused",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: paused}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: automatic failover is paused; run `pgregent resume`"
+          runbook: docs/commands.md#resume
+
+      - alert: PgregentAgentDown
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="agent_unreachable",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentAgentDown",kind=""}
+          unless on (scope) (last_over_time(pgregent_up[1d]) and on (job, instance) up{job="pgregent"} == 0)
+        for: 5m
+        labels: {severity: warning, kind: agent_unreachable}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an agent does not answer the other agents; start the agent and check its REST port; `pgregent remove` only a member that will never return"
+          runbook: docs/troubleshooting.md#an-agent-does-not-start
+
+      - alert: PgregentPostgresDown
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="postgres_down",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentPostgresDown",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: postgres_down}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL is not running; see docs/troubleshooting.md#a-standby-does-not-come-back"
+          runbook: docs/troubleshooting.md#a-standby-does-not-come-back
+
+      - alert: PgregentStandbyDoesNotStream
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="not_streaming",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentStandbyDoesNotStream",kind=""}
+          unless on (scope) ALERTS{alertname=~"PgregentStandbyStuck"}
+        for: 5m
+        labels: {severity: warning, kind: not_streaming}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby does not stream; see docs/troubleshooting.md#a-standby-does-not-come-back"
+          runbook: docs/troubleshooting.md#a-standby-does-not-come-back
+
+      - alert: PgregentMemberUnfit
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="member_unfit",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentMemberUnfit",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: member_unfit}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a disk, watchdog or file problem would prevent promotion; see docs/troubleshooting.md#a-member-is-unfit"
+          runbook: docs/troubleshooting.md#a-member-is-unfit
+
+      - alert: PgregentStandbyStuck
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="standby_stuck",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentStandbyStuck",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: standby_stuck}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby has stopped receiving WAL; see docs/troubleshooting.md#a-standby-gets-no-wal"
+          runbook: docs/troubleshooting.md#a-standby-gets-no-wal
+
+      - alert: PgregentWorkFailing
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="work_failing",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentWorkFailing",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: work_failing}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a clone, a start or other work of the agent keeps failing; see docs/troubleshooting.md#work-keeps-failing"
+          runbook: docs/troubleshooting.md#work-keeps-failing
+
+      - alert: PgregentSlowFailover
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="slow_failover",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: slow_failover}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a failover would be slow, because the short lease is not in force; docs/design.md#the-short-lease lists the causes"
+          runbook: docs/design.md#the-short-lease
+
+      - alert: PgregentHostCritical
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="host_critical",severity!="note"})
+          unless on (scope) ALERTS{alertname=~"PgregentDcsServerDown|PgregentDcsNotRedundant"}
+        for: 5m
+        labels: {severity: warning, kind: host_critical}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one host would cost the DCS its majority; start the DCS's servers that are down, and run at least three on separate hosts"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentSiteCritical
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="site_critical",severity!="note"})
+          unless on (scope) ALERTS{alertname=~"PgregentSiteUnprotected|PgregentDcsServerDown"}
+        for: 5m
+        labels: {severity: warning, kind: site_critical}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one site would lose commits, or stop writes or the DCS; see docs/sites.md"
+          runbook: docs/sites.md
+
+      - alert: PgregentSiteUnknown
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="site_unknown",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentSiteUnknown",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: site_unknown}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: synchronous_cross_site is set, and a member has no valid site; see docs/sites.md#set-it-up"
+          runbook: docs/sites.md#set-it-up
+
+      - alert: PgregentSiteUnprotected
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="site_unprotected",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentSiteUnprotected",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: site_unprotected}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: commits that should be in two sites may be only in one; see docs/sites.md#while-a-site-is-missing"
+          runbook: docs/sites.md#while-a-site-is-missing
+
+      - alert: PgregentReplicationLimit
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="replication_limit",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: replication_limit}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: max_wal_senders or max_replication_slots is too low; raise it with `pgregent edit-config --pg`, then run `pgregent restart --pending`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentAsynchronous
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="asynchronous",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: asynchronous}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a failover can lose commits; to lose none, run `pgregent edit-config --set synchronous_mode=quorum`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentStandbyBehind
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="replay_lag",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentStandbyBehind",kind=""}
+          unless on (scope) ALERTS{alertname=~"PgregentReplayPaused"}
+        for: 5m
+        labels: {severity: warning, kind: replay_lag}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: replay lags; end long queries on it, and check its disk and network; see docs/troubleshooting.md#replication-lags"
+          runbook: docs/troubleshooting.md#replication-lags
+
+      - alert: PgregentReplayPaused
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="replay_paused",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentReplayPaused",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: replay_paused}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: replay is paused; run `SELECT pg_wal_replay_resume()` on this standby"
+          runbook: docs/troubleshooting.md#replication-lags
+
+      - alert: PgregentFailoverLag
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="failover_lag",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentFailoverLag",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: failover_lag}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: all standbys lag by more than maximum_lag_on_failover; see docs/troubleshooting.md#lag-prevents-a-failover"
+          runbook: docs/troubleshooting.md#lag-prevents-a-failover
+
+      - alert: PgregentCatalogLocked
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="catalog_locked",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentCatalogLocked",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: catalog_locked}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: new sessions wait for a lock on a system catalog; see docs/troubleshooting.md#a-system-catalog-is-locked"
+          runbook: docs/troubleshooting.md#a-system-catalog-is-locked
+
+      - alert: PgregentCpuThrottled
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="cpu_throttled",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentCpuThrottled",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: cpu_throttled}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL has used up the CPU quota of its control group; see docs/troubleshooting.md#a-cpu-limit-is-used-up"
+          runbook: docs/troubleshooting.md#a-cpu-limit-is-used-up
+
+      - alert: PgregentArchiveGap
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="archive_gap",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentArchiveGap",kind=""}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: archive_gap}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the archive may lack WAL that a restore needs; take a base backup; see docs/troubleshooting.md#the-archive-has-a-gap"
+          runbook: docs/troubleshooting.md#the-archive-has-a-gap
+
+      - alert: PgregentForeignArchive
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="foreign_archive",severity!="note"})
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: foreign_archive}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the archive belongs to another cluster; give this cluster its own archive; only if the other cluster is gone, run `pgregent claim-archive`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentForeignTimeline
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="foreign_timeline",severity!="note"})
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: foreign_timeline}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: another cluster has written to the archive; find the copy that writes to this archive, and give it an archive of its own"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentArchiveFailing
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="archive_failing",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentArchiveFailing",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: archive_failing}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL is waiting to be archived, and archiving fails; see docs/troubleshooting.md#archiving-fails"
+          runbook: docs/troubleshooting.md#archiving-fails
+
+      - alert: PgregentArchiveBacklog
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="archive_backlog",severity!="note"})
+          unless on (scope) ALERTS{alertname=~"PgregentArchiveFailing"}
+        for: 5m
+        labels: {severity: warning, kind: archive_backlog}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: archiving does not keep up with the WAL; repair archive_command, or make it faster; see docs/troubleshooting.md#archiving-fails"
+          runbook: docs/troubleshooting.md#archiving-fails
+
+      - alert: PgregentArchiveDiscarded
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="archive_discarded",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: archive_discarded}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL is discarded instead of archived, or would be after a failover; set a real archive_command, then take a base backup"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentNoArchive
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="no_archive",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: no_archive}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL is not archived; see docs/backup.md"
+          runbook: docs/backup.md
+
+      - alert: PgregentBackupDamaged
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="backup_damaged",severity!="note"})
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: backup_damaged}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a backup has damaged pages; keep the older backups; repair the pages, then run `pgregent backup run`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentBackupFailing
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="backup_failing",severity!="note"})
+        for: 15m
+        labels: {severity: warning, kind: backup_failing}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: scheduled backups fail; `pgregent backup run` shows the cause; correct it"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentBackupTestOverdue
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="backup_test_overdue",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: backup_test_overdue}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a scheduled backup test is overdue; `pgregent backup test` shows the cause; correct it"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentNoBackup
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="no_backup",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentNoBackup",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: no_backup}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a usable backup is missing; run `pgregent backup run`"
+          runbook: docs/monitoring.md#backups
+
+      - alert: PgregentBackupOld
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="backup_old",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentBackupOld",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: backup_old}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the last backup is too old; run `pgregent backup run`, and check the schedule"
+          runbook: docs/monitoring.md#backups
+
+      - alert: PgregentBackupTestFailed
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="backup_test_failed",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentBackupTestFailed",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: backup_test_failed}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the last backup test failed; `pgregent backup list` shows the cause; correct it, and test again"
+          runbook: docs/monitoring.md#backups
+
+      - alert: PgregentRepositoryUnreadable
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="repository_unreadable",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentRepositoryUnreadable",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: repository_unreadable}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a backup repository cannot be read; run `pgbackrest info` on this member's host"
+          runbook: docs/monitoring.md#backups
+
+      - alert: PgregentBackupUntested
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="backup_untested",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: backup_untested}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no backup has been tested; run `pgregent backup test`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentBackupUnknown
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="backup_unknown",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: backup_unknown}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the backups are not pgBackRest's, and were not checked; monitor the backups with the tool that takes them"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentSlotLost
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="slot_lost",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentSlotLost",kind=""}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: slot_lost}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a logical consumer missed changes, or received discarded ones; see docs/troubleshooting.md#a-logical-slot-was-lost"
+          runbook: docs/troubleshooting.md#a-logical-slot-was-lost
+
+      - alert: PgregentSlotInvalidated
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="slot_invalidated",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: slot_invalidated}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL that a physical slot needs has been removed; a member recovers by itself; otherwise drop the slot, and set its consumer up again"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentSlotRetainsWal
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="slot_retains_wal",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: slot_retains_wal}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a slot retains much WAL; start its consumer; drop the slot only if nobody needs it; see docs/troubleshooting.md#wal-fills-the-disk"
+          runbook: docs/troubleshooting.md#wal-fills-the-disk
+
+      - alert: PgregentSlotMissing
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="slot_missing",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentSlotMissing",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: slot_missing}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby has no usable copy of a logical slot; see docs/troubleshooting.md#a-standby-lacks-a-logical-slot"
+          runbook: docs/troubleshooting.md#a-standby-lacks-a-logical-slot
+
+      - alert: PgregentSlotUnprotected
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="slot_unprotected",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentSlotUnprotected",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: slot_unprotected}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a logical consumer can receive commits that no standby has; see docs/troubleshooting.md#a-logical-consumer-can-get-ahead"
+          runbook: docs/troubleshooting.md#a-logical-consumer-can-get-ahead
+
+      - alert: PgregentStorageMissing
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="storage_missing",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentStorageMissing",kind=""}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: storage_missing}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a disk of the data directory is missing; see docs/troubleshooting.md#a-disk-is-missing"
+          runbook: docs/troubleshooting.md#a-disk-is-missing
+
+      - alert: PgregentChecksumFailure
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="checksum_failure",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentChecksumFailure",kind=""}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: checksum_failure}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the server has read pages that failed their checksums; check the disk, and that another member can read the table; only then `pgregent reinit` the member, after a switchover if it is the primary; pg_stat_reset() in the database clears the count"
+          runbook: docs/troubleshooting.md#a-checksum-fails
+
+      - alert: PgregentStorageIncomplete
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="storage_incomplete",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentStorageIncomplete",kind=""}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: storage_incomplete}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the server has run without a disk, and may lack changes; see docs/troubleshooting.md#a-member-has-run-without-a-disk"
+          runbook: docs/troubleshooting.md#a-member-has-run-without-a-disk
+
+      - alert: PgregentDiskFillsUp
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="disk_space",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentDiskFillsUp",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: disk_space}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a disk is nearly full; free some space, or grow the disk; see docs/troubleshooting.md#a-disk-is-full"
+          runbook: docs/troubleshooting.md#a-disk-is-full
+
+      - alert: PgregentTablespaceStalled
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="tablespace_stalled",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentTablespaceStalled",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: tablespace_stalled}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the disk of a tablespace does not complete writes; see docs/troubleshooting.md#a-tablespace-hangs"
+          runbook: docs/troubleshooting.md#a-tablespace-hangs
+
+      - alert: PgregentWraparound
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="wraparound",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentWraparound",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: wraparound}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a transaction ID or multixact ID is close to wraparound; end old transactions, also prepared ones, let slots catch up or drop those that nobody needs, then VACUUM that database"
+          runbook: docs/troubleshooting.md#transaction-ids-run-out
+
+      - alert: PgregentCertificateExpires
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="certificate_expiry",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentCertificateExpires",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: certificate_expiry}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a certificate or CA expires soon, or has expired; renew it; see docs/security.md#renew-certificates"
+          runbook: docs/security.md#renew-certificates
+
+      - alert: PgregentCertificateNotLoaded
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="certificate_not_loaded",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: certificate_not_loaded}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL has not loaded a changed certificate; run `pgregent reload`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentDcsUnreachable
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="dcs_unreachable",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentDcsUnreachable",kind=""}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: dcs_unreachable}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an agent cannot use the DCS; see docs/troubleshooting.md#the-dcs-is-unreachable"
+          runbook: docs/troubleshooting.md#the-dcs-is-unreachable
+
+      - alert: PgregentDcsLost
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="dcs_lost",severity!="note"})
+          unless on (scope) ALERTS{alertname=~"PgregentDcsUnreachable"}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: dcs_lost}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the DCS has lost the register; see docs/troubleshooting.md#the-dcs-was-wiped"
+          runbook: docs/troubleshooting.md#the-dcs-was-wiped
+
+      - alert: PgregentDcsAlarm
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="dcs_alarm",severity!="note"})
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: dcs_alarm}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: etcd has raised an alarm, and rejects writes; remove the cause, then run `etcdctl alarm disarm`; see docs/troubleshooting.md#the-dcs-refuses-writes"
+          runbook: docs/troubleshooting.md#the-dcs-refuses-writes
+
+      - alert: PgregentDcsQuota
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="dcs_quota",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: dcs_quota}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: etcd has nearly used up its quota; compact and defragment etcd, or raise its quota; see docs/troubleshooting.md#the-dcs-refuses-writes"
+          runbook: docs/troubleshooting.md#the-dcs-refuses-writes
+
+      - alert: PgregentDcsServerDown
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="dcs_server_down",severity!="note"})
+          unless on (scope) ALERTS{alertname=~"PgregentDcsUnreachable"}
+        for: 5m
+        labels: {severity: warning, kind: dcs_server_down}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a server of the DCS does not serve; start it, or check the way to it; see docs/troubleshooting.md#the-dcs-is-unreachable"
+          runbook: docs/troubleshooting.md#the-dcs-is-unreachable
+
+      - alert: PgregentDcsNotRedundant
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="dcs_not_redundant",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: dcs_not_redundant}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the DCS has fewer than three servers; run three servers on three hosts"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentAgentVersionSkew
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="agent_version_skew",severity!="note"})
+        for: 60m
+        labels: {severity: warning, kind: agent_version_skew}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the agents' versions differ; upgrade all agents; see docs/operations.md#upgrade-pgregent"
+          runbook: docs/operations.md#upgrade-pgregent
+
+      - alert: PgregentPostgresVersionSkew
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="postgres_version_skew",severity!="note"})
+        for: 60m
+        labels: {severity: warning, kind: postgres_version_skew}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL's versions differ; install the same version on all members, then run `pgregent upgrade --to`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentPostgresOutdated
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="postgres_outdated",severity!="note"})
+          unless on (scope) ALERTS{alertname=~"PgregentPostgresVersionSkew"}
+        for: 60m
+        labels: {severity: warning, kind: postgres_outdated}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: another version of PostgreSQL is installed than is running; run `pgregent upgrade --to BIN_DIR`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentMemberKept
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="member_kept",severity!="note"})
+          unless on (scope) ALERTS{alertname=~"PgregentPostgresDown"}
+        for: 5m
+        labels: {severity: warning, kind: member_kept}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a member is kept stopped for a rollback; once you no longer need a rollback, run `pgregent upgrade --finish`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentUpgradeUnfinished
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="upgrade_unfinished",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: upgrade_unfinished}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a major upgrade is not finished; take a base backup, then run `pgregent upgrade --finish`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentCommandDiffers
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="command_differs",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: command_differs}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a command differs between the members; copy the setting to all members, then run `pgregent reload`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentSettingDiffers
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="setting_differs",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: setting_differs}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a parameter differs between the members; set it with `pgregent edit-config --pg`, and remove it from the members' files"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentRestartPending
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="pending_restart",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentRestartPending",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: pending_restart}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: changed parameters need a restart; run `pgregent restart --pending`"
+          runbook: docs/commands.md#restart
+
+      - alert: PgregentConfigInvalid
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="config_invalid",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: config_invalid}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an agent would not start again; run `pgregent config check` on this member's file"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentHbaInvalid
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="hba_invalid",severity!="note"})
+          unless on (scope) ALERTS{alertname=~"PgregentStartWouldFail"}
+        for: 5m
+        labels: {severity: warning, kind: hba_invalid}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: pg_hba.conf is invalid; correct the line, then run `pgregent reload`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentUnsafeSetting
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="unsafe_setting",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: unsafe_setting}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a parameter has an unsafe value; change it with `pgregent edit-config --pg`, or where else it is set"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentDurabilityReduced
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="durability_reduced",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentDurabilityReduced",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: durability_reduced}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a setting allows acknowledged commits to be lost; see docs/troubleshooting.md#a-setting-lets-commits-be-lost"
+          runbook: docs/troubleshooting.md#a-setting-lets-commits-be-lost
+
+      - alert: PgregentDrillEnabled
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="drill_enabled",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: drill_enabled}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: pgregent drill may kill and freeze a member; unless this is a staging cluster, remove pgregent.drill"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentSettingNotApplied
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="setting_not_applied",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: setting_not_applied}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a configured setting is not in effect; run `pgregent reload`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentSettingOverridden
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="setting_overridden",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: setting_overridden}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a configured setting is overridden; remove what overrides it"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentSettingLocal
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="setting_local",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: setting_local}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a member or a role has its own value; unless that is intended, remove what overrides it"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentStartWouldFail
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="start_would_fail",severity!="note"})
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: start_would_fail}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL would not start again; correct this before PostgreSQL stops"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentTablespaceMissing
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="tablespace_missing",severity!="note"})
+          unless on (scope) ALERTS{alertname=~"PgregentStorageMissing"}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: tablespace_missing}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the files of a tablespace are missing; check that its disk is mounted; only if its data is lost, `pgregent reinit` the member"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentReloadWouldFail
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="reload_would_fail",severity!="note"})
+          unless on (scope) ALERTS{alertname=~"PgregentStartWouldFail"}
+        for: 5m
+        labels: {severity: warning, kind: reload_would_fail}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a reload of PostgreSQL's configuration would fail; correct the line, then run `pgregent reload`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentFileNotLoaded
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="file_not_loaded",severity!="note"})
+          unless on (scope) ALERTS{alertname=~"PgregentStartWouldFail|PgregentHbaInvalid|PgregentReloadWouldFail"}
+        for: 5m
+        labels: {severity: warning, kind: file_not_loaded}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a changed file takes effect at the next reload or failover; run `pgregent reload`, then `pgregent doctor` again"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentLoginFailed
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="login_failed",severity!="note"})
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: login_failed}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a role of the agent cannot log in; correct the role, pg_hba or postgresql.authentication, while connections last"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentDatabaseUnusable
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="database_unusable",severity!="note"})
+          unless on (scope) ALERTS{alertname=~"PgregentLocaleMissing"}
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: database_unusable}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: new sessions fail in a database; install what is missing, or correct the setting"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentPoolerBlocked
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="pooler_blocked",severity!="note"})
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: pooler_blocked}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a pooler does not serve clients; run RESUME or ENABLE in PgBouncer's admin console, or start PgBouncer"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentRoleExpiry
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="role_expiry",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: role_expiry}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the password of a role of the agent expires soon, or has expired; run `ALTER ROLE … VALID UNTIL` on the primary"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentReadOnly
+        expr: >-
+          max by (scope, member, severity) (pgregent_finding{kind="read_only",severity!="note"})
+        for: 5m
+        labels: {severity: "{{ $labels.severity }}", kind: read_only}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: clients cannot write, or could not after a promotion; unless that is intended, reset the parameter where it is set"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentLibraryMissing
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="library_missing",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: library_missing}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a library is missing or cannot be loaded; install the same packages on all members"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentLocaleMissing
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="locale_missing",severity!="note"})
+          unless on (scope) ALERTS{alertname="PgregentLocaleMissing",kind=""}
+        for: 5m
+        labels: {severity: warning, kind: locale_missing}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a host lacks the locale of a database; install the same locales on all members"
+          runbook: docs/troubleshooting.md#a-locale-is-missing
+
+      - alert: PgregentProgramMissing
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="program_missing",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: program_missing}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the program of a command is missing; install it on this member, or correct the setting"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentSlotPluginRefused
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="slot_plugin_refused",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: slot_plugin_refused}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the output plugin of a logical slot is missing or forbidden; install the plugin on all members, and list it in output_plugin_libraries"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentFileUnreadable
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="file_unreadable",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: file_unreadable}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: backups, clones and rewinds would fail on unreadable files; move them elsewhere, or chown them to PostgreSQL's user"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentCollationMismatch
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="collation_mismatch",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: collation_mismatch}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the sort order may have changed, so indexes may be wrong; use the same C and ICU libraries on all members; REINDEX, then run `ALTER DATABASE … REFRESH COLLATION VERSION` or `ALTER COLLATION … REFRESH VERSION`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentNotChecked
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="not_checked",severity!="note"})
+          unless on (scope) ALERTS{alertname=~"PgregentPostgresDown|PgregentAgentDown|PgregentAgentVersionSkew|PgregentRepositoryUnreadable"}
+        for: 15m
+        labels: {severity: warning, kind: not_checked}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a check could not run; remove the cause, or check this manually"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentInternalError
+        expr: >-
+          max by (scope, member) (pgregent_finding{kind="internal_error",severity!="note"})
+        for: 5m
+        labels: {severity: warning, kind: internal_error}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a check failed because of a bug in pgregent; report this in pgregent's issue tracker, with the output of `pgregent --version`"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentFinding
+        expr: >-
+          max by (scope, member, kind) (pgregent_finding{severity!="note",kind!~"no_agent|no_primary|commits_blocked|no_candidate|paused|agent_unreachable|postgres_down|not_streaming|member_unfit|standby_stuck|work_failing|slow_failover|host_critical|site_critical|site_unknown|site_unprotected|replication_limit|asynchronous|replay_lag|replay_paused|failover_lag|catalog_locked|cpu_throttled|archive_gap|foreign_archive|foreign_timeline|archive_failing|archive_backlog|archive_discarded|no_archive|backup_damaged|backup_failing|backup_test_overdue|no_backup|backup_old|backup_test_failed|repository_unreadable|backup_untested|backup_unknown|slot_lost|slot_invalidated|slot_retains_wal|slot_missing|slot_unprotected|storage_missing|checksum_failure|storage_incomplete|disk_space|tablespace_stalled|wraparound|certificate_expiry|certificate_not_loaded|dcs_unreachable|dcs_lost|dcs_alarm|dcs_quota|dcs_server_down|dcs_not_redundant|agent_version_skew|postgres_version_skew|postgres_outdated|member_kept|upgrade_unfinished|command_differs|setting_differs|pending_restart|config_invalid|hba_invalid|unsafe_setting|durability_reduced|drill_enabled|setting_not_applied|setting_overridden|setting_local|start_would_fail|tablespace_missing|reload_would_fail|file_not_loaded|login_failed|database_unusable|pooler_blocked|role_expiry|read_only|library_missing|locale_missing|program_missing|slot_plugin_refused|file_unreadable|collation_mismatch|not_checked|internal_error|private"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a newer agent reports {{ $labels.kind }}; run pgregent doctor"
+          runbook: docs/monitoring.md#doctor
+
+      - alert: PgregentFindingCritical
+        expr: >-
+          max by (scope, member, kind) (pgregent_finding{severity="critical",kind!~"no_agent|no_primary|commits_blocked|no_candidate|archive_gap|foreign_archive|foreign_timeline|backup_damaged|slot_lost|storage_missing|checksum_failure|storage_incomplete|dcs_unreachable|dcs_lost|dcs_alarm|start_would_fail|tablespace_missing|login_failed|database_unusable|pooler_blocked|read_only"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: {{ $labels.kind }} has become critical; run pgregent doctor"
+          runbook: docs/monitoring.md#doctor

@@ -12,6 +12,7 @@ import yaml
 
 from pgregent.api.metrics import PROBLEMS
 from tests.tools.docs.check import read
+from tests.tools.docs.finding_tables import written_rules
 
 ROOT = Path(__file__).parents[2]
 ALERTS = ROOT / "deploy/monitoring/alerts.yml"
@@ -78,6 +79,26 @@ CASES: dict[str, tuple[dict[str, str], str, set[str]]] = {
         set(),
     ),
     "no metrics": (dict.fromkeys(HEALTHY, "_x400"), "1m", {"NoPrimary"}),
+    "one cluster of two is no longer scraped": (
+        {'pgregent_up{scope="other",name="n1"}': "1 1 stale"},
+        "3m",
+        {"NoAgent"},
+    ),
+    "a member was never scraped": (
+        {'pgregent_peer_up{scope="main",name="n1",member="n4"}': ALWAYS},
+        "6m",
+        {"MemberNotScraped"},
+    ),
+    "the checks have stopped": (
+        of("pgregent_checks_stale", NEVER, ALWAYS, NEVER),
+        "6m",
+        {"ChecksStale"},
+    ),
+    "a private finding": (
+        {'pgregent_finding{scope="main",name="n1",kind="private",severity="warning"}': ALWAYS},
+        "6m",
+        {"PrivateFinding"},
+    ),
     "no standby streams": (
         of("patroni_postgres_streaming", NEVER, NEVER, NEVER),
         "5m",
@@ -247,14 +268,15 @@ def case(name: str) -> dict[str, Any]:
 
 
 def rules() -> list[dict[str, Any]]:
-    (group,) = yaml.safe_load(ALERTS.read_text())["groups"]
+    (group,) = yaml.safe_load(written_rules())["groups"]
     return group["rules"]
 
 
 @pytest.mark.needs("prometheus")
 def test_each_fires_when_it_should_and_only_then(tmp_path: Path) -> None:
+    (written := tmp_path / "alerts.yml").write_text(written_rules())
     tests = {
-        "rule_files": [str(ALERTS)],
+        "rule_files": [str(written)],
         "evaluation_interval": "1m",
         "tests": [case(name) for name in CASES],
     }

@@ -3,17 +3,18 @@
 No client library is used: Patroni's counters do not end in _total, as libraries require.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import asdict
 
 from pgregent import __version__
-from pgregent.api.node import Node
+from pgregent.api.node import Node, is_silent
 from pgregent.api.patroni_documents import COMPATIBLE_VERSION
 from pgregent.core.failover.damping import is_damped
 from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.reasons import code_of
+from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.core.reports.tolerance import silence_timeout
 from pgregent.core.reports.verdict import Condition, verdict
-from pgregent.core.types import problem_kinds as kinds
 from pgregent.core.types.observation import PgState
 
 STATES = {
@@ -28,32 +29,13 @@ STATES = {
 }
 """Patroni's numeric state codes; "unknown" has none."""
 
-PROBLEMS = {
-    kinds.ARCHIVE_FAILING: "1 if WAL is waiting to be archived and archiving fails.",
-    kinds.ARCHIVE_GAP: "1 if the archive may be missing WAL that no member has any longer.",
-    kinds.LOCALE_MISSING: "1 if this host lacks the locale of a database.",
-    kinds.SLOT_MISSING: "1 if this standby has no usable copy of a logical slot.",
-    kinds.SLOT_LOST: "1 if a logical consumer missed changes, or received discarded ones.",
-    kinds.SLOT_UNPROTECTED: "1 if a logical consumer can receive commits that no standby has.",
-    kinds.CATALOG_LOCKED: "1 if new sessions wait for a lock on a system catalog.",
-    kinds.CPU_THROTTLED: "1 if PostgreSQL has used up the CPU quota of its control group.",
-    kinds.FAILOVER_LAG: "1 if all standbys lag by more than maximum_lag_on_failover.",
-    kinds.STANDBY_STUCK: "1 if this standby has stopped receiving WAL.",
-    kinds.MEMBER_UNFIT: "1 if a disk, watchdog or file problem would prevent promotion.",
-    kinds.DURABILITY_REDUCED: "1 if a setting allows acknowledged commits to be lost.",
-    kinds.SITE_UNKNOWN: "1 if synchronous_cross_site is set, and a member has no valid site.",
-    kinds.SITE_UNPROTECTED: "1 if commits that should be in two sites may be only in one.",
-    kinds.STORAGE_MISSING: "1 if a disk of the data directory is missing.",
-    kinds.STORAGE_INCOMPLETE: "1 if the server has run without a disk, and may lack changes.",
-    kinds.CHECKSUM_FAILURE: "1 if the server has read pages that failed their checksums.",
-    kinds.TABLESPACE_STALLED: "1 if the disk of a tablespace does not complete writes.",
-    kinds.WORK_FAILING: "1 if a clone, a start or other work of the agent keeps failing.",
-    kinds.WRAPAROUND: "1 if this primary has a transaction ID or multixact ID of age 1.5 billion.",
-}
+PROBLEMS = {name: f"1 if {kind.summary}." for name, kind in KINDS.items() if kind.has_gauge}
 """The help text of the gauge pgregent_KIND, for each kind of problem."""
 
 Metric = tuple[str, str, str, str | float]
 """Name, type, help, value."""
+Family = tuple[str, str, Iterable[tuple[Mapping[str, str], float]]]
+"""A gauge with further labels: its name, its help, and the labels and value of each series."""
 
 
 def render(node: Node) -> str:
@@ -64,20 +46,40 @@ def render(node: Node) -> str:
         for name, kind, help_text, value in metrics(node):
             lines += [f"# HELP {name} {help_text}", f"# TYPE {name} {kind}"]
             lines.append(f"{name}{labels} {value if isinstance(value, str) else _number(value)}")
-    lines += _certificates(node, labels)
-    info = f'pgregent_info{{scope="{node.scope}",name="{node.state.me.name}",'
-    lines += ["# HELP pgregent_info Version of pgregent.", "# TYPE pgregent_info gauge"]
-    lines.append(f'{info}version="{__version__}"}} 1')
+    for name, help_text, series in _families(node):
+        samples = [f"{name}{labels[:-1]}{_labels(more)}}} {_number(n)}" for more, n in series]
+        if samples:
+            lines += [f"# HELP {name} {help_text}", f"# TYPE {name} gauge", *samples]
     return "\n".join(lines) + "\n"
 
 
-def _certificates(node: Node, labels: str) -> Iterator[str]:
-    name = "pgregent_certificate_expiry_timestamp_seconds"
-    if node.certificate_expiry:
-        yield f"# HELP {name} When the next certificate in the setting's file expires."
-        yield f"# TYPE {name} gauge"
-    for setting, at in node.certificate_expiry.items():
-        yield f'{name}{labels[:-1]},setting="{setting}"}} {_number(at)}'
+def _families(node: Node) -> Iterator[Family]:
+    yield (
+        "pgregent_certificate_expiry_timestamp_seconds",
+        "When the next certificate in the setting's file expires.",
+        (({"setting": setting}, at) for setting, at in node.certificate_expiry.items()),
+    )
+    yield (
+        "pgregent_finding",
+        "1 for each finding of the last checks; pgregent doctor has its text.",
+        ((asdict(one), 1) for one in node.checks.findings),
+    )
+    yield (
+        "pgregent_finding_ignored",
+        "1 for each kind in pgregent.doctor.ignore, except the private ones.",
+        (({"kind": kind}, 1) for kind in sorted({*node.ignored_kinds}) if not KINDS[kind].private),
+    )
+    yield (
+        "pgregent_peer_up",
+        "1 if this agent gets heartbeats from the member.",
+        (({"member": r.incarnation.name}, not is_silent(node.state, r)) for r in node.peer_records),
+    )
+    yield "pgregent_info", "Version of pgregent.", [({"version": __version__}, 1)]
+
+
+def _labels(labels: Mapping[str, str]) -> str:
+    """Format further labels. Prometheus takes an empty one for a missing one."""
+    return "".join(f',{key}="{value}"' for key, value in labels.items())
 
 
 def _number(value: float) -> str:
@@ -177,6 +179,8 @@ def _own(node: Node) -> Iterator[Metric]:
     help_text = "1 if repeated failovers have raised that timeout."
     yield "pgregent_failover_damped", "gauge", help_text, is_damped(state)
     yield "pgregent_dcs_up", "gauge", "1 if the last DCS request succeeded.", state.dcs.ok
+    is_stale = node.clock() > node.checks.valid_until
+    yield "pgregent_checks_stale", "gauge", "1 if the regular checks are overdue.", is_stale
     if register is None:
         return
     yield "pgregent_term", "gauge", "The current term.", register.term
@@ -195,7 +199,7 @@ def _own(node: Node) -> Iterator[Metric]:
 def _backups(node: Node) -> Iterator[Metric]:
     found = node.backups
     for name, help_text, at in (
-        ("backup", "When the last backup ended; 0 if there is none.", found.last_backup),
+        ("backup", "When the last usable backup ended; 0 if there is none.", found.last_backup),
         ("archived", "When this server last archived a WAL file.", found.last_archived),
         ("backup_test", "When a backup test last passed; 0 if never.", found.last_successful_test),
     ):
@@ -206,7 +210,8 @@ def _backups(node: Node) -> Iterator[Metric]:
         yield "pgregent_backup_test_failed", "gauge", "1 if the last backup test failed.", failed
     if found.uses_pgbackrest:
         help_text = "1 if this member could not read the backup repository."
-        yield "pgregent_repository_unreadable", "gauge", help_text, found.last_backup is None
+        is_unreadable = bool(found.error) or found.last_backup is None
+        yield "pgregent_repository_unreadable", "gauge", help_text, is_unreadable
 
 
 def _problems(node: Node) -> Iterator[Metric]:

@@ -11,6 +11,7 @@ from pgregent.core.heartbeats.heartbeat import record_of, serving
 from pgregent.core.reports import explain
 from pgregent.core.state import State
 from pgregent.core.types.backup_status import BackupStatus
+from pgregent.core.types.check_results import CheckResults
 from pgregent.core.types.observation import PgState
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import SyncSet
@@ -61,6 +62,9 @@ class Node:
     trusted_cas: tuple[str, ...] = ()
     """The SHA-256 of each CA by which this agent verifies other agents."""
     backups: BackupStatus = field(default_factory=BackupStatus)
+    checks: CheckResults = field(default_factory=CheckResults)
+    ignored_kinds: tuple[str, ...] = ()
+    """The kinds of findings that the operator accepts."""
     scheduled_restart: ScheduledRestart | None = None
     scheduled_switchover: ScheduledSwitchover | None = None
     schedules: int = 0

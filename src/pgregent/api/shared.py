@@ -3,26 +3,26 @@
 import asyncio
 import time
 from collections.abc import Callable, Coroutine
-from typing import Any
+from typing import Any, Generic, TypeVar
 
-Work = Callable[[], Coroutine[Any, Any, object]]
+T = TypeVar("T")
 
 
-class Shared:
+class Shared(Generic[T]):
     """Does some work once for all who ask while it runs, or up to `fresh_s` seconds later."""
 
-    def __init__(self, work: Work, fresh_s: float) -> None:
+    def __init__(self, work: Callable[[], Coroutine[Any, Any, T]], fresh_s: float) -> None:
         self._work = work
         self._fresh_s = fresh_s
-        self._task: asyncio.Task[object] | None = None
+        self._task: asyncio.Task[T] | None = None
         self._stale_at = 0.0
 
-    async def get(self) -> object:
+    async def get(self) -> T:
         if self._task is None or (self._task.done() and time.monotonic() >= self._stale_at):
             self._task = asyncio.create_task(self._run())
         return await asyncio.shield(self._task)
 
-    async def _run(self) -> object:
+    async def _run(self) -> T:
         try:
             return await self._work()
         finally:

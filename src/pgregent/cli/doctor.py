@@ -14,8 +14,15 @@ from pgregent.cli.target import target_options
 from pgregent.client.target import Target, poll_agents
 from pgregent.config.closest_name import did_you_mean
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.reports.finding_kinds import (
+    CRITICAL,
+    INTERNAL_ERROR,
+    KINDS,
+    OK,
+    UNKNOWN,
+    WARNING,
+)
 from pgregent.doctor.examine import examine
-from pgregent.doctor.findings import CRITICAL, INTERNAL_ERROR, KINDS, OK, UNKNOWN, WARNING
 from pgregent.doctor.report import Report, build_report
 
 EXIT_CODES = {OK: 0, WARNING: 1, CRITICAL: 2, UNKNOWN: 3}

@@ -39,6 +39,7 @@ from pgregent.config.sections.base import (
 from pgregent.config.sections.basebackup import Options, arguments
 from pgregent.config.sections.callbacks import Callbacks, Command
 from pgregent.config.sections.consul import Consul
+from pgregent.config.sections.doctor import Doctor
 from pgregent.config.sections.etcd import Etcd3
 from pgregent.config.sections.kubernetes import Kubernetes
 from pgregent.config.sections.log import Log
@@ -468,6 +469,7 @@ class Pgregent(Section):
         "in the DCS is missing or does not answer",
     )
     backup: Annotated[BackupSchedule, RELOADED] = BackupSchedule()
+    doctor: Annotated[Doctor, RELOADED] = Doctor()
 
     @model_validator(mode="after")
     def _check_lease(self) -> Self:

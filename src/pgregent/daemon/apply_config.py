@@ -67,6 +67,7 @@ class RunningMember:
         self.node.tags = config.tags.all
         self.node.proxy = str(config.postgresql.proxy_address or "")
         self.node.drill = config.pgregent.drill
+        self.node.ignored_kinds = config.pgregent.doctor.ignore
         changed = {key: getattr(config.restapi, key) for key in _RELOADABLE_REST_KEYS}
         self.access.rest = self.access.rest.model_copy(update=changed)
 

@@ -13,6 +13,7 @@ from pgregent.api.signed.operations import SignedOperations
 from pgregent.backups.endpoints import SignedBackup
 from pgregent.backups.restore.endpoints import SignedRestore
 from pgregent.doctor import endpoints as doctor
+from pgregent.doctor.member import ExaminedMember
 from pgregent.upgrade.endpoints import SignedUpgrade
 from pgregent.web_page import doctor_report
 from pgregent.web_page.site import Site
@@ -32,7 +33,7 @@ def routes(
     reload: Callable[[], None],
     read_wal: wal.ReadWal,
     accept_storage_loss: storage.AcceptLoss,
-    examined: doctor.ExaminedMember,
+    examined: ExaminedMember,
     find_unlogged: unlogged.FindUnlogged,
     configured_passwords: Callable[[], Mapping[str, str]] = dict,
 ) -> list[web.RouteDef]:

@@ -62,8 +62,10 @@ from pgregent.core.types.observation import PgState
 from pgregent.daemon import routes as app
 from pgregent.daemon.apply_config import RunningMember
 from pgregent.daemon.start_checks import check_scope_unused
-from pgregent.doctor.endpoints import ExaminedMember
+from pgregent.doctor.dcs_health import DcsHealth
+from pgregent.doctor.member import ExaminedMember
 from pgregent.doctor.probes.start import find_obstacle
+from pgregent.doctor.regular import RegularChecks
 from pgregent.messages.status import ProcessIds
 from pgregent.ports import dcs as port
 from pgregent.ports.peers import Introduction
@@ -147,8 +149,18 @@ async def serve(
         node, agent.post, lambda: find_obstacle(server.config), keeper.flush if keeper else None
     )
     switchovers = SwitchoverService(state, agent.post, forward.switchover, failover)
-    site = Site(node, Events(node, events.recent, tls), forward)
     watch = BackupWatch(server, node, is_playground=config.local is not None)
+    examined = ExaminedMember(
+        agent=agent,
+        server=server,
+        access=access,
+        backups=watch,
+        config_at_start=config,
+        dcs_health=DcsHealth(config),
+        reload=reload,
+        dynamic_config=dynamic_config,
+        load_config=load_config,
+    )
     routes = app.routes(
         SignedOperations(node, key, agent.post, restarts, switchovers),
         SignedConfig(
@@ -158,7 +170,7 @@ async def serve(
             reload.wait_for_pending_restart,
             partial(check_change, reload, dynamic_config, server, state),
         ),
-        site,
+        site := Site(node, Events(node, events.recent, tls), forward),
         SignedUpgrade(node, key, server, upgrader, agent.post),
         backup=(backup_jobs := SignedBackup(node, server, forward)),
         restore=SignedRestore(node, key, server, agent.post),
@@ -168,16 +180,7 @@ async def serve(
         reload=reload.request,
         read_wal=server.read_wal,
         accept_storage_loss=server.storage.accept_loss,
-        examined=ExaminedMember(
-            agent=agent,
-            server=server,
-            access=access,
-            backups=watch,
-            config_at_start=config,
-            reload=reload,
-            dynamic_config=dynamic_config,
-            load_config=load_config,
-        ),
+        examined=examined,
         configured_passwords=lambda: {
             role.user: role.new_password or role.password for role in server.config.roles
         },
@@ -205,6 +208,7 @@ async def serve(
             keep_key_saved(key, server_config.state_dir, state, tls),
             watch_certificates(config, server, node),
             watch.run(),
+            RegularChecks(examined, node, key, tls).run(),
             dns.prefetch_forever(access.members),
             *([keep_etcd_compact(config.etcd3)] if config.etcd3 and config.etcd3.compact else []),
             *([keeper.run(agent.unsettled)] if keeper is not None else []),

@@ -4,15 +4,17 @@ import asyncio
 import json
 import ssl
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import TypeVar
 
 from pgregent.api.client import fetch_statuses, request, with_checked_dcs
 from pgregent.core import codec
 from pgregent.core.errors import Refused
+from pgregent.core.reports.finding_kinds import INTERNAL_ERROR
 from pgregent.core.types.register import Register
 from pgregent.doctor.facts import Cluster, Facts, has_facts
-from pgregent.doctor.findings import INTERNAL_ERROR, Finding, finding, worst_first
-from pgregent.doctor.messages import GatherFacts, RunProbes
+from pgregent.doctor.findings import Finding, finding, worst_first
+from pgregent.doctor.messages import GatherFacts, GatherRegularFacts, RunProbes
 from pgregent.doctor.probe_results import Probes
 from pgregent.doctor.report import run_checks
 from pgregent.messages.json_format import write_request
@@ -50,33 +52,68 @@ async def examine(
 ) -> tuple[list[Finding], Cluster | None]:
     """Return the findings about the cluster of these agents, and the facts behind them (None if no
     agent answered). Raises Refused if the register is of an unknown format."""
+    findings, cluster = await _gather(GatherFacts(), agents, key, tls)
+    if cluster is None:
+        return findings, None
+    # Only now: the probes' load and connections would distort the facts.
+    probed = {n: agents[n] for n, one in cluster.facts.items() if probe and one.access is not None}
+    probes, defects = await _ask_all(RunProbes(), probed, key, tls)
+    cluster = replace(cluster, probes=probes)
+    return worst_first([*run_checks(cluster), *findings, *defects]), cluster
+
+
+async def examine_regularly(
+    agents: Mapping[str, tuple[str, int]],
+    key: Key,
+    tls: ssl.SSLContext | None,
+    known: Mapping[str, Probes],
+) -> tuple[list[Finding], Cluster | None]:
+    """Like `examine`, but with the results of the agents' own last probes. The `known` results
+    stand in for those of an agent that is down, or has not probed since it started."""
+    findings, cluster = await _gather(GatherRegularFacts(), agents, key, tls)
+    if cluster is None:
+        return findings, None
+    probes = {name: one for name, one in known.items() if name in agents}
+    probes |= {name: one.probes for name, one in cluster.facts.items() if one.probes is not None}
+    cluster = replace(cluster, probes=probes)
+    return worst_first([*run_checks(cluster), *findings]), cluster
+
+
+async def _gather(
+    asked: Request[Facts],
+    agents: Mapping[str, tuple[str, int]],
+    key: Key,
+    tls: ssl.SSLContext | None,
+) -> tuple[list[Finding], Cluster | None]:
+    """Return the findings about the requests themselves, and the statuses and facts."""
     statuses = await with_checked_dcs(await fetch_statuses(agents, tls), agents, tls)
     if (best := statuses.best) is None:
         names = ", ".join(f"{name} at {host}:{port}" for name, (host, port) in agents.items())
         text = f"nothing was checked: no answer from {names}"
         return [finding("no_agent", None, text)], None
-    able = [name for name, one in sorted(statuses.by_node.items()) if one and has_facts(one)]
+    able = {n: agents[n] for n, one in sorted(statuses.by_node.items()) if one and has_facts(one)}
+    facts, defects = await _ask_all(asked, able, key, tls)
+    register = None
+    if fields := best.get("register"):
+        stored = json.dumps({"v": codec.VERSION, **fields}).encode()
+        register = codec.decode(Register, stored, f"the register of {statuses.best_name}")
+    return defects, Cluster(statuses.judged, register, statuses.by_node, statuses.problems, facts)
+
+
+async def _ask_all(
+    asked: Request[T], agents: Mapping[str, tuple[str, int]], key: Key, tls: ssl.SSLContext | None
+) -> tuple[dict[str, T], list[Finding]]:
+    """Return each agent's answer, and a finding for each one that failed because of a bug."""
     defects: list[Finding] = []
 
-    async def ask(name: str, asked: Request[T]) -> T:
+    async def ask(name: str) -> T:
         try:
             return await _fetch(asked, agents[name], key, tls)
         except _AgentDefect as error:
             defects.append(finding(INTERNAL_ERROR, name, str(error)))
             return asked.answer_type()()
 
-    answers = await asyncio.gather(*(ask(name, GatherFacts()) for name in able))
-    register = None
-    if fields := best.get("register"):
-        stored = json.dumps({"v": codec.VERSION, **fields}).encode()
-        register = codec.decode(Register, stored, f"the register of {statuses.best_name}")
-    facts = dict(zip(able, answers, strict=True))
-    # Only now: the probes' load and connections would distort the facts.
-    probed = [name for name in able if probe and facts[name].access is not None]
-    results = await asyncio.gather(*(ask(name, RunProbes()) for name in probed))
-    probes = dict(zip(probed, results, strict=True))
-    cluster = Cluster(statuses.judged, register, statuses.by_node, statuses.problems, facts, probes)
-    return worst_first([*run_checks(cluster), *defects]), cluster
+    return dict(zip(agents, await asyncio.gather(*map(ask, agents)), strict=True)), defects
 
 
 async def _fetch(

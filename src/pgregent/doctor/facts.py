@@ -111,6 +111,10 @@ class Facts:
     short_lease_standbys: int = 0
     failover_without_short_lease: float = 0.0
     backups: BackupStatus = field(default_factory=BackupStatus)
+    probes: Probes | None = None
+    """The results of the agent's last regular probes; only in the answer to the regular checks."""
+    ignored: tuple[str, ...] = ()
+    """The kinds in the member's pgregent.doctor.ignore."""
     unchecked: tuple[Unchecked, ...] = ()
 
 
@@ -145,6 +149,11 @@ class Cluster:
         """Whether this member has the tag nofailover."""
         own = self.statuses.get(name) or dict[str, Any]()
         return bool((own.get("tags") or dict[str, bool]()).get("nofailover"))
+
+    def ignored_kinds(self) -> set[str]:
+        """Return the kinds of findings that all members that sent their facts ignore."""
+        lists = [set(one.ignored) for one in self.facts.values() if one.access is not None]
+        return lists[0].intersection(*lists) if lists else set()
 
     def servers(self) -> dict[str, ServerFacts]:
         """Return the facts about each PostgreSQL that answered."""

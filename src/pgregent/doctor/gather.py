@@ -14,12 +14,6 @@ from pgregent.adapters.postgres.monitor.disk_space import disk_space
 from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.agent.certificates import SERVER_FILES, certificate_files, is_ca_setting
-from pgregent.agent.open_dcs import (
-    consul_options,
-    etcd_options,
-    kubernetes_options,
-    zookeeper_options,
-)
 from pgregent.api.access import Access
 from pgregent.config.load import Loaded
 from pgregent.config.parameters import parameter_warnings
@@ -29,9 +23,9 @@ from pgregent.core.state import State
 from pgregent.core.timing import replaced_after
 from pgregent.doctor.checks.differences import COMPARED
 from pgregent.doctor.checks.maintenance import UNSAFE
+from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.facts import AccessFacts, CertificateFile, Facts, ServerFacts
 from pgregent.doctor.queries import server_facts
-from pgregent.ports.health import DcsFacts
 from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
 from pgregent.utilities.threads import start_thread
@@ -64,6 +58,8 @@ async def gather_facts(
     state: State,
     access: Access,
     load_config: Callable[[], Loaded],
+    *,
+    dcs_health: DcsHealth,
 ) -> Facts:
     """Return the facts within DCS_S. `config` is the one that the agent started with."""
     unchecked: list[Unchecked] = []
@@ -83,7 +79,7 @@ async def gather_facts(
         return replace(files or Facts(), server=running, commands=commands)
 
     facts, dcs = await asyncio.gather(
-        on_this_host(), attempt("the DCS's servers", _ask_dcs(config), DCS_S, unchecked)
+        on_this_host(), attempt("the DCS's servers", dcs_health.ask(), DCS_S, unchecked)
     )
     settings = state.settings
     return replace(
@@ -142,30 +138,6 @@ def _command_digests(
         key: text and hashlib.sha256(text.replace(own, "").encode()).hexdigest()[:8]
         for key, text in commands.items()
     }
-
-
-async def _ask_dcs(config: AgentConfig) -> DcsFacts:
-    if config.zookeeper is not None:
-        from pgregent.adapters.dcs.zookeeper import health as zookeeper
-
-        return await zookeeper.health(zookeeper_options(config.zookeeper))
-    if config.etcd3 is not None:
-        from pgregent.adapters.dcs.etcd import health as etcd
-
-        return await etcd.health(etcd_options(config.etcd3))
-    if config.consul is not None:
-        from pgregent.adapters.dcs.consul import health as consul
-
-        return await consul.health(consul_options(config.consul), config.dcs_path)
-    if config.kubernetes is not None:
-        from pgregent.adapters.dcs.health import examine
-        from pgregent.adapters.dcs.kubernetes.connection import Link
-
-        options = kubernetes_options(config.kubernetes)
-        return await examine(
-            "kubernetes", Link(url=options.url, options=options, scope=config.scope)
-        )
-    return DcsFacts("local")
 
 
 def access_facts(config: AgentConfig, access: Access) -> AccessFacts:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pgregent.doctor.facts import Facts
 from pgregent.doctor.probe_results import Probes
 from pgregent.messages.request import Request
-from pgregent.messages.signing import FACTS, PROBES
+from pgregent.messages.signing import FACTS, PROBES, REGULAR_FACTS
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -13,6 +13,14 @@ class GatherFacts(Request[Facts]):
     """Read the state of the member's server, disks, certificates and DCS."""
 
     path = FACTS
+
+
+@dataclass(frozen=True, kw_only=True)
+class GatherRegularFacts(Request[Facts]):
+    """Like GatherFacts, but cheap: with an earlier reading of the backups, and the last probes. It
+    has its own path, because older agents would ignore an option and read the repository."""
+
+    path = REGULAR_FACTS
 
 
 @dataclass(frozen=True, kw_only=True)

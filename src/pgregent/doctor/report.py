@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
+from pgregent.core.reports.finding_kinds import INTERNAL_ERROR, NOTE, OK, SEVERITIES
 from pgregent.doctor.checks import (
     access,
     agents,
@@ -17,15 +18,7 @@ from pgregent.doctor.checks import (
 )
 from pgregent.doctor.checks.backups import BackupSummary, summarize
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import (
-    INTERNAL_ERROR,
-    NOTE,
-    OK,
-    SEVERITIES,
-    Finding,
-    finding,
-    worst_first,
-)
+from pgregent.doctor.findings import Finding, finding, worst_first
 
 SUBJECTS = (
     redundancy,
@@ -80,8 +73,9 @@ def run_checks(cluster: Cluster) -> list[Finding]:
 def build_report(
     scope: str, findings: Iterable[Finding], cluster: Cluster | None, ignored: Iterable[str] = ()
 ) -> Report:
-    """Return the report on the cluster `scope`, without the findings of the `ignored` kinds."""
-    hidden = set(ignored)
+    """Return the report on the cluster `scope`, without the findings of the `ignored` kinds, and of
+    those that the members' configuration ignores."""
+    hidden = {*ignored, *(cluster.ignored_kinds() if cluster else ())}
     shown = tuple(one for one in findings if one.kind not in hidden)
     severities = (one.severity for one in shown if one.severity != NOTE)
     return Report(

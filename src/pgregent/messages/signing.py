@@ -28,6 +28,7 @@ WAL = "/pgregent/wal"
 DRILL = "/pgregent/drill"
 RESET_DAMPING = "/pgregent/reset-damping"
 FACTS = "/pgregent/facts"
+REGULAR_FACTS = "/pgregent/regular-facts"
 UNLOGGED_TABLES = "/pgregent/unlogged-tables"
 PROBES = "/pgregent/probes"
 HAS_PASSWORD = "/pgregent/has-password"
@@ -39,7 +40,7 @@ SIGNED = frozenset(
     {SWITCHOVER, ACCEPT_LOSS, REMOVE, RECREATE_REGISTER, SHOW_CONFIG, EDIT_CONFIG, RELOAD, RESTART}
     | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
     | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
-    | {ACCEPT_STORAGE}
+    | {ACCEPT_STORAGE, REGULAR_FACTS}
 )
 """The paths of all signed requests."""
 

@@ -20,6 +20,7 @@ FRESH_S = 10.0
 """Seconds for which all requests get the same report."""
 _PUBLIC_TEXTS = {
     "repository_unreadable": "could not read the backup repository",
+    "backup_failing": "a scheduled backup has failed",
     "internal_error": "a check failed because of a bug in pgregent; `pgregent doctor` has details",
 }
 """Replacements for the texts that quote an error, which may contain an address or a secret."""
@@ -35,8 +36,8 @@ def routes(node: Node, key: Key, tls: ssl.SSLContext | None) -> list[web.RouteDe
 
 
 async def _public_report(node: Node, key: Key, tls: ssl.SSLContext | None) -> dict[str, Any]:
+    from pgregent.core.reports.finding_kinds import KINDS
     from pgregent.doctor.examine import examine
-    from pgregent.doctor.findings import KINDS
     from pgregent.doctor.report import build_report
     from pgregent.web_page.resources import resources
 

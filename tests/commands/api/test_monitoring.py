@@ -10,7 +10,9 @@ import yaml
 
 from pgregent.api import metrics
 from pgregent.core.types.backup_status import BackupStatus
+from pgregent.core.types.check_results import CheckResults, FindingLabels
 from tests.rigs.api.members import PRIMARY, STANDBY, node, primary, standby
+from tests.tools.docs.finding_tables import written_rules
 
 ROOT = Path(__file__).parents[3]
 PAGE = (ROOT / "docs" / "monitoring.md").read_text()
@@ -34,6 +36,9 @@ def served() -> set[str]:
         last_test=1.0,
         last_successful_test=1.0,
     )
+    members[0].ignored_kinds = ("paused",)
+    found = FindingLabels(kind="no_backup", severity="warning", member="")
+    members[0].checks = CheckResults(findings=(found,))
     texts = "".join(metrics.render(member) for member in members)
     return {line.split("{")[0] for line in texts.splitlines() if not line.startswith("#")}
 
@@ -66,7 +71,7 @@ def test_the_page_has_the_events_that_are_announced() -> None:
 
 
 def test_the_page_has_each_alert_with_its_severity_and_runbook() -> None:
-    groups = yaml.safe_load((ROOT / "deploy" / "monitoring" / "alerts.yml").read_text())["groups"]
+    groups = yaml.safe_load(written_rules())["groups"]
     emphasis = {"critical": "**", "warning": "", "info": "*"}
     alerts = [
         (

@@ -17,6 +17,7 @@ from pgregent.messages.configuration import (
     ReloadFile,
 )
 from tests.rigs.cluster.cluster import Cluster
+from tests.rigs.cluster.nodes import Nodes
 from tests.rigs.waiting import LIMIT_S, until
 
 
@@ -43,7 +44,7 @@ def expect(
         raise AssertionError(f"{error}; found {seen}") from None
 
 
-def run(cluster: Cluster, name: str, *statements: Any) -> None:
+def run(cluster: Nodes, name: str, *statements: Any) -> None:
     with psycopg.connect(cluster.superuser(name), autocommit=True) as conn:
         for statement in statements:
             conn.execute(statement)

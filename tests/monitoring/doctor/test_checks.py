@@ -26,6 +26,7 @@ from pgregent.api.status import routes as status_routes
 from pgregent.api.status import status
 from pgregent.cli.main import main
 from pgregent.config.load import check_config
+from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.core.state import State
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.observation import PgState, Problem
@@ -34,8 +35,9 @@ from pgregent.doctor import checks, endpoints
 from pgregent.doctor.checks import backups, maintenance, redundancy, storage
 from pgregent.doctor.examine import examine
 from pgregent.doctor.facts import Cluster, Facts, OldestId, ServerFacts
-from pgregent.doctor.findings import KINDS, finding
+from pgregent.doctor.findings import finding
 from pgregent.doctor.gather import access_facts
+from pgregent.doctor.member import ExaminedMember
 from pgregent.doctor.report import SUBJECTS, build_report, run_checks
 from pgregent.ports.health import Disk
 from pgregent.ports.keyring import Keyring
@@ -54,6 +56,7 @@ from tests.rigs.api.members import (
     with_register,
 )
 from tests.rigs.ports import free_port
+from tests.tools.docs.finding_tables import written_rules
 
 ROOT = Path(__file__).parents[3]
 SETTINGS = {"archive_mode": "on", "max_wal_senders": "10", "max_replication_slots": "10"}
@@ -140,7 +143,7 @@ def test_an_exception_in_a_check_is_a_defect_and_the_other_checks_run() -> None:
 
 
 async def test_an_exception_in_an_agent_is_a_defect() -> None:
-    broken = endpoints.routes(b"key", cast(Any, None))
+    broken = endpoints.routes(b"key", ExaminedMember.__new__(ExaminedMember))
     async with TestServer(application([*status_routes(node(primary()), dict), *broken])) as agent:
         assert agent.port is not None
         found, _ = await examine({"n1": (agent.host, agent.port)}, b"key", None)
@@ -259,9 +262,9 @@ def test_exit_codes_without_agents(tmp_path: Path, bad: tuple[str, ...]) -> None
 
 
 def test_the_alerts_have_the_same_thresholds_and_severities() -> None:
-    rules = yaml.safe_load((ROOT / "deploy/monitoring/alerts.yml").read_text())["groups"][0][
-        "rules"
-    ]
+    rules = yaml.safe_load(written_rules())["groups"][0]["rules"]
+    for rule in rules:
+        rule["expr"] = rule["expr"].partition(" unless on (scope) pgregent_finding_ignored")[0]
     alerts = {rule["alert"].removeprefix("Pgregent"): rule for rule in rules}
     assert float(alerts["StandbyBehind"]["expr"].split()[-1]) == redundancy.MAX_LAG
     assert float(alerts["DiskFillsUp"]["expr"].split()[-1]) == storage.MIN_FREE

@@ -13,12 +13,12 @@ from pgregent.api.client import Statuses
 from pgregent.api.status import status
 from pgregent.client.members import warnings
 from pgregent.core.backoff import Retry
+from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.core.state import State
 from pgregent.core.types import problem_kinds as kinds
 from pgregent.core.types.observation import Fault, PgState, Problem
 from pgregent.core.wal.damaged_wal import damage_problem
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import KINDS
 from pgregent.doctor.report import run_checks
 from tests.rigs.api import members
 

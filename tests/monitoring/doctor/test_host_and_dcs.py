@@ -17,6 +17,7 @@ from pgregent.api.access import Access
 from pgregent.api.status import status
 from pgregent.config.load import load
 from pgregent.core import codec
+from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.facts import Cluster, Facts
 from pgregent.doctor.findings import Finding
 from pgregent.doctor.gather import gather_facts
@@ -44,7 +45,11 @@ def gather(place: Path, sections: Mapping[str, Any]) -> Facts:
     config = load(file, {}).config
     server = build_server_config(config, config.bootstrap.dcs, bin_dir_of(18), None)
     access = Access(config.restapi, list)
-    facts = asyncio.run(gather_facts(config, server, primary(), access, lambda: load(file, {})))
+    facts = asyncio.run(
+        gather_facts(
+            config, server, primary(), access, lambda: load(file, {}), dcs_health=DcsHealth(config)
+        )
+    )
     return codec.decode(Facts, codec.encode(facts), "the facts")
 
 

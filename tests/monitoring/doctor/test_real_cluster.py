@@ -23,6 +23,7 @@ from pgregent.agent.settings import build_server_config
 from pgregent.api.access import Access
 from pgregent.config.load import load
 from pgregent.doctor.checks.maintenance import check_versions
+from pgregent.doctor.dcs_health import DcsHealth
 from pgregent.doctor.facts import Cluster as Examined
 from pgregent.doctor.gather import gather_facts
 from tests.monitoring.doctor.conditions import altered, configure, edited, expect, run
@@ -97,7 +98,10 @@ def test_a_server_that_is_older_than_its_programs(cluster: Cluster) -> None:
     config, own = loaded.config, cluster.status(name)
     server = build_server_config(config, config.bootstrap.dcs, bin_dir_of(18), None)
     access = Access(config.restapi, list)
-    facts = asyncio.run(gather_facts(config, server, members.primary(), access, lambda: loaded))
+    state = members.primary()
+    facts = asyncio.run(
+        gather_facts(config, server, state, access, lambda: loaded, dcs_health=DcsHealth(config))
+    )
     (found,) = check_versions(Examined(own, None, {name: own}, {}, {name: facts}))
     assert (found.kind, "is running, but 18." in found.text) == ("postgres_outdated", True)
 

@@ -1,12 +1,8 @@
 """The kinds of a `Problem`. Scripts, metrics and other releases know them by these values.
 
-A problem is a finding of `pgregent doctor` that has an alert. It needs no check function, but:
-
-1. its kind here, and a monitor that reports it, called from adapters/postgres/monitor/health.py;
-2. a severity and a remedy in `KINDS` (doctor/findings.py), and a gauge in api/metrics.py;
-3. an alert in deploy/monitoring/alerts.yml, with a case in tests/monitoring/test_alerts.py;
-4. a section in docs/troubleshooting.md, and entries in docs/monitoring.md for the finding, the
-   metric and the alert.
+A problem is a finding that the agent notices at once, and sends in its heartbeats. It needs its
+kind here, a monitor that reports it, called from adapters/postgres/monitor/health.py, and an entry
+in core/reports/finding_kinds.py, but no check function.
 
 A problem also prevents a failback to its member, unless core/operations/failback.py exempts its
 kind. A primary of an older release does not know a new exemption.
@@ -16,6 +12,8 @@ ARCHIVE_FAILING = "archive_failing"
 """WAL waits for the archive, and archiving it fails."""
 ARCHIVE_GAP = "archive_gap"
 """The archive may lack WAL that no member can archive any more."""
+FOREIGN_ARCHIVE = "foreign_archive"
+"""archive_command names the pgBackRest stanza of another cluster."""
 SLOT_MISSING = "slot_missing"
 """This standby has no usable copy of a logical slot."""
 SLOT_LOST = "slot_lost"

@@ -3,8 +3,9 @@
 import ipaddress
 from collections.abc import Iterator
 
+from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.doctor.facts import AccessFacts, Cluster
-from pgregent.doctor.findings import NOTE, Finding, finding
+from pgregent.doctor.findings import Finding, finding
 
 
 def check_access(cluster: Cluster) -> Iterator[Finding]:

@@ -2,9 +2,10 @@
 
 from collections.abc import Iterator
 
+from pgregent.core.reports.finding_kinds import KINDS, WARNING
 from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE, WRAPAROUND
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import KINDS, WARNING, Finding, finding
+from pgregent.doctor.findings import Finding, finding
 
 
 def check_problems(cluster: Cluster) -> Iterator[Finding]:
@@ -13,8 +14,8 @@ def check_problems(cluster: Cluster) -> Iterator[Finding]:
     checked = WRAPAROUND if cluster.leader in cluster.servers() else None
     for name, problems in cluster.problems.items():
         # `check_databases` says which databases have checksum failures.
-        has_catalog = name in cluster.probes and cluster.probes[name].catalog is not None
-        skipped = (checked, CHECKSUM_FAILURE if has_catalog else None)
+        catalog = cluster.probes[name].catalog if name in cluster.probes else None
+        skipped = (checked, CHECKSUM_FAILURE if catalog and catalog.checksum_failures else None)
         shown = (p for p in problems if p["kind"] not in skipped)
         yield from (_of_problem(p["kind"], name, p["text"]) for p in shown)
 

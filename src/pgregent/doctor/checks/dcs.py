@@ -3,9 +3,10 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
+from pgregent.core.reports.finding_kinds import CRITICAL, NOTE
 from pgregent.doctor.checks.storage import CRITICAL_FREE, MIN_FREE
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import CRITICAL, NOTE, Finding, finding, format_size
+from pgregent.doctor.findings import Finding, finding, format_size
 from pgregent.ports.health import DcsFacts
 
 

@@ -3,18 +3,11 @@
 from collections.abc import Iterator, Mapping
 
 from pgregent.core.fitness.wraparound import CRITICAL_ID, OLD_ID, describe_age
+from pgregent.core.reports.finding_kinds import CRITICAL, NOTE, WARNING
 from pgregent.core.types.problem_kinds import WRAPAROUND
 from pgregent.core.types.register import FINISHED
 from pgregent.doctor.facts import CertificateFile, Cluster, has_facts
-from pgregent.doctor.findings import (
-    CRITICAL,
-    DAY,
-    NOTE,
-    WARNING,
-    Finding,
-    finding,
-    format_expiry,
-)
+from pgregent.doctor.findings import DAY, Finding, finding, format_expiry
 
 RENEW_WITHIN = 30 * DAY
 

@@ -2,19 +2,11 @@
 
 from collections.abc import Iterator, Mapping
 
+from pgregent.core.reports.finding_kinds import CRITICAL, NOTE, WARNING
 from pgregent.core.types.unapplied import LOCAL, NOT_APPLIED, OVERRIDDEN
 from pgregent.doctor.checks.maintenance import RENEW_WITHIN
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import (
-    CRITICAL,
-    DAY,
-    NOTE,
-    WARNING,
-    Finding,
-    finding,
-    format_expiry,
-    format_list,
-)
+from pgregent.doctor.findings import DAY, Finding, finding, format_expiry, format_list
 from pgregent.doctor.probe_results import Catalog, ReadOnly
 
 

@@ -2,9 +2,10 @@
 
 from collections.abc import Iterator
 
+from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.core.reports.verdict import Condition
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import NOTE, Finding, finding, format_size
+from pgregent.doctor.findings import Finding, finding, format_size
 from pgregent.messages.older_agents import has_candidate
 from pgregent.messages.status import MemberStatus, Status
 

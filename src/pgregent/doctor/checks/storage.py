@@ -2,9 +2,10 @@
 
 from collections.abc import Iterator
 
+from pgregent.core.reports.finding_kinds import CRITICAL
 from pgregent.doctor.checks.redundancy import MAX_LAG
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import CRITICAL, Finding, finding, format_size
+from pgregent.doctor.findings import Finding, finding, format_size
 
 MAX_UNARCHIVED_FOR = 300.0
 """Seconds that WAL may wait to be archived before a warning. alerts.yml has the same value."""

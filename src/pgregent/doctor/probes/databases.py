@@ -16,6 +16,7 @@ from pgregent.doctor.findings import format_list
 from pgregent.doctor.probe_results import Databases
 from pgregent.doctor.probes.catalog import DEFAULTS
 from pgregent.doctor.probes.libraries import TIMEOUT_S, Libraries, split_list
+from pgregent.doctor.probes.rotation import Rotation
 from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
 
@@ -47,21 +48,26 @@ _USE_COLLATION = SQL("SELECT 'a' < 'b' COLLATE {}, pg_collation_actual_version({
 _PRELOADED = ("session_preload_libraries", "local_preload_libraries")
 
 
-async def visit_databases(config: ServerConfig, unchecked: list[Unchecked]) -> Databases:
+async def visit_databases(
+    config: ServerConfig, unchecked: list[Unchecked], rotation: Rotation | None = None
+) -> Databases:
     """Visit one database at a time, for at most BUDGET_S. The order is random, so that repeated
-    runs reach all of them. Raises Refused, Unavailable."""
+    runs reach all of them. With a `rotation`, visit only those that it chooses, and leave the
+    others to later runs. Raises Refused, Unavailable."""
     budget = time_limit(BUDGET_S)
     until = time.monotonic() + budget
     async with config.local_session() as conn:
         visits = _Visits(config, await Libraries.of(conn))
         await visits.check_shared(conn)
-        for row in await sql.fetch(conn, _NAMES, timeout=TIMEOUT_S):
-            if REPLACEMENT in row["name"]:
-                visits.skipped["its name is not in UTF-8"].append(row["name"])
-            elif time.monotonic() < until:
-                await visits.visit(row["name"])
-            else:
-                visits.skipped[f"not reached within {budget:g} s"].append(row["name"])
+        names = [row["name"] for row in await sql.fetch(conn, _NAMES, timeout=TIMEOUT_S)]
+        for name in rotation.choose(names) if rotation else names:
+            if time.monotonic() < until:
+                before = visits.faults
+                await visits.visit(name)
+                if rotation:
+                    rotation.record_visit(name, is_faulty=visits.faults > before)
+            elif not rotation:
+                visits.skipped[f"not reached within {budget:g} s"].append(name)
         remaining = {row["name"] for row in await sql.fetch(conn, _NAMES, timeout=TIMEOUT_S)}
     for why, names in visits.skipped.items():
         if quoted := [f'"{name}"' for name in sorted(names) if name in remaining]:
@@ -101,6 +107,12 @@ class _Visits:
         self.unusable: list[str] = []
         self.skipped = defaultdict[str, list[str]](list)
 
+    @property
+    def faults(self) -> int:
+        """A number that grows with each finding."""
+        found = (self.errors, self.missing, self.changed, self.unusable, *self.skipped.values())
+        return sum(map(len, found))
+
     async def check_shared(self, conn: sql.Connection) -> None:
         """Check what a superuser's login does not show: templates, and other roles' defaults."""
         if conn.info.server_version >= _DATABASE_VERSION_SINCE:
@@ -114,6 +126,9 @@ class _Visits:
             self.missing.setdefault(library, user)
 
     async def visit(self, name: str) -> None:
+        if REPLACEMENT in name:
+            self.skipped["its name is not in UTF-8"].append(name)
+            return
         config = self._config
         conn = None
         limit = time_limit(TIMEOUT_S)

@@ -2,10 +2,12 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
+from contextlib import nullcontext
 from dataclasses import replace
 from typing import TypeVar
 
 from pgregent.adapters.postgres import preflight
+from pgregent.adapters.postgres.own_thread import in_own_loop
 from pgregent.adapters.postgres.process import upgraded_bin_dir
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.sql import Server
@@ -30,6 +32,7 @@ from pgregent.doctor.probes.databases import visit_databases
 from pgregent.doctor.probes.loading import find_load_error
 from pgregent.doctor.probes.logins import Login, needed_logins, try_logins
 from pgregent.doctor.probes.programs import missing_programs
+from pgregent.doctor.probes.rotation import Rotation
 from pgregent.ports.time_limits import time_limit
 from pgregent.ports.unchecked import Unchecked
 
@@ -37,6 +40,9 @@ FILES_S = 5.0
 STEP_S = 20.0
 POOLERS_S = 5.0
 """Time limits: for reading files, for each of the other steps, and for the poolers' watchers."""
+SEARCH_S = 2.5
+REGULAR_SEARCH_S = 0.25
+"""Seconds of the search for unreadable files, on request and in the regular probes."""
 _RUNNING = (PgState.PRIMARY, PgState.STANDBY)
 _THREAD = "probes"
 
@@ -52,8 +58,13 @@ async def run_probes(
     *,
     post: Callable[[Event], None],
     find_unapplied: Callable[[], Awaitable[list[Unapplied]]],
+    rotation: Rotation | None = None,
 ) -> Probes:
-    """Return the results within STEP_S and twice FILES_S. `config` is the one in force."""
+    """Return the results within STEP_S and twice FILES_S. `config` is the one in force.
+
+    The regular probes have a `rotation` of the databases. Nobody waits for them, so they take one
+    step at a time, and hold at most two of the server's connections.
+    """
     if state.is_kept:
         return Probes()
     if not state.running:
@@ -66,8 +77,11 @@ async def run_probes(
         )
     unchecked: list[Unchecked] = []
 
-    def step(what: str, work: Awaitable[T], limit: float = STEP_S) -> Awaitable[T | None]:
-        return attempt(what, work, limit, unchecked)
+    turn = asyncio.Lock() if rotation else nullcontext()
+
+    async def step(what: str, work: Awaitable[T], limit: float = STEP_S) -> T | None:
+        async with turn:
+            return await attempt(what, work, limit, unchecked)
 
     def read_files(what: str, work: Callable[[], T]) -> Awaitable[T | None]:
         return step(what, in_own_thread(work, _THREAD), FILES_S)
@@ -85,13 +99,17 @@ async def run_probes(
         if error := await start.find_obstacle(server):
             return error, "", ""
         refusal = await _refusal(from_file, server) if from_file else ""
-        return "", refusal, await step("whether libraries load", find_load_error(server)) or ""
+        load_error = await attempt(
+            "whether libraries load", find_load_error(server), STEP_S, unchecked
+        )
+        return "", refusal, load_error or ""
 
     starts, failed, shared, databases, poolers, unapplied = await asyncio.gather(
-        step("whether PostgreSQL would start", try_starts()),
+        # On a disk that hangs, repeated trials would use up the threads of the agent's own loop.
+        step("whether PostgreSQL would start", in_own_loop(server.data_dir, try_starts)),
         step("logins", try_logins(logins, unchecked)),
         step("roles, checksums, defaults and plugins", read_catalog(server)),
-        step("the databases", visit_databases(server, unchecked)),
+        step("the databases", visit_databases(server, unchecked, rotation)),
         _ask_poolers(state, post, unchecked),
         step("the settings in effect", find_unapplied()),
     )
@@ -103,7 +121,7 @@ async def run_probes(
         "the programs of commands, and the data directory's files",
         lambda: (
             missing_programs(server, archive_command, scripts),
-            start.unreadable_files(server, FILES_S / 2),
+            start.unreadable_files(server, REGULAR_SEARCH_S if rotation else SEARCH_S),
         ),
     ) or (None, ())
     start_error, refusal, load_error = starts or ("", "", "")

@@ -21,9 +21,9 @@ from pgregent.ports.unchecked import Unchecked
 _SIZE = "etcd_mvcc_db_total_size_in_bytes"
 
 
-async def health(options: EtcdOptions) -> DcsFacts:
-    """Return what the members report."""
-    links = (Link(url, options) for url in options.urls)
+async def health(options: EtcdOptions, token: SharedToken | None = None) -> DcsFacts:
+    """Return what the members report. `token` spares etcd a login for each call."""
+    links = (Link(url, options, token) for url in options.urls)
     ask = partial(_ask, tls=options.tls)
     answers = await asyncio.gather(*(examine("etcd3", link, ask) for link in links))
     return DcsFacts(

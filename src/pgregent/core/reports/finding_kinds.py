@@ -1,0 +1,666 @@
+"""The one definition of each kind of finding. Users' programs and alerts read the kinds.
+
+`pgregent doctor`, the web page, the metrics and `pgregent.doctor.ignore` use this table.
+`python -m tests.tools.docs.finding_tables` generates the alerts and the manual's table from it.
+"""
+
+from dataclasses import dataclass
+
+from pgregent.core.types import problem_kinds as kinds
+
+OK = "ok"
+NOTE = "note"
+UNKNOWN = "unknown"
+WARNING = "warning"
+CRITICAL = "critical"
+SEVERITIES = (CRITICAL, WARNING, UNKNOWN, NOTE)
+"""The severities of findings, the worst first, as monitoring plugins rank them. A note needs no
+action, and raises no alert."""
+INTERNAL_ERROR = "internal_error"
+"""The kind of finding that reports a programming error in pgregent. It cannot be ignored."""
+PRIVATE = "private"
+"""What the metrics show instead of a private kind."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Kind:
+    """One kind of finding. A check may choose another `severity` or `remedy` for one finding."""
+
+    severity: str
+    summary: str
+    """What is wrong, for the alert."""
+    remedy: str
+    detail: str = ""
+    """What the manual's table adds to the name, such as a threshold."""
+    private: bool = False
+    """Whether the finding would help an attacker, so that only callers with the agents' key learn
+    its kind and its member."""
+    has_gauge: bool = False
+    """Whether a `Problem` of this kind also has the gauge pgregent_KIND, as in earlier releases."""
+    alert: str = ""
+    """The alert's name after "Pgregent", if that is not the kind in CamelCase."""
+    explained_by: tuple[str, ...] = ()
+    """Other alerts that report the usual cause. This one waits while they are pending or firing."""
+    minutes: int = 5
+    """How long the finding must last before its alert fires. That must exceed what a switchover or
+    a restart causes, plus two intervals of the checks."""
+
+
+def _see(section: str) -> str:
+    return f"see docs/troubleshooting.md#{section}"
+
+
+BY_SUBJECT = {
+    "redundancy": {
+        "no_agent": Kind(
+            severity=CRITICAL,
+            summary="no agent answers",
+            remedy="start the agents, or check the way to their REST ports",
+            explained_by=("NoPrimary",),
+        ),
+        "no_primary": Kind(
+            severity=CRITICAL,
+            summary="no primary accepts writes",
+            remedy=f"run `pgregent why`; {_see('no-primary')}",
+        ),
+        "commits_blocked": Kind(
+            severity=CRITICAL,
+            summary="commits are blocked",
+            remedy=f"bring a standby back; {_see('commits-hang')}",
+            alert="CommitsWait",
+        ),
+        "no_candidate": Kind(
+            severity=CRITICAL,
+            summary="no standby could take over",
+            remedy="resolve the other findings, or add a standby that may be promoted",
+            explained_by=("NoSecondCopy", "Paused", "FailoverLag", "CommitsWait"),
+        ),
+        "paused": Kind(
+            severity=WARNING, summary="automatic failover is paused", remedy="run `pgregent resume`"
+        ),
+        "agent_unreachable": Kind(
+            severity=WARNING,
+            summary="an agent does not answer the other agents",
+            remedy="start the agent and check its REST port; `pgregent remove` only a member that "
+            "will never return",
+            alert="AgentDown",
+        ),
+        "postgres_down": Kind(
+            severity=WARNING,
+            summary="PostgreSQL is not running",
+            remedy=_see("a-standby-does-not-come-back"),
+        ),
+        "not_streaming": Kind(
+            severity=WARNING,
+            summary="a standby does not stream",
+            remedy=_see("a-standby-does-not-come-back"),
+            alert="StandbyDoesNotStream",
+            explained_by=("StandbyStuck",),
+        ),
+        kinds.MEMBER_UNFIT: Kind(
+            severity=WARNING,
+            summary="a disk, watchdog or file problem would prevent promotion",
+            remedy=_see("a-member-is-unfit"),
+            has_gauge=True,
+        ),
+        kinds.STANDBY_STUCK: Kind(
+            severity=WARNING,
+            summary="a standby has stopped receiving WAL",
+            remedy=_see("a-standby-gets-no-wal"),
+            has_gauge=True,
+        ),
+        kinds.WORK_FAILING: Kind(
+            severity=WARNING,
+            summary="a clone, a start or other work of the agent keeps failing",
+            remedy=_see("work-keeps-failing"),
+            has_gauge=True,
+        ),
+        "slow_failover": Kind(
+            severity=WARNING,
+            summary="a failover would be slow, because the short lease is not in force",
+            remedy="docs/design.md#the-short-lease lists the causes",
+        ),
+        "host_critical": Kind(
+            severity=WARNING,
+            summary="the loss of one host would cost the DCS its majority",
+            remedy="start the DCS's servers that are down, and run at least three on "
+            "separate hosts",
+            explained_by=("DcsServerDown", "DcsNotRedundant"),
+        ),
+        "site_critical": Kind(
+            severity=WARNING,
+            summary="the loss of one site would lose commits, or stop writes or the DCS",
+            remedy="see docs/sites.md",
+            explained_by=("SiteUnprotected", "DcsServerDown"),
+        ),
+        kinds.SITE_UNKNOWN: Kind(
+            severity=WARNING,
+            summary="synchronous_cross_site is set, and a member has no valid site",
+            remedy="see docs/sites.md#set-it-up",
+            has_gauge=True,
+        ),
+        kinds.SITE_UNPROTECTED: Kind(
+            severity=WARNING,
+            summary="commits that should be in two sites may be only in one",
+            remedy="see docs/sites.md#while-a-site-is-missing",
+            has_gauge=True,
+        ),
+        "replication_limit": Kind(
+            severity=WARNING,
+            summary="max_wal_senders or max_replication_slots is too low",
+            remedy="raise it with `pgregent edit-config --pg`, then run `pgregent restart "
+            "--pending`",
+        ),
+        "asynchronous": Kind(
+            severity=NOTE,
+            summary="a failover can lose commits",
+            remedy="to lose none, run `pgregent edit-config --set synchronous_mode=quorum`",
+        ),
+    },
+    "delays": {
+        "replay_lag": Kind(
+            severity=WARNING,
+            summary="replay lags",
+            remedy="end long queries on it, and check its disk and network; "
+            f"{_see('replication-lags')}",
+            detail="over 100 MB",
+            alert="StandbyBehind",
+            explained_by=("ReplayPaused",),
+        ),
+        "replay_paused": Kind(
+            severity=WARNING,
+            summary="replay is paused",
+            remedy="run `SELECT pg_wal_replay_resume()` on this standby",
+        ),
+        kinds.FAILOVER_LAG: Kind(
+            severity=WARNING,
+            summary="all standbys lag by more than maximum_lag_on_failover",
+            remedy=_see("lag-prevents-a-failover"),
+            has_gauge=True,
+        ),
+        kinds.CATALOG_LOCKED: Kind(
+            severity=WARNING,
+            summary="new sessions wait for a lock on a system catalog",
+            remedy=_see("a-system-catalog-is-locked"),
+            has_gauge=True,
+        ),
+        kinds.CPU_THROTTLED: Kind(
+            severity=WARNING,
+            summary="PostgreSQL has used up the CPU quota of its control group",
+            remedy=_see("a-cpu-limit-is-used-up"),
+            has_gauge=True,
+        ),
+    },
+    "archive": {
+        kinds.ARCHIVE_GAP: Kind(
+            severity=CRITICAL,
+            summary="the archive may lack WAL that a restore needs",
+            remedy=f"take a base backup; {_see('the-archive-has-a-gap')}",
+            has_gauge=True,
+        ),
+        kinds.FOREIGN_ARCHIVE: Kind(
+            severity=CRITICAL,
+            summary="the archive belongs to another cluster",
+            remedy="give this cluster its own archive; only if the other cluster is gone, run "
+            "`pgregent claim-archive`",
+        ),
+        "foreign_timeline": Kind(
+            severity=CRITICAL,
+            summary="another cluster has written to the archive",
+            remedy="find the copy that writes to this archive, and give it an archive of its own",
+        ),
+        kinds.ARCHIVE_FAILING: Kind(
+            severity=WARNING,
+            summary="WAL is waiting to be archived, and archiving fails",
+            remedy=_see("archiving-fails"),
+            has_gauge=True,
+        ),
+        "archive_backlog": Kind(
+            severity=WARNING,
+            summary="archiving does not keep up with the WAL",
+            remedy=f"repair archive_command, or make it faster; {_see('archiving-fails')}",
+            detail="over 5 min",
+            explained_by=("ArchiveFailing",),
+        ),
+        "archive_discarded": Kind(
+            severity=WARNING,
+            summary="WAL is discarded instead of archived, or would be after a failover",
+            remedy="set a real archive_command, then take a base backup",
+        ),
+        "no_archive": Kind(
+            severity=NOTE, summary="WAL is not archived", remedy="see docs/backup.md"
+        ),
+    },
+    "[backups](#backups)": {
+        "backup_damaged": Kind(
+            severity=CRITICAL,
+            summary="a backup has damaged pages",
+            remedy="keep the older backups; repair the pages, then run `pgregent backup run`",
+        ),
+        "backup_failing": Kind(
+            severity=WARNING,
+            summary="scheduled backups fail",
+            remedy="`pgregent backup run` shows the cause; correct it",
+            minutes=15,
+        ),
+        "backup_test_overdue": Kind(
+            severity=WARNING,
+            summary="a scheduled backup test is overdue",
+            remedy="`pgregent backup test` shows the cause; correct it",
+        ),
+        "no_backup": Kind(
+            severity=WARNING,
+            summary="a usable backup is missing",
+            remedy="run `pgregent backup run`",
+        ),
+        "backup_old": Kind(
+            severity=WARNING,
+            summary="the last backup is too old",
+            remedy="run `pgregent backup run`, and check the schedule",
+            detail="over 8 days",
+        ),
+        "backup_test_failed": Kind(
+            severity=WARNING,
+            summary="the last backup test failed",
+            remedy="`pgregent backup list` shows the cause; correct it, and test again",
+        ),
+        "repository_unreadable": Kind(
+            severity=WARNING,
+            summary="a backup repository cannot be read",
+            remedy="run `pgbackrest info` on this member's host",
+        ),
+        "backup_untested": Kind(
+            severity=NOTE, summary="no backup has been tested", remedy="run `pgregent backup test`"
+        ),
+        "backup_unknown": Kind(
+            severity=NOTE,
+            summary="the backups are not pgBackRest's, and were not checked",
+            remedy="monitor the backups with the tool that takes them",
+        ),
+    },
+    "slots": {
+        kinds.SLOT_LOST: Kind(
+            severity=CRITICAL,
+            summary="a logical consumer missed changes, or received discarded ones",
+            remedy=_see("a-logical-slot-was-lost"),
+            has_gauge=True,
+        ),
+        "slot_invalidated": Kind(
+            severity=WARNING,
+            summary="WAL that a physical slot needs has been removed",
+            remedy="a member recovers by itself; otherwise drop the slot, and set its consumer up "
+            "again",
+        ),
+        "slot_retains_wal": Kind(
+            severity=WARNING,
+            summary="a slot retains much WAL",
+            remedy="start its consumer; drop the slot only if nobody needs it; "
+            f"{_see('wal-fills-the-disk')}",
+            detail="inactive, over 100 MB",
+        ),
+        kinds.SLOT_MISSING: Kind(
+            severity=WARNING,
+            summary="a standby has no usable copy of a logical slot",
+            remedy=_see("a-standby-lacks-a-logical-slot"),
+            has_gauge=True,
+        ),
+        kinds.SLOT_UNPROTECTED: Kind(
+            severity=NOTE,
+            summary="a logical consumer can receive commits that no standby has",
+            remedy=_see("a-logical-consumer-can-get-ahead"),
+            has_gauge=True,
+        ),
+    },
+    "storage": {
+        kinds.STORAGE_MISSING: Kind(
+            severity=CRITICAL,
+            summary="a disk of the data directory is missing",
+            remedy=_see("a-disk-is-missing"),
+            has_gauge=True,
+        ),
+        "checksum_failure": Kind(
+            severity=CRITICAL,
+            summary="the server has read pages that failed their checksums",
+            remedy="check the disk, and that another member can read the table; only then "
+            "`pgregent "
+            "reinit` the member, after a switchover if it is the primary; pg_stat_reset() in the "
+            "database clears the count",
+            has_gauge=True,
+        ),
+        kinds.STORAGE_INCOMPLETE: Kind(
+            severity=CRITICAL,
+            summary="the server has run without a disk, and may lack changes",
+            remedy=_see("a-member-has-run-without-a-disk"),
+            has_gauge=True,
+        ),
+        "disk_space": Kind(
+            severity=WARNING,
+            summary="a disk is nearly full",
+            remedy=f"free some space, or grow the disk; {_see('a-disk-is-full')}",
+            detail="under 20% free; critical under 5%",
+            alert="DiskFillsUp",
+        ),
+        kinds.TABLESPACE_STALLED: Kind(
+            severity=WARNING,
+            summary="the disk of a tablespace does not complete writes",
+            remedy=_see("a-tablespace-hangs"),
+            has_gauge=True,
+        ),
+        kinds.WRAPAROUND: Kind(
+            severity=WARNING,
+            summary="a transaction ID or multixact ID is close to wraparound",
+            remedy="end old transactions, also prepared ones, let slots catch up or drop "
+            "those that "
+            "nobody needs, then VACUUM that database",
+            detail="an age over 1.5 billion; critical over 2",
+            has_gauge=True,
+        ),
+    },
+    "certificates": {
+        "certificate_expiry": Kind(
+            severity=WARNING,
+            summary="a certificate or CA expires soon, or has expired",
+            remedy="renew it; see docs/security.md#renew-certificates",
+            detail="within 30 days; critical within one",
+            alert="CertificateExpires",
+        ),
+        "certificate_not_loaded": Kind(
+            severity=WARNING,
+            summary="PostgreSQL has not loaded a changed certificate",
+            remedy="run `pgregent reload`",
+        ),
+    },
+    "DCS": {
+        "dcs_unreachable": Kind(
+            severity=CRITICAL,
+            summary="an agent cannot use the DCS",
+            remedy=_see("the-dcs-is-unreachable"),
+        ),
+        "dcs_lost": Kind(
+            severity=CRITICAL,
+            summary="the DCS has lost the register",
+            remedy=_see("the-dcs-was-wiped"),
+            explained_by=("DcsUnreachable",),
+        ),
+        "dcs_alarm": Kind(
+            severity=CRITICAL,
+            summary="etcd has raised an alarm, and rejects writes",
+            remedy="remove the cause, then run `etcdctl alarm disarm`; "
+            f"{_see('the-dcs-refuses-writes')}",
+        ),
+        "dcs_quota": Kind(
+            severity=WARNING,
+            summary="etcd has nearly used up its quota",
+            remedy="compact and defragment etcd, or raise its quota; "
+            f"{_see('the-dcs-refuses-writes')}",
+        ),
+        "dcs_server_down": Kind(
+            severity=WARNING,
+            summary="a server of the DCS does not serve",
+            remedy=f"start it, or check the way to it; {_see('the-dcs-is-unreachable')}",
+            explained_by=("DcsUnreachable",),
+        ),
+        "dcs_not_redundant": Kind(
+            severity=WARNING,
+            summary="the DCS has fewer than three servers",
+            remedy="run three servers on three hosts",
+        ),
+    },
+    "versions": {
+        "agent_version_skew": Kind(
+            severity=WARNING,
+            summary="the agents' versions differ",
+            remedy="upgrade all agents; see docs/operations.md#upgrade-pgregent",
+            minutes=60,
+        ),
+        "postgres_version_skew": Kind(
+            severity=WARNING,
+            summary="PostgreSQL's versions differ",
+            remedy="install the same version on all members, then run `pgregent upgrade --to`",
+            minutes=60,
+        ),
+        "postgres_outdated": Kind(
+            severity=WARNING,
+            summary="another version of PostgreSQL is installed than is running",
+            remedy="run `pgregent upgrade --to BIN_DIR`",
+            explained_by=("PostgresVersionSkew",),
+            minutes=60,
+        ),
+        "member_kept": Kind(
+            severity=WARNING,
+            summary="a member is kept stopped for a rollback",
+            remedy="once you no longer need a rollback, run `pgregent upgrade --finish`",
+            explained_by=("PostgresDown",),
+        ),
+        "upgrade_unfinished": Kind(
+            severity=NOTE,
+            summary="a major upgrade is not finished",
+            remedy="take a base backup, then run `pgregent upgrade --finish`",
+        ),
+    },
+    "settings": {
+        "command_differs": Kind(
+            severity=WARNING,
+            summary="a command differs between the members",
+            remedy="copy the setting to all members, then run `pgregent reload`",
+        ),
+        "setting_differs": Kind(
+            severity=WARNING,
+            summary="a parameter differs between the members",
+            remedy="set it with `pgregent edit-config --pg`, and remove it from the members' files",
+        ),
+        "pending_restart": Kind(
+            severity=WARNING,
+            summary="changed parameters need a restart",
+            remedy="run `pgregent restart --pending`",
+            alert="RestartPending",
+        ),
+        "config_invalid": Kind(
+            severity=WARNING,
+            summary="an agent would not start again",
+            remedy="run `pgregent config check` on this member's file",
+        ),
+        "hba_invalid": Kind(
+            severity=WARNING,
+            summary="pg_hba.conf is invalid",
+            remedy="correct the line, then run `pgregent reload`",
+            explained_by=("StartWouldFail",),
+        ),
+        "unsafe_setting": Kind(
+            severity=WARNING,
+            summary="a parameter has an unsafe value",
+            remedy="change it with `pgregent edit-config --pg`, or where else it is set",
+        ),
+        kinds.DURABILITY_REDUCED: Kind(
+            severity=WARNING,
+            summary="a setting allows acknowledged commits to be lost",
+            remedy=_see("a-setting-lets-commits-be-lost"),
+            has_gauge=True,
+        ),
+        "drill_enabled": Kind(
+            severity=WARNING,
+            summary="pgregent drill may kill and freeze a member",
+            remedy="unless this is a staging cluster, remove pgregent.drill",
+        ),
+    },
+    "settings in effect †": {
+        "setting_not_applied": Kind(
+            severity=WARNING,
+            summary="a configured setting is not in effect",
+            remedy="run `pgregent reload`",
+        ),
+        "setting_overridden": Kind(
+            severity=WARNING,
+            summary="a configured setting is overridden",
+            remedy="remove what overrides it",
+            detail="as by `ALTER SYSTEM`",
+        ),
+        "setting_local": Kind(
+            severity=NOTE,
+            summary="a member or a role has its own value",
+            remedy="unless that is intended, remove what overrides it",
+            detail="a member's or a role's own value",
+        ),
+    },
+    "a trial start †": {
+        "start_would_fail": Kind(
+            severity=CRITICAL,
+            summary="PostgreSQL would not start again",
+            remedy="correct this before PostgreSQL stops",
+        ),
+        "tablespace_missing": Kind(
+            severity=CRITICAL,
+            summary="the files of a tablespace are missing",
+            remedy="check that its disk is mounted; only if its data is lost, `pgregent "
+            "reinit` the "
+            "member",
+            explained_by=("StorageMissing",),
+        ),
+        "reload_would_fail": Kind(
+            severity=WARNING,
+            summary="a reload of PostgreSQL's configuration would fail",
+            remedy="correct the line, then run `pgregent reload`",
+            explained_by=("StartWouldFail",),
+        ),
+        "file_not_loaded": Kind(
+            severity=WARNING,
+            summary="a changed file takes effect at the next reload or failover",
+            remedy="run `pgregent reload`, then `pgregent doctor` again",
+            explained_by=("StartWouldFail", "HbaInvalid", "ReloadWouldFail"),
+        ),
+    },
+    "new connections †": {
+        "login_failed": Kind(
+            severity=CRITICAL,
+            summary="a role of the agent cannot log in",
+            remedy="correct the role, pg_hba or postgresql.authentication, while connections last",
+        ),
+        "database_unusable": Kind(
+            severity=CRITICAL,
+            summary="new sessions fail in a database",
+            remedy="install what is missing, or correct the setting",
+            explained_by=("LocaleMissing",),
+        ),
+        "pooler_blocked": Kind(
+            severity=CRITICAL,
+            summary="a pooler does not serve clients",
+            remedy="run RESUME or ENABLE in PgBouncer's admin console, or start PgBouncer",
+        ),
+        "role_expiry": Kind(
+            severity=WARNING,
+            summary="the password of a role of the agent expires soon, or has expired",
+            remedy="run `ALTER ROLE … VALID UNTIL` on the primary",
+        ),
+    },
+    "what a primary needs †": {
+        "read_only": Kind(
+            severity=CRITICAL,
+            summary="clients cannot write, or could not after a promotion",
+            remedy="unless that is intended, reset the parameter where it is set",
+        ),
+        "library_missing": Kind(
+            severity=WARNING,
+            summary="a library is missing or cannot be loaded",
+            remedy="install the same packages on all members",
+        ),
+        kinds.LOCALE_MISSING: Kind(
+            severity=WARNING,
+            summary="a host lacks the locale of a database",
+            remedy="install the same locales on all members",
+            has_gauge=True,
+        ),
+        "program_missing": Kind(
+            severity=WARNING,
+            summary="the program of a command is missing",
+            remedy="install it on this member, or correct the setting",
+        ),
+        "slot_plugin_refused": Kind(
+            severity=WARNING,
+            summary="the output plugin of a logical slot is missing or forbidden",
+            remedy="install the plugin on all members, and list it in output_plugin_libraries",
+        ),
+    },
+    "data †": {
+        "file_unreadable": Kind(
+            severity=WARNING,
+            summary="backups, clones and rewinds would fail on unreadable files",
+            remedy="move them elsewhere, or chown them to PostgreSQL's user",
+        ),
+        "collation_mismatch": Kind(
+            severity=WARNING,
+            summary="the sort order may have changed, so indexes may be wrong",
+            remedy="use the same C and ICU libraries on all members; REINDEX, then run `ALTER "
+            "DATABASE … REFRESH COLLATION VERSION` or `ALTER COLLATION … REFRESH VERSION`",
+            detail="only a database's default, from PostgreSQL 15 on",
+        ),
+    },
+    "open access": {
+        "rest_without_authentication": Kind(
+            severity=WARNING,
+            summary="the REST API accepts changes without a password",
+            remedy="set restapi.authentication",
+            private=True,
+        ),
+        "rest_without_tls": Kind(
+            severity=WARNING,
+            summary="the REST API has no TLS",
+            remedy="set restapi.certfile on all members",
+            private=True,
+        ),
+        "no_key": Kind(
+            severity=WARNING,
+            summary="the agents have no secret key",
+            remedy="set pgregent.key; see docs/security.md#the-agents-key",
+            private=True,
+        ),
+        "tls_unverified": Kind(
+            severity=WARNING,
+            summary="certificates are not verified",
+            remedy="remove that setting, and name the CA file",
+            private=True,
+        ),
+        "dcs_without_authentication": Kind(
+            severity=WARNING,
+            summary="the DCS is open to anyone who reaches it",
+            remedy="see docs/security.md#dcs",
+            private=True,
+        ),
+        "remote_trust": Kind(
+            severity=WARNING,
+            summary="pg_hba.conf trusts other hosts",
+            remedy="write scram-sha-256 instead, then run `pgregent reload`",
+            private=True,
+        ),
+        "weak_passwords": Kind(
+            severity=WARNING,
+            summary="passwords are stored as MD5 hashes",
+            remedy="set password_encryption, then set the passwords again",
+            private=True,
+        ),
+        "config_warnings": Kind(
+            severity=NOTE,
+            summary="there are warnings about a configuration file",
+            remedy="run `pgregent config check` on this member's file",
+            private=True,
+        ),
+    },
+    "not checked": {
+        "not_checked": Kind(
+            severity=UNKNOWN,
+            summary="a check could not run",
+            remedy="remove the cause, or check this manually",
+            explained_by=("PostgresDown", "AgentDown", "AgentVersionSkew", "RepositoryUnreadable"),
+            minutes=15,
+        ),
+        INTERNAL_ERROR: Kind(
+            severity=UNKNOWN,
+            summary="a check failed because of a bug in pgregent",
+            remedy="report this in pgregent's issue tracker, with the output of `pgregent "
+            "--version`",
+            detail="a bug",
+        ),
+    },
+}
+"""The kinds, by the rows of the manual's table. The mark † means that they need the probes."""
+
+KINDS = {name: kind for group in BY_SUBJECT.values() for name, kind in group.items()}

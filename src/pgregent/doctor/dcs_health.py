@@ -1,0 +1,54 @@
+"""Asks the DCS's servers about their health, whichever product they are."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from pgregent.agent.open_dcs import (
+    consul_options,
+    etcd_options,
+    kubernetes_options,
+    zookeeper_options,
+)
+from pgregent.config.schema import AgentConfig
+from pgregent.ports.health import DcsFacts
+
+_Ask = Callable[[], Awaitable[DcsFacts]]
+
+
+class DcsHealth:
+    """Keeps the TLS context and etcd's token from one question to the next: both are costly."""
+
+    def __init__(self, config: AgentConfig) -> None:
+        self._config = config
+        self._ask: _Ask | None = None
+
+    async def ask(self) -> DcsFacts:
+        """Raises Refused if a certificate cannot be read."""
+        if self._config.local is not None:
+            return DcsFacts("local")
+        self._ask = self._ask or await asyncio.to_thread(_prepare, self._config)
+        return await self._ask()
+
+
+def _prepare(config: AgentConfig) -> _Ask:
+    """Blocks, because it imports modules and reads certificates."""
+    if config.zookeeper is not None:
+        from pgregent.adapters.dcs.zookeeper import health as zookeeper
+
+        return partial(zookeeper.health, zookeeper_options(config.zookeeper))
+    if config.etcd3 is not None:
+        from pgregent.adapters.dcs.etcd import health as etcd
+        from pgregent.adapters.dcs.etcd.connection import SharedToken
+
+        return partial(etcd.health, etcd_options(config.etcd3), SharedToken())
+    if config.consul is not None:
+        from pgregent.adapters.dcs.consul import health as consul
+
+        return partial(consul.health, consul_options(config.consul), config.dcs_path)
+    from pgregent.adapters.dcs.health import examine
+    from pgregent.adapters.dcs.kubernetes.connection import Link
+
+    assert config.kubernetes is not None
+    options = kubernetes_options(config.kubernetes)
+    return lambda: examine("kubernetes", Link(url=options.url, options=options, scope=config.scope))

@@ -1,0 +1,113 @@
+"""Examines the agent's own member, for `pgregent doctor` and for the regular checks.
+
+The first use imports the modules that do the work. That reads a dozen files, and therefore happens
+in a thread.
+"""
+
+import asyncio
+import importlib
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.agent.dynamic_config import DynamicConfig
+from pgregent.agent.loop import Agent
+from pgregent.agent.reload import Reload
+from pgregent.agent.unapplied import find_unapplied
+from pgregent.api.access import Access
+from pgregent.api.shared import Shared
+from pgregent.backups.watch import BackupWatch
+from pgregent.config.load import Loaded
+from pgregent.config.schema import AgentConfig
+from pgregent.config.sections.doctor import Doctor
+from pgregent.doctor.dcs_health import DcsHealth
+from pgregent.doctor.facts import Facts
+from pgregent.doctor.probe_results import Probes
+from pgregent.doctor.probes.rotation import Rotation
+from pgregent.ports.unchecked import Unchecked
+
+OVERDUE_S = 600.0
+"""Seconds by which the probes may be late."""
+BACKUPS_EVERY = 5
+"""The number of intervals for which a reading of the backup repository serves."""
+
+
+@dataclass(slots=True, kw_only=True)
+class ExaminedMember:
+    """The parts of the running agent from which the facts and the probes' results come."""
+
+    agent: Agent
+    server: LocalServer
+    access: Access
+    backups: BackupWatch
+    config_at_start: AgentConfig
+    dcs_health: DcsHealth
+    reload: Reload
+    dynamic_config: DynamicConfig
+    load_config: Callable[[], Loaded]
+    latest_probes: Probes | None = None
+    """The results of the last regular probes."""
+    _probes_due: float = field(default_factory=time.monotonic)
+    _rotation: Rotation = field(default_factory=Rotation)
+    _probing: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _gathering: Shared[Facts] = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._gathering = Shared(self._gather, 0.0)
+
+    @property
+    def settings(self) -> Doctor:
+        return self.reload.config.pgregent.doctor
+
+    async def current_facts(self) -> Facts:
+        """Return the facts, after reading the backup repository again."""
+        facts, backups = await asyncio.gather(self._gathering.get(), self.backups.refresh())
+        return replace(facts, backups=backups)
+
+    async def regular_facts(self) -> Facts:
+        """Return the facts with the last probes. The backup repository is read only seldom."""
+        max_age = BACKUPS_EVERY * self.settings.interval
+        facts, backups = await asyncio.gather(self._gathering.get(), self.backups.refresh(max_age))
+        unchecked = list(facts.unchecked)
+        if time.monotonic() - self._probes_due > OVERDUE_S:
+            unchecked.append(Unchecked(what="starts and logins", why="the probes are overdue"))
+        return replace(
+            facts, backups=backups, probes=self.latest_probes, unchecked=tuple(unchecked)
+        )
+
+    async def _gather(self) -> Facts:
+        await asyncio.to_thread(importlib.import_module, "pgregent.doctor.gather")
+        from pgregent.doctor.gather import gather_facts
+
+        facts = await gather_facts(
+            self.config_at_start,
+            self.server.config,
+            self.agent.state,
+            self.access,
+            self.load_config,
+            dcs_health=self.dcs_health,
+        )
+        return replace(facts, ignored=self.settings.ignore)
+
+    async def renew_probes(self) -> None:
+        """Run the regular probes, which spare the server, and keep their results."""
+        self.latest_probes = await self.run_probes(self._rotation)
+        self._probes_due = time.monotonic() + self.settings.probe_interval
+
+    async def run_probes(self, rotation: Rotation | None = None) -> Probes:
+        await asyncio.to_thread(importlib.import_module, "pgregent.doctor.probes.run")
+        from pgregent.doctor.probes.run import run_probes
+
+        async with self._probing:
+            return await run_probes(
+                self.reload.config,
+                self.dynamic_config.current,
+                self.server.config,
+                self.agent.state,
+                self.load_config,
+                post=self.agent.post,
+                find_unapplied=partial(find_unapplied, self.reload, self.server, self.agent.state),
+                rotation=rotation,
+            )

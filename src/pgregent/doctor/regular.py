@@ -1,0 +1,121 @@
+"""Runs the checks of `pgregent doctor` regularly in an agent, for the metrics.
+
+Every agent examines the whole cluster, so no finding depends on one agent or on the primary. All
+agents of a cluster begin at the same time of day, and so share each member's facts. Each agent
+probes only its own member, and passes the results on with its facts.
+"""
+
+import asyncio
+import importlib
+import logging
+import ssl
+import time
+import zlib
+from dataclasses import replace
+
+from pgregent.api.node import Node
+from pgregent.core import codec
+from pgregent.core.errors import Refused
+from pgregent.core.types.check_results import CheckResults
+from pgregent.doctor.facts import Cluster
+from pgregent.doctor.member import ExaminedMember
+from pgregent.doctor.probe_results import Probes
+from pgregent.ports.keyring import Key
+from pgregent.ports.time_limits import time_limit
+
+FIRST_AFTER_S = 15.0
+"""An agent that has just started has more urgent work, and has not yet heard from its peers."""
+CHECKS_S = 30.0
+"""More seconds than the time limits of one examination add up to."""
+
+log = logging.getLogger("pgregent")
+
+
+class RegularChecks:
+    """Keeps `Node.checks` up to date, and starts the member's probes when they are due."""
+
+    def __init__(
+        self, member: ExaminedMember, node: Node, key: Key, tls: ssl.SSLContext | None
+    ) -> None:
+        self._member = member
+        self._node = node
+        self._key = key
+        self._tls = tls
+        self._known: dict[str, Probes] = {}
+        """Each member's last probes. They outlast the loss and the restart of its agent."""
+        self._probing: asyncio.Task[None] | None = None
+        self._probed_term = -1
+        self._probed_at = float("-inf")
+        self._repeats = 0
+        """How many probes in a row have followed one that had findings."""
+
+    async def run(self) -> None:
+        await asyncio.sleep(min(FIRST_AFTER_S, self._member.settings.interval))
+        # This reads dozens of files, so it happens neither at the start nor on the event loop.
+        await asyncio.to_thread(importlib.import_module, "pgregent.doctor.examine")
+        await asyncio.to_thread(importlib.import_module, "pgregent.doctor.regular_decisions")
+        try:
+            while True:
+                try:
+                    await self._check()
+                except Refused as refused:
+                    log.warning("could not check the cluster: %s", refused)
+                except Exception:
+                    log.exception("could not check the cluster because of a bug in pgregent")
+                await self._wait_for_next_turn()
+        finally:
+            if self._probing is not None:
+                self._probing.cancel()
+
+    async def _wait_for_next_turn(self) -> None:
+        """The scope shifts the turns, so that clusters do not all ask a shared DCS at once."""
+        interval = self._member.settings.interval
+        shift = zlib.crc32(self._node.scope.encode())
+        pause = (shift - time.time()) % interval
+        await asyncio.sleep(pause if pause > interval / 4 else pause + interval)
+
+    async def _check(self) -> None:
+        from pgregent.doctor.examine import examine_regularly
+        from pgregent.doctor.regular_decisions import public_labels
+
+        node = self._node
+        agents = {n: at for n, r in node.records.items() if (at := codec.api_address(r.api_url))}
+        findings, cluster = await examine_regularly(agents, self._key, self._tls, self._known)
+        settings = self._member.settings
+        node.checks = CheckResults(
+            findings=public_labels(findings, settings.ignore),
+            valid_until=node.clock() + 2 * settings.interval + time_limit(CHECKS_S),
+        )
+        if cluster is not None:
+            self._known = dict(cluster.probes)
+            self._start_due_probes(cluster)
+
+    def _start_due_probes(self, cluster: Cluster) -> None:
+        from pgregent.doctor import regular_decisions as decide
+
+        state = self._node.state
+        is_probing = self._probing is not None and not self._probing.done()
+        if is_probing or not decide.may_probe(state, cluster):
+            return
+        settings = self._member.settings
+        name = state.me.name
+        if (own := self._member.latest_probes) is not None:
+            cluster = replace(cluster, probes={**cluster.probes, name: own})
+        has_findings = decide.has_probe_findings(cluster, name, settings.ignore)
+        pause = settings.probe_interval
+        if has_findings:
+            pause = min(pause, decide.turns_until_repeat(self._repeats) * settings.interval)
+        # Some probes are the primary's job, so they are due after a failover.
+        term = cluster.status["term"]
+        waited = self._node.clock() - self._probed_at + settings.interval / 2
+        if waited >= pause or term != self._probed_term:
+            self._repeats = self._repeats + 1 if has_findings else 0
+            self._probed_term = term
+            self._probed_at = self._node.clock()
+            self._probing = asyncio.create_task(self._probe())
+
+    async def _probe(self) -> None:
+        try:
+            await self._member.renew_probes()
+        except Exception:
+            log.exception("could not probe this member because of a bug in pgregent")

@@ -1,0 +1,145 @@
+"""Generates the findings' alerts and the manual's table of kinds from their one definition:
+`python -m tests.tools.docs.finding_tables`.
+
+Every kind gets a rule, even if a rule on a gauge already has its name. That rule is quicker and
+works for older agents, but it may not see every case, such as a gap in only one repository. The
+generated rule waits while the other is pending or firing, so one cause raises one alert.
+"""
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+import yaml
+
+from pgregent.core.reports.finding_kinds import BY_SUBJECT, CRITICAL, KINDS, NOTE, PRIVATE, Kind
+from tests.tools.docs.config_tables import fill_page
+
+ROOT = Path(__file__).parents[3]
+ALERTS = ROOT / "deploy/monitoring/alerts.yml"
+PAGE = ROOT / "docs/monitoring.md"
+MARKER = "      # The remaining rules are generated from the kinds of findings.\n"
+_RUNBOOK = "docs/monitoring.md#doctor"
+_SEVERITY_OF_FINDING = "{{ $labels.severity }}"
+
+
+def alert_name(name: str) -> str:
+    """Return the name of the alert that a kind raises."""
+    if KINDS[name].private:
+        return "PgregentPrivateFinding"
+    return f"Pgregent{KINDS[name].alert or name.title().replace('_', '')}"
+
+
+def written_rules() -> str:
+    """Return the part of alerts.yml that is not generated."""
+    return ALERTS.read_text(encoding="utf-8").partition(MARKER)[0]
+
+
+def files() -> Mapping[Path, str]:
+    """Return what each of the two files should contain."""
+    written = written_rules()
+    (group,) = yaml.safe_load(written)["groups"]
+    runbooks = {rule["alert"]: rule["annotations"]["runbook"] for rule in group["rules"]}
+    return {
+        ALERTS: written + MARKER + "\n".join(_rules(runbooks)),
+        PAGE: fill_page(PAGE.read_text(encoding="utf-8"), {"kinds": _table()}),
+    }
+
+
+def _rules(runbooks: Mapping[str, str]) -> Iterator[str]:
+    public = {name: kind for name, kind in KINDS.items() if not kind.private}
+    for name, kind in public.items():
+        alert = alert_name(name)
+        link = re.search(r"docs/[\w.#-]+", kind.remedy)
+        yield _rule(
+            alert,
+            _conditions(name, kind, has_namesake=alert in runbooks),
+            minutes=kind.minutes,
+            # A warning that becomes critical keeps its labels, or its alert would begin anew.
+            labels={
+                "severity": _SEVERITY_OF_FINDING if kind.severity == CRITICAL else "warning",
+                "kind": name,
+            },
+            summary=f"{kind.summary}; {kind.remedy}",
+            runbook=runbooks.get(alert) or (link[0] if link else _RUNBOOK),
+        )
+    known = "|".join((*public, PRIVATE))
+    yield _rule(
+        "PgregentFinding",
+        [f'max by (scope, member, kind) (pgregent_finding{{severity!="note",kind!~"{known}"}})'],
+        minutes=5,
+        labels={"severity": "warning"},
+        summary="a newer agent reports {{ $labels.kind }}; run pgregent doctor",
+        runbook=_RUNBOOK,
+    )
+    critical = "|".join(name for name, kind in public.items() if kind.severity == CRITICAL)
+    selector = f'pgregent_finding{{severity="critical",kind!~"{critical}"}}'
+    yield _rule(
+        "PgregentFindingCritical",
+        [f"max by (scope, member, kind) ({selector})"],
+        minutes=5,
+        labels={"severity": "critical"},
+        summary="{{ $labels.kind }} has become critical; run pgregent doctor",
+        runbook=_RUNBOOK,
+    )
+
+
+def _conditions(name: str, kind: Kind, *, has_namesake: bool) -> list[str]:
+    by = "scope, member, severity" if kind.severity == CRITICAL else "scope, member"
+    found = [f'max by ({by}) (pgregent_finding{{kind="{name}",severity!="note"}})']
+    if has_namesake:
+        found.append(f'unless on (scope) ALERTS{{alertname="{alert_name(name)}",kind=""}}')
+    if kind.explained_by:
+        others = "|".join(f"Pgregent{other}" for other in kind.explained_by)
+        found.append(f'unless on (scope) ALERTS{{alertname=~"{others}"}}')
+    if name == "agent_unreachable":
+        # A target that is down has no scope, unless its earlier samples tell.
+        down = 'up{job="pgregent"} == 0'
+        found.append(
+            f"unless on (scope) (last_over_time(pgregent_up[1d]) and on (job, instance) {down})"
+        )
+    return found
+
+
+def _rule(
+    alert: str,
+    conditions: list[str],
+    *,
+    minutes: int,
+    labels: Mapping[str, str],
+    summary: str,
+    runbook: str,
+) -> str:
+    where = "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}"
+    pairs = (
+        f"{key}: {json.dumps(value) if '{' in value else value}" for key, value in labels.items()
+    )
+    lines = [
+        f"- alert: {alert}",
+        "  expr: >-",
+        *(f"    {condition}" for condition in conditions),
+        f"  for: {minutes}m",
+        f"  labels: {{{', '.join(pairs)}}}",
+        "  annotations:",
+        f"    summary: {json.dumps(f'{where}: {summary}', ensure_ascii=False)}",
+        f"    runbook: {runbook}",
+    ]
+    return "".join(f"      {line}\n" for line in lines)
+
+
+def _table() -> str:
+    rows = ["| subject | kinds (**critical**, warning, *note*) |", "|---|---|"]
+    for subject, kinds in BY_SUBJECT.items():
+        rows.append(f"| {subject} | {', '.join(_cell(*one) for one in kinds.items())} |")
+    return "\n".join(rows)
+
+
+def _cell(name: str, kind: Kind) -> str:
+    marks = {CRITICAL: "**", NOTE: "*"}.get(kind.severity, "")
+    return f"{marks}`{name}`{marks}" + (f" ({kind.detail})" if kind.detail else "")
+
+
+if __name__ == "__main__":
+    for path, text in files().items():
+        path.write_text(text, encoding="utf-8")
