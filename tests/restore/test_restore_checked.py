@@ -10,8 +10,11 @@ from typing import Any
 import pytest
 
 from pgregent.backups.decisions import timeline_choice
+from pgregent.backups.decisions.route import Backup
+from pgregent.backups.repositories.base_backups import BaseBackups
 from pgregent.backups.restore import local_copy, workspace
 from pgregent.backups.restore.request import RestoreRequest
+from pgregent.core.errors import Refused
 from pgregent.utilities.wal_names import parse_lsn
 from tests.restore.restores import ROWS
 from tests.restore.test_restore_preparation import Cluster, cluster
@@ -75,6 +78,39 @@ async def test_a_copy_touches_nothing_of_the_cluster(cluster: Cluster) -> None:
         with refused("bad_copy_directory"):
             await local_copy.make(config, RestoreRequest(**cluster.source), directory, print)
     assert times_of_files(*places, of_a_restore) == before
+
+
+@pytest.mark.postgresql(15)
+async def test_a_copy_fetches_each_segment_once_and_keeps_few(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await cluster.back_up("only")
+    for row in range(12):
+        cluster.insert(row)
+        cluster.sql("SELECT pg_switch_wal()")
+    await cluster.archive_all()
+    config = cluster.config
+    directory = cluster.servers.root / "copy"
+    planned = await local_copy.check(config, RestoreRequest(**cluster.source), directory, print)
+    fetch = BaseBackups.fetch
+    fetched: list[str] = []
+    kept: list[int] = []
+
+    async def counting(self: BaseBackups, backup: Backup, name: str, path: Path) -> None:
+        fetched.append(name)
+        kept.append(len(list(path.parent.glob("0*"))))
+        await fetch(self, backup, name, path)
+
+    monkeypatch.setattr(BaseBackups, "fetch", counting)
+    monkeypatch.delattr(BaseBackups, "restore_command")
+    copy = await local_copy.make(config, planned, directory, print)
+    assert await cluster.query(copy.data_dir, "SELECT count(*) FROM t") == "12"
+    assert len(fetched) == len(set(fetched)) > 12 and max(kept) < 9
+
+    await local_copy.remove(config, directory)
+    os.truncate(cluster.archive / fetched[6], 100)
+    with pytest.raises(Refused, match=fetched[6]):
+        await local_copy.make(config, planned, directory, print)
 
 
 @pytest.mark.postgresql(15)

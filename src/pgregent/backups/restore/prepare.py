@@ -7,7 +7,7 @@ programs. Run only one at a time.
 import asyncio
 import contextlib
 import shutil
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeVar
@@ -16,6 +16,7 @@ from pgregent.adapters.postgres.datadir import from_backup, recovery, roles
 from pgregent.adapters.postgres.datadir.recovery import Progress, Recovered, Recovery
 from pgregent.adapters.postgres.postmaster import postmaster_of
 from pgregent.adapters.postgres.preflight import check_data_dir
+from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import takeovers, timelines
 from pgregent.backups.decisions import coverage, timeline_choice
@@ -37,13 +38,14 @@ from pgregent.backups.restore import (
     workspace,
 )
 from pgregent.backups.restore.archive import Archive
+from pgregent.backups.restore.copy_wal import CopyWal
 from pgregent.backups.restore.messages import RestorePlan
 from pgregent.backups.restore.plan import plan as make_plan
 from pgregent.backups.restore.wal_search import WalSearch
 from pgregent.backups.restore.workspace import Prepared, discard, prepared
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import file_errors, fsync_dir, remove_file, write_file
-from pgregent.utilities.wal_names import format_lsn, parse_lsn
+from pgregent.utilities.wal_names import format_lsn
 
 TIMELINE_MARGIN = 10
 """How many timelines the running cluster may use for failovers until the cut-over."""
@@ -223,28 +225,25 @@ class Source:
         if timeline != plan.timeline:
             await foreign_timelines.check(self.member, archive, search, timeline)
         await _fetch_partial(config, place, archive, route)
-        local: set[int] = set()
+        settings = dict(plan.target)
         if is_copy:
-            stop = plan.target.get("recovery_target_lsn")
-            last = (parse_lsn(stop) if stop else route.end) // archive.segment_size + 1
-            replayed = [segment for segment in route.segments if segment.number <= last]
-            local = await new_tablespaces.redirect(place / "pg_wal", archive, replayed, search)
-        listed = (s.name for s in route.segments if s.is_whole and s.number not in local)
-        write_file(place / _PLANNED, "".join(f"{name}\n" for name in listed), config.owner)
-        fetch = self.repository.restore_command(backup)
-        wanted = Recovery(
-            timeline=timeline,
-            histories=archive.histories,
-            above=await from_backup.newest_written(
-                config, place, max(above, archive.newest_timeline)
-            ),
-            settings={**plan.target, **(new_tablespaces.SETTINGS if local else {})},
-            # PostgreSQL would also take a parent timeline's file, and replay it beyond the fork.
-            fetch=f"grep -qxF %f {_PLANNED} || exit $?; {fetch} || exit 2",
-            disable_subscriptions=True,
-        )
-        done = await recovery.recover(config, place, wanted, progress, output)
-        remove_file(place / _PLANNED)
+            version = await asyncio.to_thread(postgres_version, config.bin_dir)
+            settings |= new_tablespaces.settings(version)
+            wal = CopyWal(place, self.scratch / "wal", archive, route.segments, search)
+            restore_command = wal.serving(config.owner)
+        else:
+            restore_command = self._planned_command(config, place, route)
+        above = await from_backup.newest_written(config, place, max(above, archive.newest_timeline))
+        async with restore_command as fetch:
+            wanted = Recovery(
+                timeline=timeline,
+                histories=archive.histories,
+                above=above,
+                settings=settings,
+                fetch=fetch,
+                disable_subscriptions=True,
+            )
+            done = await recovery.recover(config, place, wanted, progress, output)
         to_the_end = not plan.target and route.segments
         if to_the_end and await search.continues_after(route.segments[-1], done.end_lsn):
             end = format_lsn(done.end_lsn)
@@ -255,6 +254,18 @@ class Source:
         errors = await recovery.unusable_databases(config, place, done, progress, output)
         passed_over = (f"{why}; {plan.backup} was used instead" for why in plan.damaged.values())
         return done, (*passed_over, *self.repository.warnings, *_judge_databases(plan, errors))
+
+    @contextlib.asynccontextmanager
+    async def _planned_command(
+        self, config: ServerConfig, place: Path, route: Route
+    ) -> AsyncGenerator[str]:
+        """Yield a restore_command for the route's segments. PostgreSQL would also take a parent
+        timeline's file, and replay it beyond the fork."""
+        listed = (segment.name for segment in route.segments if segment.is_whole)
+        write_file(place / _PLANNED, "".join(f"{name}\n" for name in listed), config.owner)
+        fetch = self.repository.restore_command(self.backup)
+        yield f"grep -qxF %f {_PLANNED} || exit $?; {fetch} || exit 2"
+        remove_file(place / _PLANNED)
 
 
 def _judge_databases(plan: RestorePlan, errors: Mapping[str, str]) -> Warnings:

@@ -112,18 +112,32 @@ class WalSearch:
                 return found[-1]
         return None
 
-    async def new_tablespaces(
-        self, segments: Sequence[Segment], local: Mapping[int, Path]
-    ) -> Records:
-        """Return the LSN and location of each CREATE TABLESPACE, also in the files `local`."""
-        found: Records = []
-        more = (Segment(number=number, name=path.name) for number, path in local.items())
-        self._local = local
-        segments = sorted((*segments, *more), key=lambda segment: segment.number)
-        async for records in self._backwards(segments, "Tablespace", "new tablespaces"):
-            matches = ((lsn, _NEW_TABLESPACE.match(text)) for lsn, text in records)
-            found += [(lsn, match[1].removesuffix('"')) for lsn, match in matches if match]
-        return found
+    def use_files(self, files: Mapping[int, Path]) -> None:
+        """Read the segments with these numbers from these files, instead of fetching them."""
+        for number in self._fetched:
+            self._path(number).unlink()
+        self._fetched.clear()
+        self._local = files
+
+    async def new_tablespaces(self, number: int, files: Mapping[int, Path]) -> Records:
+        """Return the LSN and location of each CREATE TABLESPACE that begins in a segment. `files`
+        has that segment and, if there is one, the next."""
+        self.use_files(files)
+        if number + 1 in files:
+            await self._fetch(Segment(number=number + 1, name=files[number + 1].name))
+        segment = Segment(number=number, name=files[number].name)
+        records = await self._dump(segment, number * self._size, "--rmgr=Tablespace")
+        matches = ((lsn, _NEW_TABLESPACE.match(text)) for lsn, text in records)
+        return [(lsn, match[1].removesuffix('"')) for lsn, match in matches if match]
+
+    def check(self, segment: Segment, path: Path) -> None:
+        """Raise Refused unless the file's size and header are those of this segment."""
+        with path.open("rb") as file:
+            try:
+                layout.check_segment(file, segment.name, self._archive.sample.system_id)
+            except Refused as error:
+                text = str(error).replace(file.name, segment.name)
+                raise Refused(f"in the archive, {text}") from error
 
     async def has_record_from(self, segments: Sequence[Segment], lsn: int) -> bool:
         """True if a complete record begins at or after `lsn`."""
@@ -182,12 +196,7 @@ class WalSearch:
                 self._path(segment.number).symlink_to(self._local[segment.number])
             else:
                 await self._archive.fetch(segment, self._path(segment.number))
-            with self._path(segment.number).open("rb") as file:
-                try:
-                    layout.check_segment(file, segment.name, self._archive.sample.system_id)
-                except Refused as error:
-                    text = str(error).replace(file.name, segment.name)
-                    raise Refused(f"in the archive, {text}") from error
+            self.check(segment, self._path(segment.number))
             self._fetched[segment.number] = segment
 
     async def _dump(self, segment: Segment, start: int, option: str) -> Records:
