@@ -322,3 +322,18 @@ async def test_a_gap_and_a_failing_archive_are_reported(
 )
 def test_the_restore_command_of_an_archive_command(push: str, get: str) -> None:
     assert lookup.derive_restore_command(push) == get
+
+
+@pytest.mark.slow
+async def test_a_file_that_only_the_asynchronous_push_fails_for_is_not_given_up(
+    trio: RealTrio,
+) -> None:
+    """pgBackRest's archive_command times out while its process is busy with a long backlog."""
+    waits = 'test -z "$PGBACKREST_ARCHIVE_ASYNC" -a -e {0}/%f.waits'
+    archive, (name, _) = await kill_with_backlog(
+        trio, f"! {waits} && cat %p > {{0}}/%f # archive-push", 2
+    )
+    (archive / f"{name}.waits").touch()
+    n2 = member(trio, "n2")
+    await promote(n2, 2)
+    assert (archive / name).exists() and (await n2.observe()).problems == ()

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 
 from pgregent.adapters.postgres import sql
-from pgregent.adapters.postgres.archive import archive_status, lookup
+from pgregent.adapters.postgres.archive import archive_status, lookup, spool
 from pgregent.adapters.postgres.archive.restore_command import COMMAND_S
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.queries import archive as archive_queries
@@ -76,5 +76,6 @@ async def archive_file(config: ServerConfig, command: str, name: str, timeout: f
         return
     argv = tools.shell_argv(config.data_dir, command, {"p": f"pg_wal/{name}", "f": name})
     env = {"PGPASSFILE": str(config.passfile), "PGDATA": str(config.data_dir.absolute())}
+    env |= spool.synchronous_environment(command)
     output = config.state_dir / "archive_command.out"
     await tools.run_command(argv, env, config.owner, output_file=output, timeout=timeout)

@@ -12,6 +12,7 @@ from pgregent.adapters.postgres.archive import (
     archive_status,
     backlog,
     saved_state,
+    spool,
     standby_slot,
     stopped_server,
 )
@@ -100,6 +101,7 @@ class Archiving:
     def before_start(self, config: ServerConfig, upstream: Upstream | None) -> None:
         """Prepare the files of a stopped server that is about to start. Blocks."""
         self._last_run = stopped_server.LastRun()
+        spool.clear(config.data_dir, config.owner)
         notes = saved_state.read(config.state_dir)
         if not notes.watermark:
             return

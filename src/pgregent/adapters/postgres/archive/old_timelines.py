@@ -12,7 +12,8 @@ from dataclasses import dataclass, replace
 from itertools import compress
 
 from pgregent.adapters.postgres import incidents
-from pgregent.adapters.postgres.archive import archive_status, lookup
+from pgregent.adapters.postgres.archive import archive_status, backlog, lookup
+from pgregent.adapters.postgres.archive.restore_command import COMMAND_S
 from pgregent.adapters.postgres.archive.saved_state import ArchiveState
 from pgregent.adapters.postgres.queries.archive import Status
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -233,13 +234,27 @@ class OldTimelineArchiver:
                 continue
             offer.rejections += 1
             if status.last_archived != name:  # The archiver tries a file three times.
-                if offer.rejections < MAX_REJECTIONS:
+                is_last = offer.rejections >= MAX_REJECTIONS
+                if not (is_last and await self._conclude(config, status, name)):
                     again.append(name)
                     continue
-                await self._report_rejected(config, status, name)
             await self._files(archive_status.mark_done, config, name)
             del self._pending[name]
         await self._queue(config, again)
+
+    async def _conclude(self, config: ServerConfig, status: Status, name: str) -> bool:
+        """Archive or report a file that fails while others succeed. Return False if the archive
+        turns out to be down.
+
+        With pgBackRest's archive-async, neither outcome says anything of the archive now: a success
+        may be an earlier push, and a failure a long wait for other files. So ask synchronously."""
+        if "archive-push" in status.command:
+            if await _is_pushed(config, status.command, name):
+                return True
+            if not await _is_pushed(config, status.command, history_name(self.timeline)):
+                return False
+        await self._report_rejected(config, status, name)
+        return True
 
     async def _report_rejected(self, config: ServerConfig, status: Status, name: str) -> None:
         """Report a file that the archive rejects while it accepts others."""
@@ -258,6 +273,15 @@ class OldTimelineArchiver:
                 "primary archived it",
                 name,
             )
+
+
+async def _is_pushed(config: ServerConfig, archive_command: str, name: str) -> bool:
+    """Run archive_command, and return True if it succeeds. Raises Unavailable if it hangs."""
+    try:
+        await backlog.archive_file(config, archive_command, name, COMMAND_S)
+    except Refused:
+        return False
+    return True
 
 
 def _mark_ready_unless_done(config: ServerConfig, name: str) -> None:
