@@ -13,6 +13,7 @@ from pathlib import Path
 
 from pgregent.adapters.postgres import conf_format, tablespaces
 from pgregent.adapters.postgres.archive import restore_command
+from pgregent.adapters.postgres.datadir import backup_check
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import may_write
 from pgregent.adapters.postgres.server_config import ServerConfig
@@ -35,6 +36,8 @@ async def create_replica(
             f"cannot run a custom command: it could overwrite the tablespaces of {user}; use "
             "`basebackup`"
         )
+    if source.host:
+        await backup_check.check(config, method, source, fresh)
     target = conf_format.script_conninfo(conf_format.upstream_options(login)) if source.host else ""
     arguments = {
         "scope": config.scope,
