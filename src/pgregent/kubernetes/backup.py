@@ -61,7 +61,7 @@ def run_job(release: Release, kind: str, schedules: Mapping[str, str]) -> None:
         only_member = ("--member", *pods) if len(pods) == 1 else ()
         _run_on_primary(release, "pgregent", "backup", "test", *only_member)
     elif wanted := _missed_backup(release, schedules) if kind == "late" else kind:
-        _run_pgbackrest(release, f"--type={wanted}", "backup")
+        _run_on_primary(release, "pgregent", "backup", "run", f"--type={wanted}")
 
 
 def _missed_backup(release: Release, schedules: Mapping[str, str]) -> str | None:
