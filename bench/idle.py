@@ -4,6 +4,8 @@ python -m bench.idle --seconds 15
 
 A member's CPU time is that of its agent and guard, or of Patroni, and of their sessions in
 PostgreSQL. Patroni runs with its default timers, and is measured for a whole number of its loops.
+Most of an agent's time goes to ten heartbeats and two status queries a second; fewer would delay
+detection, or tolerate only shorter network faults.
 """
 
 import argparse

@@ -1,6 +1,7 @@
 """Tests the Helm chart against a real API server without nodes, which checks the objects and the
 Pod Security Standard."""
 
+import configparser
 import json
 import re
 from collections.abc import Iterator
@@ -14,6 +15,7 @@ from click.testing import CliRunner, Result
 from pgregent import __version__
 from pgregent.cli.main import main
 from pgregent.config.load import load
+from pgregent.hosts import pgbackrest_defaults
 from pgregent.kubernetes import api_server
 from pgregent.kubernetes.credentials import Credentials
 from pgregent.kubernetes.node_site import read_site
@@ -194,6 +196,37 @@ def test_values_reach_the_agent_as_they_are(cluster: Cluster, tmp_path: Path) ->
     expected = {"log_line_prefix": text, "temp_file_limit": "10000000", "jit": "off"}
     assert expected.items() <= config.bootstrap.dcs.postgresql.parameters.items()
     assert "\nbuffer-size=4194304\n" in data["pgbackrest.conf"]
+
+
+@pytest.mark.parametrize(
+    "options", [{}, {"compress": False, "spool-path": "/a"}, {"archive-async": False}]
+)
+def test_pgbackrest_has_the_same_defaults_as_on_hosts(cluster: Cluster, options: Any) -> None:
+    objects = rendered(cluster, *BACKUP, backup={"options": options})
+    on_hosts = pgbackrest_defaults.prepend(
+        "[global]\nlog-level-file=off\n" + "".join(f"{name}=n\n" for name in options),
+        "pg",
+        Path("/var/lib/postgresql/data/main"),
+    )
+    assert _command_sections(objects["ConfigMap/pg-files"]["data"]["pgbackrest.conf"]) == (
+        _command_sections(on_hosts)
+    )
+
+
+def test_the_options_in_the_secret_override_the_defaults(cluster: Cluster) -> None:
+    cluster.create_namespace("tuned")
+    own = "--from-literal=secret.conf=[global]\nprocess-max = 8\n"
+    cluster.output("kubectl", "create", "secret", "generic", "s3", own, "-n", "tuned")
+    assert helm(cluster, "install", "tuned", *BACKUP).returncode == 0
+    files = cluster.output("kubectl", "get", "configmap", "pg-files", "-n", "tuned", "-o", "json")
+    sections = _command_sections(json.loads(files)["data"]["pgbackrest.conf"])
+    assert sections["pg:backup"] == {"compress-type": "zst"}
+
+
+def _command_sections(text: str) -> dict[str, dict[str, str]]:
+    parser = configparser.ConfigParser()
+    parser.read_string(text)
+    return {name: dict(parser[name]) for name in parser.sections() if ":" in name}
 
 
 def test_only_scheduled_backups_are_made_up(cluster: Cluster) -> None:

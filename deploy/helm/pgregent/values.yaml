@@ -128,6 +128,7 @@ backup:
   # The repository is either a claim that all members can mount (ReadWriteMany), ...
   existingClaim: ""
   # ... or an object store, given by repo1-type and other options of pgBackRest's section [global].
+  # They override the chart's compress-type (zst), process-max and archive-async.
   options:
     repo1-retention-full: 2
     start-fast: true

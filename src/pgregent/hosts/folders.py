@@ -4,11 +4,11 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 
 from pgregent.core.errors import Refused
-from pgregent.hosts import authority, certificates, cluster_file, sites
+from pgregent.hosts import authority, certificates, cluster_file, pgbackrest, sites
 from pgregent.hosts.authority import CA_KEY, Authority
 from pgregent.hosts.cluster_file import Cluster
 from pgregent.hosts.merge import Update, plan_update, read_text
-from pgregent.hosts.services import CA, HOST_PEM
+from pgregent.hosts.services import CA, HOST_PEM, PGBACKREST
 from pgregent.hosts.templates import host_files
 from pgregent.utilities.atomic_files import file_errors, write_file
 
@@ -95,7 +95,11 @@ def _plan(
     )
     previous = "" if renew else read_text(bases / HOST_PEM) or ""
     pem = certificates.issue(ca.issuer, directory / CA_KEY, name, names, previous)
+    texts = host_files(cluster, name, ca.files.certificates, pem)
+    if PGBACKREST in texts:
+        texts[PGBACKREST] = pgbackrest.yield_to_edits(
+            texts[PGBACKREST], path=folder / PGBACKREST, base=bases / PGBACKREST
+        )
     return {
-        file: plan_update(folder / file, bases / file, text, keep)
-        for file, text in host_files(cluster, name, ca.files.certificates, pem).items()
+        file: plan_update(folder / file, bases / file, text, keep) for file, text in texts.items()
     }

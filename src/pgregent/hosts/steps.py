@@ -185,6 +185,8 @@ def _plan_file(host: Manifest, folder: Path, file: str, keep: Collection[Path]) 
     text = _read(folder, file)
     if file == KEEPALIVED:
         text = keepalived.complete(text, host.address, host.virtual_ip or "")
+    if file == PGBACKREST:
+        text = pgbackrest.yield_to_edits(text, path=path, base=base)
     if file == SHELL and ownership.is_exposed(file, path):
         # Root's shell runs it, so no change is kept.
         return Update(

@@ -209,7 +209,7 @@ def _with_shared_keys(agent: str, cluster: Cluster) -> str:
         agent = overlay(agent, {"bootstrap": {"dcs": {"postgresql": {"parameters": parameters}}}})
     if cluster.pgbackrest:
         schedule = cluster.backup_schedule.model_dump(exclude_none=True)
-        agent = overlay(agent, pgbackrest.agent_keys(cluster.scope, schedule))
+        agent = overlay(agent, pgbackrest.agent_keys(cluster.scope, schedule, cluster.agent))
     return overlay(agent, cluster.agent)
 
 

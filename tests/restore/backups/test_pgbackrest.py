@@ -1,15 +1,18 @@
-"""The real pgBackRest creates a replica and a new cluster, as docs/backup.md describes."""
+"""The real pgBackRest creates a new cluster, as docs/backup.md describes, and replicas."""
 
 import os
 import pwd
 import re
 import shutil
 from pathlib import Path
+from typing import Any
 
 import pytest
 import yaml
 
+from pgregent.adapters.postgres.archive import spool
 from pgregent.adapters.postgres.process import tools
+from pgregent.adapters.postgres.server import LocalServer
 from pgregent.hosts import cluster_file
 from pgregent.hosts.services import PGBACKREST
 from pgregent.hosts.templates import host_files
@@ -17,7 +20,8 @@ from tests.restore.archive.test_restore_command import NO_SLOTS, recycle_wal, ro
 from tests.restore.test_from_backup import documented_bootstraps
 from tests.rigs.hosts.page import recipe
 from tests.rigs.postgresql import pg
-from tests.rigs.postgresql.members import SMALL, Members, run, shown
+from tests.rigs.postgresql.members import SMALL, Members, run, shown, upstream
+from tests.rigs.refusals import refused
 
 PROGRAM = shutil.which("pgbackrest")
 
@@ -41,6 +45,17 @@ def installed_files() -> dict[str, str]:
         virtual_ip=None,
     )
     return host_files(cluster_file.apply(request, None, Path()), "db1", "", "")
+
+
+def wrap_program(root: Path, config: str) -> Path:
+    """Return a directory with a `pgbackrest` that reads this file, and notes its calls."""
+    (root / "pgbackrest.conf").write_text(config)
+    program = root / "bin" / "pgbackrest"
+    program.parent.mkdir()
+    places = f"--config={root}/pgbackrest.conf --log-level-file=off"
+    program.write_text(f'#!/bin/sh\necho "$@" >> {root}/s/calls\nexec {PROGRAM} {places} "$@"\n')
+    program.chmod(0o755)
+    return program.parent
 
 
 async def test_a_replica_and_a_new_cluster_come_from_its_backup(
@@ -72,25 +87,26 @@ async def test_a_replica_and_a_new_cluster_come_from_its_backup(
         .replace(" postgres ", f' "{user}" ')
         for line in installed["pg_hba"]
     ]
-    keys = ("create_replica_methods", "pgbackrest", "recovery_conf")
-    own = {**{key: installed[key] for key in keys}, "parameters": parameters, "pg_hba": login}
+    assert "create_replica_methods" not in installed
+    own: dict[str, Any] = {
+        "recovery_conf": installed["recovery_conf"],
+        "parameters": parameters,
+        "pg_hba": login,
+    }
+    method = {"pgbackrest": {"command": "pgbackrest --stanza=main restore", "no_params": True}}
+    only_backups: dict[str, Any] = {**own, **method, "create_replica_methods": ["pgbackrest"]}
     n1 = await members.add("n1", postgresql=own, bootstrap=NO_SLOTS)
-    n2 = await members.add("n2", postgresql=own, bootstrap=NO_SLOTS)
+    n2 = await members.add("n2", postgresql=only_backups, bootstrap=NO_SLOTS)
 
     # What differs from a host of its own: the places.
     config = re.sub("pg1-path=.*", f"pg1-path={n1.config.data_dir}", file).replace(
         "=/backup", f"={root}/backup"
     )
     config = re.sub("pg1-socket-path=.*", f"pg1-socket-path={sockets}", config)
+    config = re.sub("spool-path=.*", f"spool-path={spool.directory(n1.config.data_dir)}", config)
     config = config.replace("[global]\n", f"[global]\nlock-path={sockets}/lock\n")
     config += f"pg1-port={n1.config.port}\n"
-    (root / "pgbackrest.conf").write_text(config)
-    program = root / "bin" / "pgbackrest"
-    program.parent.mkdir()
-    places = f"--config={root}/pgbackrest.conf --log-level-file=off"
-    program.write_text(f'#!/bin/sh\nexec {PROGRAM} {places} "$@"\n')
-    program.chmod(0o755)
-    monkeypatch.setenv("PATH", f"{program.parent}:/usr/bin:/bin")
+    monkeypatch.setenv("PATH", f"{wrap_program(root, config)}:/usr/bin:/bin")
 
     await members.start_primary(n1)
     await n1.admit()
@@ -108,6 +124,8 @@ async def test_a_replica_and_a_new_cluster_come_from_its_backup(
     await pg.eventually("n2 has all", there)
     assert "pgBackRest" in (n2.config.data_dir / "backup_label.old").read_text()
 
+    await useless_backups_are_not_downloaded(members, n1, only_backups)
+
     ((at,),) = await shown(n1, "SELECT clock_timestamp()")
     await run(n1, "INSERT INTO public.t VALUES (666)")
     ((last,),) = await shown(n1, "SELECT pg_walfile_name(pg_switch_wal())")
@@ -122,3 +140,25 @@ async def test_a_replica_and_a_new_cluster_come_from_its_backup(
     await new.start("", "", None, False, members.deadline)
     assert await rows(new) == [0, 0, 0]
     assert await shown(new, "SELECT timeline_id FROM pg_control_checkpoint()") == [(2,)]
+
+
+async def useless_backups_are_not_downloaded(
+    members: Members, primary: LocalServer, only_backups: dict[str, object]
+) -> None:
+    """The WAL since the backup is larger than the backup."""
+    calls = members.root / "s/calls"
+    restores = calls.read_text().count(" restore\n")
+    # As `init` of earlier releases has written it.
+    earlier = {**only_backups, "create_replica_methods": ["pgbackrest", "basebackup"]}
+    n3 = await members.add("n3", postgresql=earlier, bootstrap=NO_SLOTS)
+    await members.start_standby(n3, primary)
+
+    other = await members.add("other", postgresql={"pg_hba": only_backups["pg_hba"]})
+    await other.initdb()
+    await other.start("", "", None, False, members.deadline)
+    await other.ensure_roles()
+    await other.admit()
+    stranger = await members.add("stranger", postgresql=only_backups)
+    with refused("other_cluster"):
+        await stranger.clone(upstream(other))
+    assert calls.read_text().count(" restore\n") == restores == 1

@@ -10,8 +10,7 @@ rm -r /etc/pgregent /etc/pgbackrest /var/lib/pgregent{,-etcd} /var/lib/postgresq
 
 
 def host_is_replaced(demo: Demo, _: Applications) -> None:
-    """Wipe and reinstall a standby's host. Check that it is cloned from the backup, and that it
-    archives WAL once it is the primary."""
+    """Wipe and reinstall a standby's host. Check that it archives WAL once it is the primary."""
     host = demo.standby()
     host.sh(AS_NEW)
     host.sh("cp -p /etc/pgbackrest.conf packaged; echo process-max=4 >> /etc/pgbackrest.conf")
@@ -21,6 +20,6 @@ def host_is_replaced(demo: Demo, _: Applications) -> None:
     demo.follow("2. Install", host)
     assert host.sh(". /etc/pgregent/env; etcdctl member list").count(", started,") == 3
     demo.wait_healthy()
-    host.sh(f"grep pgBackRest {DATA_DIR}/backup_label.old")
     host.sh(f"pgregent switchover --force --candidate {host.name}")
     host.sh("runuser -u postgres -- pgbackrest --stanza=main check")
+    host.sh(f"test -d {DATA_DIR}.pgregent/spool/archive/main/out")

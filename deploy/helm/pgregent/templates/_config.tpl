@@ -96,4 +96,37 @@ bootstrap:
 [{{ .Release.Name }}]
 pg1-path=/var/lib/postgresql/data/main
 pg1-socket-path=/var/run/postgresql
+{{- include "pgregent.pgbackrestDefaults" . }}
+{{- end }}
+
+{{/*
+The defaults for a busy database, as in hosts/pgbackrest_defaults.py. They override [global], so each
+is left out if the operator has set it: in backup.options or, unless `helm template` hides it, in the Secret.
+*/}}
+{{- define "pgregent.pgbackrestDefaults" -}}
+{{- $own := keys (.Values.backup.options | default dict) }}
+{{- with .Values.backup.existingSecret }}
+{{- $text := dig "data" "secret.conf" "" (lookup "v1" "Secret" $.Release.Namespace .) | b64dec }}
+{{- range splitList "\n" $text }}
+{{- $own = splitList "=" . | first | trim | append $own }}
+{{- end }}
+{{- end }}
+{{- $yieldsTo := dict "compress-type" (list "compress") "compress-level" (list "compress" "compress-type") }}
+{{- $yieldsTo = merge $yieldsTo (dict "archive-async" (list "spool-path") "spool-path" (list "archive-async")) }}
+{{- $push := dict "archive-async" "y" "spool-path" "/var/lib/postgresql/data/main.pgregent/spool" }}
+{{- $push = merge $push (dict "compress-type" "zst" "compress-level" 1 "process-max" 4) }}
+{{- $backup := dict "compress-type" "zst" "process-max" 2 }}
+{{- range $command, $options := dict "archive-push" $push "backup" $backup "restore" (dict "process-max" 4) }}
+
+[{{ $.Release.Name }}:{{ $command }}]
+{{- range $name, $value := $options }}
+{{- $isSet := has $name $own }}
+{{- range get $yieldsTo $name | default list }}
+{{- $isSet = or $isSet (has . $own) }}
+{{- end }}
+{{- if not $isSet }}
+{{ $name }}={{ $value }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- end }}
