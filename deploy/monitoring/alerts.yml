@@ -1,4 +1,5 @@
 # Prometheus alerts for pgregent clusters. `runbook` is the manual's section for the alert.
+# pgregent_finding_ignored has the kinds of findings in pgregent.doctor.ignore.
 groups:
   - name: pgregent
     rules:
@@ -42,7 +43,9 @@ groups:
           runbook: docs/troubleshooting.md#the-dcs-is-unreachable
 
       - alert: PgregentNoSecondCopy
-        expr: pgregent_rule_members == 0 and patroni_primary == 1
+        expr: >-
+          pgregent_rule_members == 0 and patroni_primary == 1
+          unless on (scope) pgregent_finding_ignored{kind="no_candidate"}
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -254,6 +257,7 @@ groups:
         expr: >-
           max by (scope) (pgregent_last_backup_timestamp_seconds) == 0
           unless on (scope) pgregent_finding_ignored{kind="no_backup"}
+          unless on (scope) ALERTS{alertname=~"PgregentArchiveGap|PgregentBackupDamaged"}
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -567,7 +571,7 @@ groups:
         labels: {severity: warning, kind: site_critical}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one site would lose commits, or stop writes or the DCS; see docs/sites.md"
-          runbook: docs/sites.md
+          runbook: docs/monitoring.md#doctor
 
       - alert: PgregentSiteUnknown
         expr: >-
@@ -722,7 +726,7 @@ groups:
         labels: {severity: warning, kind: no_archive}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL is not archived; see docs/backup.md"
-          runbook: docs/backup.md
+          runbook: docs/monitoring.md#doctor
 
       - alert: PgregentBackupDamaged
         expr: >-

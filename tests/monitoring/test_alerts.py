@@ -1,8 +1,9 @@
-"""Each alert in deploy/monitoring/alerts.yml fires when it should, and only then.
+"""Each hand-written alert in deploy/monitoring/alerts.yml fires when it should, and only then.
 
 Prometheus' promtool evaluates the alerts on prepared time series.
 """
 
+import re
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -272,19 +273,19 @@ def rules() -> list[dict[str, Any]]:
     return group["rules"]
 
 
-@pytest.mark.needs("prometheus")
-def test_each_fires_when_it_should_and_only_then(tmp_path: Path) -> None:
-    (written := tmp_path / "alerts.yml").write_text(written_rules())
-    tests = {
-        "rule_files": [str(written)],
-        "evaluation_interval": "1m",
-        "tests": [case(name) for name in CASES],
-    }
-    file = tmp_path / "tests.yml"
+def run_promtool(folder: Path, rule_file: Path, cases: list[dict[str, Any]]) -> None:
+    tests = {"rule_files": [str(rule_file)], "evaluation_interval": "1m", "tests": cases}
+    file = folder / "tests.yml"
     file.write_text(yaml.safe_dump(tests))
     command = ["promtool", "test", "rules", file]
     done = subprocess.run(command, check=False, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.needs("prometheus")
+def test_each_fires_when_it_should_and_only_then(tmp_path: Path) -> None:
+    (written := tmp_path / "alerts.yml").write_text(written_rules())
+    run_promtool(tmp_path, written, [case(name) for name in CASES])
 
 
 def test_every_alert_has_a_case() -> None:
@@ -292,7 +293,7 @@ def test_every_alert_has_a_case() -> None:
     assert {f"Pgregent{alert}" for alert in seen} == {rule["alert"] for rule in rules()}
 
 
-@pytest.mark.parametrize("rule", rules(), ids=lambda rule: rule["alert"])
-def test_its_page_of_the_manual_exists(rule: dict[str, Any]) -> None:
-    page, _, anchor = rule["annotations"]["runbook"].partition("#")
-    assert anchor in read((ROOT / page).read_text()).anchors
+def test_each_runbook_is_a_section_of_the_manual() -> None:
+    links = set(re.findall(r"runbook: (\S+?)#(\S+)", ALERTS.read_text()))
+    pages = {page: read((ROOT / page).read_text()) for page in {page for page, _ in links}}
+    assert not [(page, anchor) for page, anchor in links if anchor not in pages[page].anchors]

@@ -139,6 +139,8 @@ async def _fetch(
         why = _REJECTED.get(code, f"its agent returned HTTP status {code}; see its log")
         if cls is Probes and code in _UNKNOWN_ROUTE:
             why = "its agent is of an older release"
+        elif isinstance(asked, GatherRegularFacts) and code in _UNKNOWN_ROUTE:
+            why = "its agent is of an older release, or denies access"
     except TimeoutError:
         why = f"its agent did not answer within {limit:g} s"
     except (OSError, ValueError, asyncio.IncompleteReadError, Refused) as error:

@@ -49,7 +49,7 @@ class ExaminedMember:
     load_config: Callable[[], Loaded]
     latest_probes: Probes | None = None
     """The results of the last regular probes."""
-    _probes_due: float = field(default_factory=time.monotonic)
+    _probed_at: float = field(default_factory=time.monotonic)
     _rotation: Rotation = field(default_factory=Rotation)
     _probing: asyncio.Lock = field(default_factory=asyncio.Lock)
     _gathering: Shared[Facts] = field(init=False)
@@ -71,7 +71,8 @@ class ExaminedMember:
         max_age = BACKUPS_EVERY * self.settings.interval
         facts, backups = await asyncio.gather(self._gathering.get(), self.backups.refresh(max_age))
         unchecked = list(facts.unchecked)
-        if time.monotonic() - self._probes_due > OVERDUE_S:
+        pause = 0.0 if self.latest_probes is None else self.settings.probe_interval
+        if time.monotonic() - self._probed_at > pause + OVERDUE_S:
             unchecked.append(Unchecked(what="starts and logins", why="the probes are overdue"))
         return replace(
             facts, backups=backups, probes=self.latest_probes, unchecked=tuple(unchecked)
@@ -94,7 +95,7 @@ class ExaminedMember:
     async def renew_probes(self) -> None:
         """Run the regular probes, which spare the server, and keep their results."""
         self.latest_probes = await self.run_probes(self._rotation)
-        self._probes_due = time.monotonic() + self.settings.probe_interval
+        self._probed_at = time.monotonic()
 
     async def run_probes(self, rotation: Rotation | None = None) -> Probes:
         await asyncio.to_thread(importlib.import_module, "pgregent.doctor.probes.run")

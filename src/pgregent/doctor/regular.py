@@ -52,8 +52,8 @@ class RegularChecks:
     async def run(self) -> None:
         await asyncio.sleep(min(FIRST_AFTER_S, self._member.settings.interval))
         # This reads dozens of files, so it happens neither at the start nor on the event loop.
-        await asyncio.to_thread(importlib.import_module, "pgregent.doctor.examine")
-        await asyncio.to_thread(importlib.import_module, "pgregent.doctor.regular_decisions")
+        for module in ("examine", "probe_schedule", "public"):
+            await asyncio.to_thread(importlib.import_module, f"pgregent.doctor.{module}")
         try:
             while True:
                 try:
@@ -76,7 +76,7 @@ class RegularChecks:
 
     async def _check(self) -> None:
         from pgregent.doctor.examine import examine_regularly
-        from pgregent.doctor.regular_decisions import public_labels
+        from pgregent.doctor.public import public_labels
 
         node = self._node
         agents = {n: at for n, r in node.records.items() if (at := codec.api_address(r.api_url))}
@@ -91,20 +91,21 @@ class RegularChecks:
             self._start_due_probes(cluster)
 
     def _start_due_probes(self, cluster: Cluster) -> None:
-        from pgregent.doctor import regular_decisions as decide
+        from pgregent.doctor import probe_schedule
 
         state = self._node.state
         is_probing = self._probing is not None and not self._probing.done()
-        if is_probing or not decide.may_probe(state, cluster):
+        if is_probing or not probe_schedule.may_probe(state, cluster):
             return
         settings = self._member.settings
         name = state.me.name
         if (own := self._member.latest_probes) is not None:
             cluster = replace(cluster, probes={**cluster.probes, name: own})
-        has_findings = decide.has_probe_findings(cluster, name, settings.ignore)
+        has_findings = probe_schedule.has_probe_findings(cluster, name, settings.ignore)
         pause = settings.probe_interval
         if has_findings:
-            pause = min(pause, decide.turns_until_repeat(self._repeats) * settings.interval)
+            turns = probe_schedule.turns_until_repeat(self._repeats)
+            pause = min(pause, turns * settings.interval)
         # Some probes are the primary's job, so they are due after a failover.
         term = cluster.status["term"]
         waited = self._node.clock() - self._probed_at + settings.interval / 2

@@ -1,10 +1,10 @@
 """Serves the findings of `pgregent doctor` to the web page. The first request imports the checks.
 
-Anyone may request this report, so it runs no probes, and omits what would help an attacker.
+Anyone may request this report, so it starts no costly work, and omits what would help an attacker.
 """
 
 import ssl
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from functools import partial
 from typing import Any
 
@@ -14,16 +14,11 @@ from pgregent.api.node import Node
 from pgregent.api.responses import json_errors
 from pgregent.api.shared import Shared
 from pgregent.core import codec
+from pgregent.core.reports.finding_kinds import KINDS
 from pgregent.ports.keyring import Key
 
 FRESH_S = 10.0
 """Seconds for which all requests get the same report."""
-_PUBLIC_TEXTS = {
-    "repository_unreadable": "could not read the backup repository",
-    "backup_failing": "a scheduled backup has failed",
-    "internal_error": "a check failed because of a bug in pgregent; `pgregent doctor` has details",
-}
-"""Replacements for the texts that quote an error, which may contain an address or a secret."""
 
 
 def routes(node: Node, key: Key, tls: ssl.SSLContext | None) -> list[web.RouteDef]:
@@ -36,14 +31,14 @@ def routes(node: Node, key: Key, tls: ssl.SSLContext | None) -> list[web.RouteDe
 
 
 async def _public_report(node: Node, key: Key, tls: ssl.SSLContext | None) -> dict[str, Any]:
-    from pgregent.core.reports.finding_kinds import KINDS
-    from pgregent.doctor.examine import examine
+    from pgregent.doctor.examine import examine_regularly
+    from pgregent.doctor.public import public_findings
     from pgregent.doctor.report import build_report
     from pgregent.web_page.resources import resources
 
     agents = {n: at for n, r in node.records.items() if (at := codec.api_address(r.api_url))}
-    findings, cluster = await examine(agents, key, tls, probe=False)
-    findings = [replace(one, text=_PUBLIC_TEXTS.get(one.kind, one.text)) for one in findings]
+    findings, cluster = await examine_regularly(agents, key, tls, {})
+    findings = public_findings(findings, cluster)
     private = (name for name, kind in KINDS.items() if kind.private)
     return {
         **asdict(build_report(node.scope, findings, cluster, private)),

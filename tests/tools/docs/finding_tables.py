@@ -51,7 +51,7 @@ def _rules(runbooks: Mapping[str, str]) -> Iterator[str]:
     public = {name: kind for name, kind in KINDS.items() if not kind.private}
     for name, kind in public.items():
         alert = alert_name(name)
-        link = re.search(r"docs/[\w.#-]+", kind.remedy)
+        link = re.search(r"docs/[\w-]+\.md#[\w-]+", kind.remedy)
         yield _rule(
             alert,
             _conditions(name, kind, has_namesake=alert in runbooks),

@@ -35,6 +35,9 @@ class Kind:
     private: bool = False
     """Whether the finding would help an attacker, so that only callers with the agents' key learn
     its kind and its member."""
+    quotes_errors: bool = False
+    """Whether a finding's text may contain an address or a secret, so that the web page shows the
+    summary instead. That goes for all findings of the probes anyway."""
     has_gauge: bool = False
     """Whether a `Problem` of this kind also has the gauge pgregent_KIND, as in earlier releases."""
     alert: str = ""
@@ -240,6 +243,7 @@ BY_SUBJECT = {
         "backup_failing": Kind(
             severity=WARNING,
             summary="scheduled backups fail",
+            quotes_errors=True,
             remedy="`pgregent backup run` shows the cause; correct it",
             minutes=15,
         ),
@@ -267,6 +271,7 @@ BY_SUBJECT = {
         "repository_unreadable": Kind(
             severity=WARNING,
             summary="a backup repository cannot be read",
+            quotes_errors=True,
             remedy="run `pgbackrest info` on this member's host",
         ),
         "backup_untested": Kind(
@@ -655,6 +660,7 @@ BY_SUBJECT = {
         INTERNAL_ERROR: Kind(
             severity=UNKNOWN,
             summary="a check failed because of a bug in pgregent",
+            quotes_errors=True,
             remedy="report this in pgregent's issue tracker, with the output of `pgregent "
             "--version`",
             detail="a bug",

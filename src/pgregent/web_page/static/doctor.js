@@ -31,7 +31,7 @@ async function refresh() {
     show("findings", report.findings, (list) => grouped(list).map(item));
     backups.textContent = sentence(report.backups?.text, []);
     const result = report.status === "ok" ? "Nothing needs attention. " : "";
-    summary.textContent = `${result}Checked at ${clock(report.at)}. Only the command pgregent doctor also tries starts and logins, and checks the databases, the poolers and open access.`;
+    summary.textContent = `${result}Checked at ${clock(report.at)}. Only the command pgregent doctor repeats the trial starts and logins now, and reports open access.`;
   } catch (error) {
     latest = null;
     backups.textContent = "";

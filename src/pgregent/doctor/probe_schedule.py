@@ -1,33 +1,16 @@
-"""Decides when an agent probes its member, and what the metrics may tell of the findings."""
+"""Decides when an agent probes its member."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from dataclasses import replace
 
-from pgregent.core.reports.finding_kinds import KINDS, NOTE, PRIVATE
+from pgregent.core.reports.finding_kinds import NOTE
 from pgregent.core.state import State
-from pgregent.core.types.check_results import FindingLabels
 from pgregent.doctor.facts import Cluster
-from pgregent.doctor.findings import Finding
 from pgregent.doctor.report import run_checks
 from pgregent.messages.status import Status
 
 _QUICK_REPEATS = 5
 _SLOW_TURNS = 3
-
-
-def public_labels(
-    findings: Iterable[Finding], ignored: Collection[str]
-) -> tuple[FindingLabels, ...]:
-    """Return the labels of the findings that are not ignored. A private finding shows only its
-    severity."""
-    found = {
-        FindingLabels(kind=PRIVATE, severity=one.severity, member="")
-        if one.kind in KINDS and KINDS[one.kind].private
-        else FindingLabels(kind=one.kind, severity=one.severity, member=one.member or "")
-        for one in findings
-        if one.kind not in ignored
-    }
-    return tuple(sorted(found))
 
 
 def may_probe(state: State, cluster: Cluster) -> bool:
