@@ -1,4 +1,4 @@
-# Prometheus alerts for pgregent clusters. `runbook` is the manual's section for the alert.
+# Prometheus alerts for pgregent clusters. `remedy` is the first step, and `runbook` the manual's section.
 # pgregent_finding_ignored has the kinds of findings in pgregent.doctor.ignore.
 groups:
   - name: pgregent
@@ -11,6 +11,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}: no primary accepts writes, or more than one member claims to be the primary"
+          remedy: "Run `pgregent why`; start missing members."
           runbook: docs/troubleshooting.md#no-primary
 
       # The second condition is for agents of older releases.
@@ -23,6 +24,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}: commits are blocked; pgregent why names the cause"
+          remedy: "Start a standby; cancel no sessions."
           runbook: docs/troubleshooting.md#commits-hang
 
       - alert: PgregentAgentDown
@@ -31,6 +33,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the agent is down or not responding"
+          remedy: "Read the agent's log."
           runbook: docs/troubleshooting.md#an-agent-does-not-start
 
       - alert: PgregentDcsUnreachable
@@ -40,6 +43,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.name }} of {{ $labels.scope }} cannot reach the DCS, or the DCS has lost its data"
+          remedy: "Repair the DCS; restart nothing else."
           runbook: docs/troubleshooting.md#the-dcs-is-unreachable
 
       - alert: PgregentNoSecondCopy
@@ -50,6 +54,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}: the primary {{ $labels.name }} has no standby that can take over; only it has the latest commits"
+          remedy: "Start or add a standby."
           runbook: docs/messages.md#members-are-missing
 
       - alert: PgregentPostgresDown
@@ -60,6 +65,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: PostgreSQL is down on {{ $labels.name }}"
+          remedy: "Check the data disk and `postgresql.log`."
           runbook: docs/troubleshooting.md#a-standby-does-not-come-back
 
       # Exclude a delayed standby from this alert, PgregentStandbyStuck and PgregentStandbyBehind.
@@ -71,6 +77,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: standby {{ $labels.name }} is not streaming"
+          remedy: "Read the standby's `postgresql.log`."
           runbook: docs/troubleshooting.md#a-standby-does-not-come-back
 
       - alert: PgregentCatalogLocked
@@ -81,6 +88,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: new sessions on {{ $labels.name }} wait for a lock on a system catalog"
+          remedy: "Wait, or end the locking session."
           runbook: docs/troubleshooting.md#a-system-catalog-is-locked
 
       - alert: PgregentCpuThrottled
@@ -91,6 +99,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: PostgreSQL on {{ $labels.name }} has used up its CPU limit"
+          remedy: "Remove the CPU limit."
           runbook: docs/troubleshooting.md#a-cpu-limit-is-used-up
 
       - alert: PgregentStandbyStuck
@@ -101,6 +110,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: standby {{ $labels.name }} no longer receives WAL"
+          remedy: "Run `pgregent why` for the cause."
           runbook: docs/troubleshooting.md#a-standby-gets-no-wal
 
       - alert: PgregentLocaleMissing
@@ -111,6 +121,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: a database rejects logins on {{ $labels.name }}, which lacks its locale"
+          remedy: "Install the locale."
           runbook: docs/troubleshooting.md#a-locale-is-missing
 
       - alert: PgregentMemberUnfit
@@ -121,6 +132,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} cannot be promoted in a failover"
+          remedy: "Repair what `pgregent why` names."
           runbook: docs/troubleshooting.md#a-member-is-unfit
 
       - alert: PgregentStorageMissing
@@ -131,6 +143,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}: a disk of {{ $labels.name }} is missing"
+          remedy: "Mount the disk."
           runbook: docs/troubleshooting.md#a-disk-is-missing
 
       - alert: PgregentStorageIncomplete
@@ -141,6 +154,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} has run without one of its disks"
+          remedy: "Switch over if it is the primary; a standby is recloned."
           runbook: docs/troubleshooting.md#a-member-has-run-without-a-disk
 
       - alert: PgregentChecksumFailure
@@ -150,6 +164,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}: pages on {{ $labels.name }} have failed their checksums"
+          remedy: "Check the disk; switch over if it is the primary."
           runbook: docs/troubleshooting.md#a-checksum-fails
 
       - alert: PgregentTablespaceStalled
@@ -160,6 +175,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: the disk of a tablespace on {{ $labels.name }} does not complete writes"
+          remedy: "Repair the disk, or switch over."
           runbook: docs/troubleshooting.md#a-tablespace-hangs
 
       - alert: PgregentWorkFailing
@@ -170,6 +186,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: a clone, a start or other work keeps failing on {{ $labels.name }}"
+          remedy: "Fix the cause; run `pgregent reload`."
           runbook: docs/troubleshooting.md#work-keeps-failing
 
       - alert: PgregentWraparound
@@ -180,6 +197,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: a database is close to transaction ID wraparound, which stops writes"
+          remedy: "End old transactions, then `VACUUM`."
           runbook: docs/troubleshooting.md#transaction-ids-run-out
 
       - alert: PgregentDurabilityReduced
@@ -190,6 +208,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: a setting on {{ $labels.name }} allows acknowledged commits to be lost"
+          remedy: "Reset the role's or database's `synchronous_commit`."
           runbook: docs/troubleshooting.md#a-setting-lets-commits-be-lost
 
       - alert: PgregentSiteUnprotected
@@ -200,6 +219,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: the loss of the primary's site could lose acknowledged commits"
+          remedy: "Start a standby in another site."
           runbook: docs/sites.md#while-a-site-is-missing
 
       - alert: PgregentSiteUnknown
@@ -210,6 +230,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: a member has no valid site"
+          remedy: "Give every member a site."
           runbook: docs/sites.md#set-it-up
 
       - alert: PgregentStandbyBehind
@@ -221,6 +242,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: replay on {{ $labels.name }} lags by {{ $value | humanize1024 }}B"
+          remedy: "Check the standby's network, disk and queries."
           runbook: docs/troubleshooting.md#replication-lags
 
       - alert: PgregentReplayPaused
@@ -231,6 +253,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: replay is paused on {{ $labels.name }}"
+          remedy: "Call `pg_wal_replay_resume()` on the standby."
           runbook: docs/troubleshooting.md#replication-lags
 
       - alert: PgregentArchiveFailing
@@ -241,6 +264,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} cannot archive WAL"
+          remedy: "Repair `archive_command` or its destination."
           runbook: docs/troubleshooting.md#archiving-fails
 
       # This alert and PgregentSlotLost fire for a day, or until <data_dir>.pgregent/incidents.json is removed.
@@ -251,6 +275,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} reports a gap in the WAL archive; take a base backup"
+          remedy: "Take a base backup now."
           runbook: docs/troubleshooting.md#the-archive-has-a-gap
 
       - alert: PgregentNoBackup
@@ -262,6 +287,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: no backup is known"
+          remedy: "Set up backups; run `pgregent backup run`."
           runbook: docs/monitoring.md#backups
 
       # Eight days allow for weekly backups. Lower the limit if yours are daily.
@@ -273,6 +299,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: the last backup is {{ $value | humanizeDuration }} old"
+          remedy: "Take a backup; check the schedule."
           runbook: docs/monitoring.md#backups
 
       - alert: PgregentBackupTestFailed
@@ -283,6 +310,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: the last backup test failed; pgregent backup list shows the cause"
+          remedy: "Read the cause in `pgregent backup list`."
           runbook: docs/monitoring.md#backups
 
       - alert: PgregentRepositoryUnreadable
@@ -293,6 +321,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} cannot read the backup repository"
+          remedy: "Repair access to the backup repository."
           runbook: docs/monitoring.md#backups
 
       - alert: PgregentSlotMissing
@@ -303,6 +332,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: a failover to {{ $labels.name }} would lose a logical slot"
+          remedy: "Let the standby and the consumer catch up."
           runbook: docs/troubleshooting.md#a-standby-lacks-a-logical-slot
 
       - alert: PgregentSlotLost
@@ -312,6 +342,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} reports that a logical replication consumer is out of sync"
+          remedy: "Copy the consumer's data again."
           runbook: docs/troubleshooting.md#a-logical-slot-was-lost
 
       - alert: PgregentSlotUnprotected
@@ -322,6 +353,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.scope }}: a logical replication consumer of {{ $labels.name }} can receive commits that a failover discards"
+          remedy: "Compare the consumer's data after failovers."
           runbook: docs/troubleshooting.md#a-logical-consumer-can-get-ahead
 
       - alert: PgregentFailoverLag
@@ -332,6 +364,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: all standbys lag by more than maximum_lag_on_failover, so automatic failover is not possible"
+          remedy: "Reduce the lag, or raise `maximum_lag_on_failover`."
           runbook: docs/troubleshooting.md#lag-prevents-a-failover
 
       # Needs node_exporter. Adapt `mountpoint` to the file systems of your data directories.
@@ -343,6 +376,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: only {{ $value | humanizePercentage }} of {{ $labels.mountpoint }} is free"
+          remedy: "Free space, but never delete from `pg_wal`."
           runbook: docs/troubleshooting.md#a-disk-is-full
 
       - alert: PgregentPrimaryChanged
@@ -350,6 +384,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.scope }}: the primary has changed, or the same member was promoted again"
+          remedy: "Read the cause in `pgregent history`."
           runbook: docs/troubleshooting.md#an-unexpected-failover
 
       - alert: PgregentFailoverDamped
@@ -358,6 +393,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: the primary's link keeps failing, so a dead host would be replaced late"
+          remedy: "Repair the primary's network link."
           runbook: docs/troubleshooting.md#failovers-are-damped
 
       - alert: PgregentCertificateExpires
@@ -367,6 +403,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: a certificate or CA of {{ $labels.name }} expires within 30 days, or has expired; pgregent doctor names it"
+          remedy: "Renew the certificate."
           runbook: docs/security.md#renew-certificates
 
       - alert: PgregentPaused
@@ -377,6 +414,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: automatic failover is paused; run pgregent resume to enable it"
+          remedy: "Run `pgregent resume` after the maintenance."
           runbook: docs/commands.md#resume
 
       - alert: PgregentRestartPending
@@ -387,6 +425,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.scope }}: changed parameters on {{ $labels.name }} need a restart; run pgregent restart --pending"
+          remedy: "Run `pgregent restart --pending`."
           runbook: docs/commands.md#restart
 
       # If no cluster at all is scraped, PgregentNoPrimary fires. Silence this alert for a cluster that
@@ -399,6 +438,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}: Prometheus gets no metrics from any agent of this cluster"
+          remedy: "Check the hosts, and Prometheus' targets."
           runbook: docs/monitoring.md#what-silence-means
 
       # A target that is down raises PgregentAgentDown instead.
@@ -412,6 +452,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.member }} is running, but Prometheus does not scrape its agent"
+          remedy: "Add the target to Prometheus."
           runbook: docs/monitoring.md#what-silence-means
 
       - alert: PgregentChecksStale
@@ -420,6 +461,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: the regular checks have stopped on {{ $labels.name }}; read its agent's log"
+          remedy: "Read the agent's log."
           runbook: docs/monitoring.md#what-silence-means
 
       - alert: PgregentPrivateFinding
@@ -428,6 +470,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }}: there is a finding that only pgregent doctor shows"
+          remedy: "Run `pgregent doctor`."
           runbook: docs/monitoring.md#doctor
 
       # The remaining rules are generated from the kinds of findings.
@@ -439,7 +482,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: no_agent}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no agent answers; start the agents, or check the way to their REST ports"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no agent answers"
+          remedy: "start the agents, or check the way to their REST ports"
           runbook: docs/monitoring.md#what-silence-means
 
       - alert: PgregentNoPrimary
@@ -449,7 +493,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: no_primary}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no primary accepts writes; run `pgregent why`; see docs/troubleshooting.md#no-primary"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no primary accepts writes"
+          remedy: "run `pgregent why`; see docs/troubleshooting.md#no-primary"
           runbook: docs/troubleshooting.md#no-primary
 
       - alert: PgregentCommitsWait
@@ -459,7 +504,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: commits_blocked}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: commits are blocked; bring a standby back; see docs/troubleshooting.md#commits-hang"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: commits are blocked"
+          remedy: "bring a standby back; see docs/troubleshooting.md#commits-hang"
           runbook: docs/troubleshooting.md#commits-hang
 
       - alert: PgregentNoCandidate
@@ -469,7 +515,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: no_candidate}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no standby could take over; resolve the other findings, or add a standby that may be promoted"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no standby could take over"
+          remedy: "resolve the other findings, or add a standby that may be promoted"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentPaused
@@ -479,7 +526,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: paused}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: automatic failover is paused; run `pgregent resume`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: automatic failover is paused"
+          remedy: "run `pgregent resume`"
           runbook: docs/commands.md#resume
 
       - alert: PgregentAgentDown
@@ -490,7 +538,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: agent_unreachable}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an agent does not answer the other agents; start the agent and check its REST port; `pgregent remove` only a member that will never return"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an agent does not answer the other agents"
+          remedy: "start the agent and check its REST port; `pgregent remove` only a member that will never return"
           runbook: docs/troubleshooting.md#an-agent-does-not-start
 
       - alert: PgregentPostgresDown
@@ -500,7 +549,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: postgres_down}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL is not running; see docs/troubleshooting.md#a-standby-does-not-come-back"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL is not running"
+          remedy: "see docs/troubleshooting.md#a-standby-does-not-come-back"
           runbook: docs/troubleshooting.md#a-standby-does-not-come-back
 
       - alert: PgregentStandbyDoesNotStream
@@ -511,7 +561,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: not_streaming}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby does not stream; see docs/troubleshooting.md#a-standby-does-not-come-back"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby does not stream"
+          remedy: "see docs/troubleshooting.md#a-standby-does-not-come-back"
           runbook: docs/troubleshooting.md#a-standby-does-not-come-back
 
       - alert: PgregentMemberUnfit
@@ -521,7 +572,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: member_unfit}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a disk, watchdog or file problem would prevent promotion; see docs/troubleshooting.md#a-member-is-unfit"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a disk, watchdog or file problem would prevent promotion"
+          remedy: "see docs/troubleshooting.md#a-member-is-unfit"
           runbook: docs/troubleshooting.md#a-member-is-unfit
 
       - alert: PgregentStandbyStuck
@@ -531,7 +583,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: standby_stuck}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby has stopped receiving WAL; see docs/troubleshooting.md#a-standby-gets-no-wal"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby has stopped receiving WAL"
+          remedy: "see docs/troubleshooting.md#a-standby-gets-no-wal"
           runbook: docs/troubleshooting.md#a-standby-gets-no-wal
 
       - alert: PgregentWorkFailing
@@ -541,7 +594,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: work_failing}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a clone, a start or other work of the agent keeps failing; see docs/troubleshooting.md#work-keeps-failing"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a clone, a start or other work of the agent keeps failing"
+          remedy: "see docs/troubleshooting.md#work-keeps-failing"
           runbook: docs/troubleshooting.md#work-keeps-failing
 
       - alert: PgregentSlowFailover
@@ -550,7 +604,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: slow_failover}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a failover would be slow, because the short lease is not in force; docs/design.md#the-short-lease lists the causes"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a failover would be slow, because the short lease is not in force"
+          remedy: "docs/design.md#the-short-lease lists the causes"
           runbook: docs/design.md#the-short-lease
 
       - alert: PgregentHostCritical
@@ -560,7 +615,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: host_critical}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one host would cost the DCS its majority; start the DCS's servers that are down, and run at least three on separate hosts"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one host would cost the DCS its majority"
+          remedy: "start the DCS's servers that are down, and run at least three on separate hosts"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentSiteCritical
@@ -570,7 +626,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: site_critical}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one site would lose commits, or stop writes or the DCS; see docs/sites.md"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the loss of one site would lose commits, or stop writes or the DCS"
+          remedy: "see docs/sites.md"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentSiteUnknown
@@ -580,7 +637,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: site_unknown}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: synchronous_cross_site is set, and a member has no valid site; see docs/sites.md#set-it-up"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: synchronous_cross_site is set, and a member has no valid site"
+          remedy: "see docs/sites.md#set-it-up"
           runbook: docs/sites.md#set-it-up
 
       - alert: PgregentSiteUnprotected
@@ -590,7 +648,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: site_unprotected}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: commits that should be in two sites may be only in one; see docs/sites.md#while-a-site-is-missing"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: commits that should be in two sites may be only in one"
+          remedy: "see docs/sites.md#while-a-site-is-missing"
           runbook: docs/sites.md#while-a-site-is-missing
 
       - alert: PgregentReplicationLimit
@@ -599,7 +658,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: replication_limit}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: max_wal_senders or max_replication_slots is too low; raise it with `pgregent edit-config --pg`, then run `pgregent restart --pending`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: max_wal_senders or max_replication_slots is too low"
+          remedy: "raise it with `pgregent edit-config --pg`, then run `pgregent restart --pending`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentAsynchronous
@@ -608,7 +668,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: asynchronous}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a failover can lose commits; to lose none, run `pgregent edit-config --set synchronous_mode=quorum`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a failover can lose commits"
+          remedy: "to lose none, run `pgregent edit-config --set synchronous_mode=quorum`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentStandbyBehind
@@ -619,7 +680,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: replay_lag}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: replay lags; end long queries on it, and check its disk and network; see docs/troubleshooting.md#replication-lags"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: replay lags"
+          remedy: "end long queries on it, and check its disk and network; see docs/troubleshooting.md#replication-lags"
           runbook: docs/troubleshooting.md#replication-lags
 
       - alert: PgregentReplayPaused
@@ -629,7 +691,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: replay_paused}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: replay is paused; run `SELECT pg_wal_replay_resume()` on this standby"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: replay is paused"
+          remedy: "run `SELECT pg_wal_replay_resume()` on this standby"
           runbook: docs/troubleshooting.md#replication-lags
 
       - alert: PgregentFailoverLag
@@ -639,7 +702,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: failover_lag}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: all standbys lag by more than maximum_lag_on_failover; see docs/troubleshooting.md#lag-prevents-a-failover"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: all standbys lag by more than maximum_lag_on_failover"
+          remedy: "see docs/troubleshooting.md#lag-prevents-a-failover"
           runbook: docs/troubleshooting.md#lag-prevents-a-failover
 
       - alert: PgregentCatalogLocked
@@ -649,7 +713,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: catalog_locked}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: new sessions wait for a lock on a system catalog; see docs/troubleshooting.md#a-system-catalog-is-locked"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: new sessions wait for a lock on a system catalog"
+          remedy: "see docs/troubleshooting.md#a-system-catalog-is-locked"
           runbook: docs/troubleshooting.md#a-system-catalog-is-locked
 
       - alert: PgregentCpuThrottled
@@ -659,7 +724,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: cpu_throttled}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL has used up the CPU quota of its control group; see docs/troubleshooting.md#a-cpu-limit-is-used-up"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL has used up the CPU quota of its control group"
+          remedy: "see docs/troubleshooting.md#a-cpu-limit-is-used-up"
           runbook: docs/troubleshooting.md#a-cpu-limit-is-used-up
 
       - alert: PgregentArchiveGap
@@ -669,7 +735,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: archive_gap}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the archive may lack WAL that a restore needs; take a base backup; see docs/troubleshooting.md#the-archive-has-a-gap"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the archive may lack WAL that a restore needs"
+          remedy: "take a base backup; see docs/troubleshooting.md#the-archive-has-a-gap"
           runbook: docs/troubleshooting.md#the-archive-has-a-gap
 
       - alert: PgregentForeignArchive
@@ -678,7 +745,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: foreign_archive}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the archive belongs to another cluster; give this cluster its own archive; only if the other cluster is gone, run `pgregent claim-archive`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the archive belongs to another cluster"
+          remedy: "give this cluster its own archive; only if the other cluster is gone, run `pgregent claim-archive`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentForeignTimeline
@@ -687,7 +755,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: foreign_timeline}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: another cluster has written to the archive; find the copy that writes to this archive, and give it an archive of its own"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: another cluster has written to the archive"
+          remedy: "find the copy that writes to this archive, and give it an archive of its own"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentArchiveFailing
@@ -697,7 +766,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: archive_failing}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL is waiting to be archived, and archiving fails; see docs/troubleshooting.md#archiving-fails"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL is waiting to be archived, and archiving fails"
+          remedy: "see docs/troubleshooting.md#archiving-fails"
           runbook: docs/troubleshooting.md#archiving-fails
 
       - alert: PgregentArchiveBacklog
@@ -707,7 +777,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: archive_backlog}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: archiving does not keep up with the WAL; repair archive_command, or make it faster; see docs/troubleshooting.md#archiving-fails"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: archiving does not keep up with the WAL"
+          remedy: "repair archive_command, or make it faster; see docs/troubleshooting.md#archiving-fails"
           runbook: docs/troubleshooting.md#archiving-fails
 
       - alert: PgregentArchiveDiscarded
@@ -716,7 +787,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: archive_discarded}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL is discarded instead of archived, or would be after a failover; set a real archive_command, then take a base backup"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL is discarded instead of archived, or would be after a failover"
+          remedy: "set a real archive_command, then take a base backup"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentNoArchive
@@ -725,7 +797,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: no_archive}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL is not archived; see docs/backup.md"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL is not archived"
+          remedy: "see docs/backup.md"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentBackupDamaged
@@ -734,7 +807,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: backup_damaged}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a backup has damaged pages; keep the older backups; repair the pages, then run `pgregent backup run`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a backup has damaged pages"
+          remedy: "keep the older backups; repair the pages, then run `pgregent backup run`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentBackupFailing
@@ -743,7 +817,8 @@ groups:
         for: 15m
         labels: {severity: warning, kind: backup_failing}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: scheduled backups fail; `pgregent backup run` shows the cause; correct it"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: scheduled backups fail"
+          remedy: "`pgregent backup run` shows the cause; correct it"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentBackupTestOverdue
@@ -752,7 +827,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: backup_test_overdue}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a scheduled backup test is overdue; `pgregent backup test` shows the cause; correct it"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a scheduled backup test is overdue"
+          remedy: "`pgregent backup test` shows the cause; correct it"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentNoBackup
@@ -762,7 +838,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: no_backup}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a usable backup is missing; run `pgregent backup run`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a usable backup is missing"
+          remedy: "run `pgregent backup run`"
           runbook: docs/monitoring.md#backups
 
       - alert: PgregentBackupOld
@@ -772,7 +849,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: backup_old}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the last backup is too old; run `pgregent backup run`, and check the schedule"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the last backup is too old"
+          remedy: "run `pgregent backup run`, and check the schedule"
           runbook: docs/monitoring.md#backups
 
       - alert: PgregentBackupTestFailed
@@ -782,7 +860,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: backup_test_failed}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the last backup test failed; `pgregent backup list` shows the cause; correct it, and test again"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the last backup test failed"
+          remedy: "`pgregent backup list` shows the cause; correct it, and test again"
           runbook: docs/monitoring.md#backups
 
       - alert: PgregentRepositoryUnreadable
@@ -792,7 +871,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: repository_unreadable}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a backup repository cannot be read; run `pgbackrest info` on this member's host"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a backup repository cannot be read"
+          remedy: "run `pgbackrest info` on this member's host"
           runbook: docs/monitoring.md#backups
 
       - alert: PgregentBackupUntested
@@ -801,7 +881,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: backup_untested}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no backup has been tested; run `pgregent backup test`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: no backup has been tested"
+          remedy: "run `pgregent backup test`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentBackupUnknown
@@ -810,7 +891,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: backup_unknown}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the backups are not pgBackRest's, and were not checked; monitor the backups with the tool that takes them"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the backups are not pgBackRest's, and were not checked"
+          remedy: "monitor the backups with the tool that takes them"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentSlotLost
@@ -820,7 +902,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: slot_lost}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a logical consumer missed changes, or received discarded ones; see docs/troubleshooting.md#a-logical-slot-was-lost"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a logical consumer missed changes, or received discarded ones"
+          remedy: "see docs/troubleshooting.md#a-logical-slot-was-lost"
           runbook: docs/troubleshooting.md#a-logical-slot-was-lost
 
       - alert: PgregentSlotInvalidated
@@ -829,7 +912,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: slot_invalidated}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL that a physical slot needs has been removed; a member recovers by itself; otherwise drop the slot, and set its consumer up again"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: WAL that a physical slot needs has been removed"
+          remedy: "a member recovers by itself; otherwise drop the slot, and set its consumer up again"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentSlotRetainsWal
@@ -838,7 +922,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: slot_retains_wal}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a slot retains much WAL; start its consumer; drop the slot only if nobody needs it; see docs/troubleshooting.md#wal-fills-the-disk"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a slot retains much WAL"
+          remedy: "start its consumer; drop the slot only if nobody needs it; see docs/troubleshooting.md#wal-fills-the-disk"
           runbook: docs/troubleshooting.md#wal-fills-the-disk
 
       - alert: PgregentSlotMissing
@@ -848,7 +933,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: slot_missing}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby has no usable copy of a logical slot; see docs/troubleshooting.md#a-standby-lacks-a-logical-slot"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a standby has no usable copy of a logical slot"
+          remedy: "see docs/troubleshooting.md#a-standby-lacks-a-logical-slot"
           runbook: docs/troubleshooting.md#a-standby-lacks-a-logical-slot
 
       - alert: PgregentSlotUnprotected
@@ -858,7 +944,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: slot_unprotected}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a logical consumer can receive commits that no standby has; see docs/troubleshooting.md#a-logical-consumer-can-get-ahead"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a logical consumer can receive commits that no standby has"
+          remedy: "see docs/troubleshooting.md#a-logical-consumer-can-get-ahead"
           runbook: docs/troubleshooting.md#a-logical-consumer-can-get-ahead
 
       - alert: PgregentStorageMissing
@@ -868,7 +955,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: storage_missing}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a disk of the data directory is missing; see docs/troubleshooting.md#a-disk-is-missing"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a disk of the data directory is missing"
+          remedy: "see docs/troubleshooting.md#a-disk-is-missing"
           runbook: docs/troubleshooting.md#a-disk-is-missing
 
       - alert: PgregentChecksumFailure
@@ -878,7 +966,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: checksum_failure}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the server has read pages that failed their checksums; check the disk, and that another member can read the table; only then `pgregent reinit` the member, after a switchover if it is the primary; pg_stat_reset() in the database clears the count"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the server has read pages that failed their checksums"
+          remedy: "check the disk, and that another member can read the table; only then `pgregent reinit` the member, after a switchover if it is the primary; pg_stat_reset() in the database clears the count"
           runbook: docs/troubleshooting.md#a-checksum-fails
 
       - alert: PgregentStorageIncomplete
@@ -888,7 +977,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: storage_incomplete}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the server has run without a disk, and may lack changes; see docs/troubleshooting.md#a-member-has-run-without-a-disk"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the server has run without a disk, and may lack changes"
+          remedy: "see docs/troubleshooting.md#a-member-has-run-without-a-disk"
           runbook: docs/troubleshooting.md#a-member-has-run-without-a-disk
 
       - alert: PgregentDiskFillsUp
@@ -898,7 +988,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: disk_space}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a disk is nearly full; free some space, or grow the disk; see docs/troubleshooting.md#a-disk-is-full"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a disk is nearly full"
+          remedy: "free some space, or grow the disk; see docs/troubleshooting.md#a-disk-is-full"
           runbook: docs/troubleshooting.md#a-disk-is-full
 
       - alert: PgregentTablespaceStalled
@@ -908,7 +999,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: tablespace_stalled}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the disk of a tablespace does not complete writes; see docs/troubleshooting.md#a-tablespace-hangs"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the disk of a tablespace does not complete writes"
+          remedy: "see docs/troubleshooting.md#a-tablespace-hangs"
           runbook: docs/troubleshooting.md#a-tablespace-hangs
 
       - alert: PgregentWraparound
@@ -918,7 +1010,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: wraparound}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a transaction ID or multixact ID is close to wraparound; end old transactions, also prepared ones, let slots catch up or drop those that nobody needs, then VACUUM that database"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a transaction ID or multixact ID is close to wraparound"
+          remedy: "end old transactions, also prepared ones, let slots catch up or drop those that nobody needs, then VACUUM that database"
           runbook: docs/troubleshooting.md#transaction-ids-run-out
 
       - alert: PgregentCertificateExpires
@@ -928,7 +1021,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: certificate_expiry}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a certificate or CA expires soon, or has expired; renew it; see docs/security.md#renew-certificates"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a certificate or CA expires soon, or has expired"
+          remedy: "renew it; see docs/security.md#renew-certificates"
           runbook: docs/security.md#renew-certificates
 
       - alert: PgregentCertificateNotLoaded
@@ -937,7 +1031,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: certificate_not_loaded}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL has not loaded a changed certificate; run `pgregent reload`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL has not loaded a changed certificate"
+          remedy: "run `pgregent reload`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentDcsUnreachable
@@ -947,7 +1042,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: dcs_unreachable}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an agent cannot use the DCS; see docs/troubleshooting.md#the-dcs-is-unreachable"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an agent cannot use the DCS"
+          remedy: "see docs/troubleshooting.md#the-dcs-is-unreachable"
           runbook: docs/troubleshooting.md#the-dcs-is-unreachable
 
       - alert: PgregentDcsLost
@@ -957,7 +1053,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: dcs_lost}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the DCS has lost the register; see docs/troubleshooting.md#the-dcs-was-wiped"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the DCS has lost the register"
+          remedy: "see docs/troubleshooting.md#the-dcs-was-wiped"
           runbook: docs/troubleshooting.md#the-dcs-was-wiped
 
       - alert: PgregentDcsAlarm
@@ -966,7 +1063,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: dcs_alarm}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: etcd has raised an alarm, and rejects writes; remove the cause, then run `etcdctl alarm disarm`; see docs/troubleshooting.md#the-dcs-refuses-writes"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: etcd has raised an alarm, and rejects writes"
+          remedy: "remove the cause, then run `etcdctl alarm disarm`; see docs/troubleshooting.md#the-dcs-refuses-writes"
           runbook: docs/troubleshooting.md#the-dcs-refuses-writes
 
       - alert: PgregentDcsQuota
@@ -975,7 +1073,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: dcs_quota}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: etcd has nearly used up its quota; compact and defragment etcd, or raise its quota; see docs/troubleshooting.md#the-dcs-refuses-writes"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: etcd has nearly used up its quota"
+          remedy: "compact and defragment etcd, or raise its quota; see docs/troubleshooting.md#the-dcs-refuses-writes"
           runbook: docs/troubleshooting.md#the-dcs-refuses-writes
 
       - alert: PgregentDcsServerDown
@@ -985,7 +1084,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: dcs_server_down}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a server of the DCS does not serve; start it, or check the way to it; see docs/troubleshooting.md#the-dcs-is-unreachable"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a server of the DCS does not serve"
+          remedy: "start it, or check the way to it; see docs/troubleshooting.md#the-dcs-is-unreachable"
           runbook: docs/troubleshooting.md#the-dcs-is-unreachable
 
       - alert: PgregentDcsNotRedundant
@@ -994,7 +1094,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: dcs_not_redundant}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the DCS has fewer than three servers; run three servers on three hosts"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the DCS has fewer than three servers"
+          remedy: "run three servers on three hosts"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentAgentVersionSkew
@@ -1003,7 +1104,8 @@ groups:
         for: 60m
         labels: {severity: warning, kind: agent_version_skew}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the agents' versions differ; upgrade all agents; see docs/operations.md#upgrade-pgregent"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the agents' versions differ"
+          remedy: "upgrade all agents; see docs/operations.md#upgrade-pgregent"
           runbook: docs/operations.md#upgrade-pgregent
 
       - alert: PgregentPostgresVersionSkew
@@ -1012,7 +1114,8 @@ groups:
         for: 60m
         labels: {severity: warning, kind: postgres_version_skew}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL's versions differ; install the same version on all members, then run `pgregent upgrade --to`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL's versions differ"
+          remedy: "install the same version on all members, then run `pgregent upgrade --to`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentPostgresOutdated
@@ -1022,7 +1125,8 @@ groups:
         for: 60m
         labels: {severity: warning, kind: postgres_outdated}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: another version of PostgreSQL is installed than is running; run `pgregent upgrade --to BIN_DIR`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: another version of PostgreSQL is installed than is running"
+          remedy: "run `pgregent upgrade --to BIN_DIR`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentMemberKept
@@ -1032,7 +1136,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: member_kept}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a member is kept stopped for a rollback; once you no longer need a rollback, run `pgregent upgrade --finish`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a member is kept stopped for a rollback"
+          remedy: "once you no longer need a rollback, run `pgregent upgrade --finish`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentUpgradeUnfinished
@@ -1041,7 +1146,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: upgrade_unfinished}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a major upgrade is not finished; take a base backup, then run `pgregent upgrade --finish`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a major upgrade is not finished"
+          remedy: "take a base backup, then run `pgregent upgrade --finish`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentCommandDiffers
@@ -1050,7 +1156,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: command_differs}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a command differs between the members; copy the setting to all members, then run `pgregent reload`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a command differs between the members"
+          remedy: "copy the setting to all members, then run `pgregent reload`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentSettingDiffers
@@ -1059,7 +1166,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: setting_differs}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a parameter differs between the members; set it with `pgregent edit-config --pg`, and remove it from the members' files"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a parameter differs between the members"
+          remedy: "set it with `pgregent edit-config --pg`, and remove it from the members' files"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentRestartPending
@@ -1069,7 +1177,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: pending_restart}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: changed parameters need a restart; run `pgregent restart --pending`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: changed parameters need a restart"
+          remedy: "run `pgregent restart --pending`"
           runbook: docs/commands.md#restart
 
       - alert: PgregentConfigInvalid
@@ -1078,7 +1187,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: config_invalid}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an agent would not start again; run `pgregent config check` on this member's file"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: an agent would not start again"
+          remedy: "run `pgregent config check` on this member's file"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentHbaInvalid
@@ -1088,7 +1198,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: hba_invalid}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: pg_hba.conf is invalid; correct the line, then run `pgregent reload`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: pg_hba.conf is invalid"
+          remedy: "correct the line, then run `pgregent reload`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentUnsafeSetting
@@ -1097,7 +1208,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: unsafe_setting}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a parameter has an unsafe value; change it with `pgregent edit-config --pg`, or where else it is set"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a parameter has an unsafe value"
+          remedy: "change it with `pgregent edit-config --pg`, or where else it is set"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentDurabilityReduced
@@ -1107,7 +1219,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: durability_reduced}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a setting allows acknowledged commits to be lost; see docs/troubleshooting.md#a-setting-lets-commits-be-lost"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a setting allows acknowledged commits to be lost"
+          remedy: "see docs/troubleshooting.md#a-setting-lets-commits-be-lost"
           runbook: docs/troubleshooting.md#a-setting-lets-commits-be-lost
 
       - alert: PgregentDrillEnabled
@@ -1116,7 +1229,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: drill_enabled}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: pgregent drill may kill and freeze a member; unless this is a staging cluster, remove pgregent.drill"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: pgregent drill may kill and freeze a member"
+          remedy: "unless this is a staging cluster, remove pgregent.drill"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentSettingNotApplied
@@ -1125,7 +1239,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: setting_not_applied}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a configured setting is not in effect; run `pgregent reload`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a configured setting is not in effect"
+          remedy: "run `pgregent reload`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentSettingOverridden
@@ -1134,7 +1249,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: setting_overridden}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a configured setting is overridden; remove what overrides it"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a configured setting is overridden"
+          remedy: "remove what overrides it"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentSettingLocal
@@ -1143,7 +1259,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: setting_local}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a member or a role has its own value; unless that is intended, remove what overrides it"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a member or a role has its own value"
+          remedy: "unless that is intended, remove what overrides it"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentStartWouldFail
@@ -1152,7 +1269,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: start_would_fail}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL would not start again; correct this before PostgreSQL stops"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: PostgreSQL would not start again"
+          remedy: "correct this before PostgreSQL stops"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentTablespaceMissing
@@ -1162,7 +1280,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: tablespace_missing}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the files of a tablespace are missing; check that its disk is mounted; only if its data is lost, `pgregent reinit` the member"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the files of a tablespace are missing"
+          remedy: "check that its disk is mounted; only if its data is lost, `pgregent reinit` the member"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentReloadWouldFail
@@ -1172,7 +1291,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: reload_would_fail}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a reload of PostgreSQL's configuration would fail; correct the line, then run `pgregent reload`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a reload of PostgreSQL's configuration would fail"
+          remedy: "correct the line, then run `pgregent reload`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentFileNotLoaded
@@ -1182,7 +1302,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: file_not_loaded}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a changed file takes effect at the next reload or failover; run `pgregent reload`, then `pgregent doctor` again"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a changed file takes effect at the next reload or failover"
+          remedy: "run `pgregent reload`, then `pgregent doctor` again"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentLoginFailed
@@ -1191,7 +1312,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: login_failed}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a role of the agent cannot log in; correct the role, pg_hba or postgresql.authentication, while connections last"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a role of the agent cannot log in"
+          remedy: "correct the role, pg_hba or postgresql.authentication, while connections last"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentDatabaseUnusable
@@ -1201,7 +1323,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: database_unusable}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: new sessions fail in a database; install what is missing, or correct the setting"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: new sessions fail in a database"
+          remedy: "install what is missing, or correct the setting"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentPoolerBlocked
@@ -1210,7 +1333,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: pooler_blocked}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a pooler does not serve clients; run RESUME or ENABLE in PgBouncer's admin console, or start PgBouncer"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a pooler does not serve clients"
+          remedy: "run RESUME or ENABLE in PgBouncer's admin console, or start PgBouncer"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentRoleExpiry
@@ -1219,7 +1343,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: role_expiry}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the password of a role of the agent expires soon, or has expired; run `ALTER ROLE … VALID UNTIL` on the primary"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the password of a role of the agent expires soon, or has expired"
+          remedy: "run `ALTER ROLE … VALID UNTIL` on the primary"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentReadOnly
@@ -1228,7 +1353,8 @@ groups:
         for: 5m
         labels: {severity: "{{ $labels.severity }}", kind: read_only}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: clients cannot write, or could not after a promotion; unless that is intended, reset the parameter where it is set"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: clients cannot write, or could not after a promotion"
+          remedy: "unless that is intended, reset the parameter where it is set"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentLibraryMissing
@@ -1237,7 +1363,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: library_missing}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a library is missing or cannot be loaded; install the same packages on all members"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a library is missing or cannot be loaded"
+          remedy: "install the same packages on all members"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentLocaleMissing
@@ -1247,7 +1374,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: locale_missing}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a host lacks the locale of a database; install the same locales on all members"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a host lacks the locale of a database"
+          remedy: "install the same locales on all members"
           runbook: docs/troubleshooting.md#a-locale-is-missing
 
       - alert: PgregentProgramMissing
@@ -1256,7 +1384,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: program_missing}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the program of a command is missing; install it on this member, or correct the setting"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the program of a command is missing"
+          remedy: "install it on this member, or correct the setting"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentSlotPluginRefused
@@ -1265,7 +1394,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: slot_plugin_refused}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the output plugin of a logical slot is missing or forbidden; install the plugin on all members, and list it in output_plugin_libraries"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the output plugin of a logical slot is missing or forbidden"
+          remedy: "install the plugin on all members, and list it in output_plugin_libraries"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentFileUnreadable
@@ -1274,7 +1404,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: file_unreadable}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: backups, clones and rewinds would fail on unreadable files; move them elsewhere, or chown them to PostgreSQL's user"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: backups, clones and rewinds would fail on unreadable files"
+          remedy: "move them elsewhere, or chown them to PostgreSQL's user"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentCollationMismatch
@@ -1283,7 +1414,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: collation_mismatch}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the sort order may have changed, so indexes may be wrong; use the same C and ICU libraries on all members; REINDEX, then run `ALTER DATABASE … REFRESH COLLATION VERSION` or `ALTER COLLATION … REFRESH VERSION`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: the sort order may have changed, so indexes may be wrong"
+          remedy: "use the same C and ICU libraries on all members; REINDEX, then run `ALTER DATABASE … REFRESH COLLATION VERSION` or `ALTER COLLATION … REFRESH VERSION`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentNotChecked
@@ -1293,7 +1425,8 @@ groups:
         for: 15m
         labels: {severity: warning, kind: not_checked}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a check could not run; remove the cause, or check this manually"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a check could not run"
+          remedy: "remove the cause, or check this manually"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentInternalError
@@ -1302,7 +1435,8 @@ groups:
         for: 5m
         labels: {severity: warning, kind: internal_error}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a check failed because of a bug in pgregent; report this in pgregent's issue tracker, with the output of `pgregent --version`"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a check failed because of a bug in pgregent"
+          remedy: "report this in pgregent's issue tracker, with the output of `pgregent --version`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentFinding
@@ -1311,7 +1445,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a newer agent reports {{ $labels.kind }}; run pgregent doctor"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a newer agent reports {{ $labels.kind }}"
+          remedy: "run `pgregent doctor`"
           runbook: docs/monitoring.md#doctor
 
       - alert: PgregentFindingCritical
@@ -1320,5 +1455,6 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: {{ $labels.kind }} has become critical; run pgregent doctor"
+          summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: {{ $labels.kind }} has become critical"
+          remedy: "run `pgregent doctor`"
           runbook: docs/monitoring.md#doctor

@@ -59,7 +59,7 @@ class _Plugin(click.Command):
     "--ignore",
     multiple=True,
     metavar="KIND",
-    help="Omit the findings of this kind. May be repeated.",
+    help="Omit the findings of this kind. May be repeated; adds to pgregent.doctor.ignore.",
 )
 def command(target: Target, form: str, ignore: tuple[str, ...]) -> None:
     """Find risks to the cluster's data and availability.

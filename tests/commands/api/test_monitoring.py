@@ -1,4 +1,4 @@
-"""Tests that docs/monitoring.md lists the metrics, events and alerts that pgregent has."""
+"""Tests that docs/monitoring.md lists the metrics and events that pgregent has."""
 
 import ast
 import re
@@ -6,13 +6,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-import yaml
-
 from pgregent.api import metrics
 from pgregent.core.types.backup_status import BackupStatus
 from pgregent.core.types.check_results import CheckResults, FindingLabels
 from tests.rigs.api.members import PRIMARY, STANDBY, node, primary, standby
-from tests.tools.docs.finding_tables import written_rules
 
 ROOT = Path(__file__).parents[3]
 PAGE = (ROOT / "docs" / "monitoring.md").read_text()
@@ -68,19 +65,3 @@ def test_the_page_has_the_events_that_are_announced() -> None:
     table = PAGE.partition("| event | when |")[2].partition("\n\n")[0]
     first_cells = " ".join(line.split("|")[1] for line in table.splitlines()[2:])
     assert set(re.findall("`([a-z_]+)`", first_cells)) == set(announced())
-
-
-def test_the_page_has_each_alert_with_its_severity_and_runbook() -> None:
-    groups = yaml.safe_load(written_rules())["groups"]
-    emphasis = {"critical": "**", "warning": "", "info": "*"}
-    alerts = [
-        (
-            emphasis[rule["labels"]["severity"]],
-            rule["alert"],
-            rule["annotations"]["runbook"].removeprefix("docs/").removeprefix("monitoring.md"),
-        )
-        for group in groups
-        for rule in group["rules"]
-    ]
-    rows = re.findall(r"(?m)^\| (\**)\[`(Pgregent\w+)`\]\((\S+)\)\1 \| \w.* \|$", PAGE)
-    assert sorted(rows) == sorted(alerts)

@@ -275,11 +275,8 @@ def test_the_alerts_have_the_same_thresholds_and_severities() -> None:
         assert severities[f"pgregent_{kind} == 1"].replace("info", "note") == KINDS[kind].severity
 
 
-def test_the_manual_has_every_kind_and_every_section_that_a_remedy_names() -> None:
-    manual = (ROOT / "docs/monitoring.md").read_text()
+def test_the_manual_has_every_section_that_a_remedy_names() -> None:
     for name, kind in KINDS.items():
-        marks = {"critical": "**", "note": "*"}.get(kind.severity, "")
-        assert f" {marks}`{name}`{marks}" in manual
         for page, anchor in re.findall(r"(docs/[\w-]+\.md)#([\w-]+)", kind.remedy):
             heading = anchor.replace("-", "[^a-z]+")
             assert re.search(rf"(?im)^#+ {heading}$", (ROOT / page).read_text()), name

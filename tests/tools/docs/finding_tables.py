@@ -1,4 +1,4 @@
-"""Generates the findings' alerts and the manual's table of kinds from their one definition:
+"""Generates the findings' alerts and the manual's tables from the definition of the kinds:
 `python -m tests.tools.docs.finding_tables`.
 
 Every kind gets a rule, even if a rule on a gauge already has its name. That rule is quicker and
@@ -10,6 +10,7 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
+from typing import Any
 
 import yaml
 
@@ -43,7 +44,10 @@ def files() -> Mapping[Path, str]:
     runbooks = {rule["alert"]: rule["annotations"]["runbook"] for rule in group["rules"]}
     return {
         ALERTS: written + MARKER + "\n".join(_rules(runbooks)),
-        PAGE: fill_page(PAGE.read_text(encoding="utf-8"), {"kinds": _table()}),
+        PAGE: fill_page(
+            PAGE.read_text(encoding="utf-8"),
+            {"kinds": _table(), "alerts": _urgent_alerts(group["rules"])},
+        ),
     }
 
 
@@ -61,7 +65,8 @@ def _rules(runbooks: Mapping[str, str]) -> Iterator[str]:
                 "severity": _SEVERITY_OF_FINDING if kind.severity == CRITICAL else "warning",
                 "kind": name,
             },
-            summary=f"{kind.summary}; {kind.remedy}",
+            summary=kind.summary,
+            remedy=kind.remedy,
             runbook=runbooks.get(alert) or (link[0] if link else _RUNBOOK),
         )
     known = "|".join((*public, PRIVATE))
@@ -70,7 +75,7 @@ def _rules(runbooks: Mapping[str, str]) -> Iterator[str]:
         [f'max by (scope, member, kind) (pgregent_finding{{severity!="note",kind!~"{known}"}})'],
         minutes=5,
         labels={"severity": "warning"},
-        summary="a newer agent reports {{ $labels.kind }}; run pgregent doctor",
+        summary="a newer agent reports {{ $labels.kind }}",
         runbook=_RUNBOOK,
     )
     critical = "|".join(name for name, kind in public.items() if kind.severity == CRITICAL)
@@ -80,7 +85,7 @@ def _rules(runbooks: Mapping[str, str]) -> Iterator[str]:
         [f"max by (scope, member, kind) ({selector})"],
         minutes=5,
         labels={"severity": "critical"},
-        summary="{{ $labels.kind }} has become critical; run pgregent doctor",
+        summary="{{ $labels.kind }} has become critical",
         runbook=_RUNBOOK,
     )
 
@@ -109,6 +114,7 @@ def _rule(
     minutes: int,
     labels: Mapping[str, str],
     summary: str,
+    remedy: str = "run `pgregent doctor`",
     runbook: str,
 ) -> str:
     where = "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}"
@@ -123,6 +129,7 @@ def _rule(
         f"  labels: {{{', '.join(pairs)}}}",
         "  annotations:",
         f"    summary: {json.dumps(f'{where}: {summary}', ensure_ascii=False)}",
+        f"    remedy: {json.dumps(remedy, ensure_ascii=False)}",
         f"    runbook: {runbook}",
     ]
     return "".join(f"      {line}\n" for line in lines)
@@ -132,6 +139,16 @@ def _table() -> str:
     rows = ["| subject | kinds (**critical**, warning, *note*) |", "|---|---|"]
     for subject, kinds in BY_SUBJECT.items():
         rows.append(f"| {subject} | {', '.join(_cell(*one) for one in kinds.items())} |")
+    return "\n".join(rows)
+
+
+def _urgent_alerts(rules: list[Any]) -> str:
+    rows = ["| critical alert | first step; the link has details |", "|---|---|"]
+    for rule in sorted(rules, key=lambda rule: rule["alert"]):
+        if rule["labels"]["severity"] == CRITICAL:
+            notes = rule["annotations"]
+            link = notes["runbook"].removeprefix("docs/").removeprefix(PAGE.name)
+            rows.append(f"| [`{rule['alert']}`]({link}) | {notes['remedy']} |")
     return "\n".join(rows)
 
 

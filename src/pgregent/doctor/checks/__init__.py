@@ -1,8 +1,8 @@
 """The checks of `pgregent doctor`: pure functions that take a `Cluster` and yield findings.
 
 `report.run_checks` calls every function of these modules whose name begins with `check_`. To add a
-check, write such a function in the module of its subject, and add its kind to `findings.KINDS` and
-to the table in docs/monitoring.md. A new module also needs an entry in `report.SUBJECTS`.
+check, write such a function in the module of its subject, and add its kind to
+core/reports/finding_kinds.py. A new module also needs an entry in `report.SUBJECTS`.
 An unsafe value of a parameter needs only a row in `maintenance.UNSAFE`.
 
 A check must cope with the answers of older agents, which lack the newer keys of the status and of
