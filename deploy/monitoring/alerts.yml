@@ -756,8 +756,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: foreign_timeline}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: another cluster has written to the archive"
-          remedy: "find the copy that writes to this archive, and give it an archive of its own"
-          runbook: docs/monitoring.md#doctor
+          remedy: "give the copy an archive of its own; see docs/troubleshooting.md#a-copy-has-written-to-the-archive"
+          runbook: docs/troubleshooting.md#a-copy-has-written-to-the-archive
 
       - alert: PgregentArchiveFailing
         expr: >-
@@ -808,8 +808,8 @@ groups:
         labels: {severity: "{{ $labels.severity }}", kind: backup_damaged}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.member }}, {{ . }}{{ end }}: a backup has damaged pages"
-          remedy: "keep the older backups; repair the pages, then run `pgregent backup run`"
-          runbook: docs/monitoring.md#doctor
+          remedy: "see docs/troubleshooting.md#a-backup-has-damaged-pages"
+          runbook: docs/troubleshooting.md#a-backup-has-damaged-pages
 
       - alert: PgregentBackupFailing
         expr: >-

@@ -4,6 +4,7 @@ from tests.mutants.mutant import Mutant
 
 BACKUP = "tests/restore/decisions/test_backup_choice.py::"
 TIMELINE = "tests/restore/decisions/test_timeline_choice.py::"
+USABLE = "tests/restore/decisions/test_usable.py::"
 OWNER = "tests/restore/decisions/test_archive_owner.py::"
 
 BACKUP_MUTANTS: tuple[Mutant, ...] = (
@@ -28,9 +29,9 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="restore from a backup after the fork",
-        file="backups/decisions/route.py",
-        old=" and backup.end_lsn <= fork",
-        new="",
+        file="backups/decisions/lineage.py",
+        old="lsn <= fork for",
+        new="True for",
         why="The backup has changes that the chosen timeline has abandoned.",
         caught_by=BACKUP + "test_a_backup_from_after_the_fork_is_left_out",
         says="abandoned",
@@ -56,11 +57,102 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         name="restore takes a gap for the end of the archive",
         file="backups/decisions/route.py",
-        old="max(archived, default=0) > number",
+        old="bool(archived.between(number + 1))",
         new="False",
         why="The commits after the gap are lost without a message.",
         caught_by=BACKUP + "test_no_restore_ends_silently_at_a_gap",
         says="DID NOT RAISE",
+    ),
+    # The usable backups, and their expiry
+    Mutant(
+        name="backup with damaged pages is usable",
+        file="backups/decisions/usable.py",
+        old='DAMAGED if backup.stored.has_checksum_errors else ""',
+        new='""',
+        why="Damaged backups expire the last clean one.",
+        caught_by=USABLE + "test_only_a_whole_clean_backup_of_the_own_history_is_usable",
+        says="wrong flaws",
+    ),
+    Mutant(
+        name="backup of another history is usable",
+        file="backups/decisions/usable.py",
+        old="if not is_in_history(backup, own):",
+        new="if False:",
+        why="A copy's backups count as the cluster's.",
+        caught_by=USABLE + "test_only_a_whole_clean_backup_of_the_own_history_is_usable",
+        says="wrong flaws",
+    ),
+    Mutant(
+        name="backup without its full backup is usable",
+        file="backups/decisions/usable.py",
+        old="lost.isdisjoint(backup.needed_labels)",
+        new="lost.isdisjoint([backup.stored.label])",
+        why="No alert fires, although nothing can be restored.",
+        caught_by=USABLE + "test_only_a_whole_clean_backup_of_the_own_history_is_usable",
+        says="wrong flaws",
+    ),
+    Mutant(
+        name="gap after a backup is overlooked",
+        file="backups/decisions/usable.py",
+        old="missing < own.archived_below or ",
+        new="",
+        why="The commits after dropped WAL are lost without an alert.",
+        caught_by=USABLE + "test_all_wal_that_the_primary_has_archived_must_follow",
+        says="gap overlooked",
+    ),
+    Mutant(
+        name="missing history file is overlooked",
+        file="backups/decisions/usable.py",
+        old="history not in names",
+        new="False",
+        why="A restore ends at the last failover, without an error.",
+        caught_by=USABLE + "test_a_failover_is_no_gap_unless_its_files_are_missing",
+        says="history overlooked",
+    ),
+    Mutant(
+        name="promoted copy is overlooked",
+        file="backups/decisions/usable.py",
+        old="(*contents.timelines, *promoted)",
+        new="contents.timelines",
+        why="A restore follows the copy's timeline.",
+        caught_by=USABLE + "test_a_copys_timeline_is_foreign_but_an_abandoned_one_is_not",
+        says="copy overlooked",
+    ),
+    Mutant(
+        name="any backup expires others",
+        file="backups/decisions/backup_plan.py",
+        old=" and found.usable.label == new",
+        new="",
+        why="Damaged backups expire the last clean one.",
+        caught_by=USABLE + "test_only_a_usable_backup_expires_others",
+        says="expires",
+    ),
+    Mutant(
+        name="backups expire beside a copy's",
+        file="backups/decisions/backup_plan.py",
+        old=" and not found.has_foreign_backup",
+        new="",
+        why="pgBackRest removes the cluster's own WAL.",
+        caught_by=USABLE + "test_only_a_usable_backup_expires_others",
+        says="expires",
+    ),
+    Mutant(
+        name="damaged backups count towards the retention",
+        file="backups/decisions/backup_plan.py",
+        old="backup.finished_at >= oldest_kept for",
+        new="False for",
+        why="Fewer clean backups are kept than configured.",
+        caught_by=USABLE + "test_damaged_and_abandoned_backups_do_not_count_towards_the_retention",
+        says="too few",
+    ),
+    Mutant(
+        name="unusable backup is not replaced",
+        file="backups/decisions/backup_plan.py",
+        old="now >= replacement_time(found, due_times)",
+        new="False",
+        why="Nothing can be restored until the next scheduled backup.",
+        caught_by=USABLE + "test_an_unusable_backup_is_replaced_but_ever_more_seldom",
+        says="not replaced",
     ),
     # The choice of a timeline
     Mutant(

@@ -86,7 +86,7 @@ class SignedBackup:
         return await self._jobs.run(ticket, work, owner=ticket)
 
     async def _back_up(self, request: TakeBackup) -> JobState[StoredBackup]:
-        return await self._run(request, partial(self.service.back_up, request.action))
+        return await self._run(request, partial(self.service.runs.take, request.action))
 
     async def _cancel(self, request: CancelBackupJob) -> JobState[object]:
         if self._tickets.get(request.ticket) is None:

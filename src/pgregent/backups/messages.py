@@ -48,6 +48,8 @@ class BackupList:
     backups: tuple[StoredBackup, ...]
     restorable: tuple[Span, ...]
     tests: BackupTests
+    unreadable: tuple[str, ...] = ()
+    """The error of each repository whose backups are missing from the list."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

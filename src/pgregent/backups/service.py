@@ -4,6 +4,7 @@ import asyncio
 import json
 import logging
 import time
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from typing import TypeVar
@@ -15,7 +16,7 @@ from pgregent.adapters.postgres.queries.status import observe
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.api.forward import SignedClient
 from pgregent.api.node import Node, is_silent, primary_record
-from pgregent.backups.decisions.stanzas import StoredBackup
+from pgregent.backups.inventory import list_backups
 from pgregent.backups.messages import (
     ArchivedWal,
     ArchiveForTest,
@@ -28,10 +29,9 @@ from pgregent.backups.messages import (
     FetchTicket,
 )
 from pgregent.backups.repositories.mounts import add_directories, seen_directories
-from pgregent.backups.repositories.stanza import read_stanza, require_call
-from pgregent.backups.results import add_tests, load_tests
-from pgregent.backups.spans import restorable_spans
-from pgregent.backups.take import take_backup
+from pgregent.backups.repositories.stanza import require_call
+from pgregent.backups.results import add_tests
+from pgregent.backups.runs import BackupRuns
 from pgregent.backups.verify import remove_copy, verify_backup
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.jobs.messages import JobState
@@ -53,6 +53,9 @@ class BackupService:
         self._client = client
         self._saving = asyncio.Lock()
         self._copy = asyncio.Lock()
+        self.runs = BackupRuns(node, server, self._before_writing)
+        self.require_own_archive: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)
+        """Raises Refused or Unavailable unless the cluster may write to its repositories."""
 
     @property
     def system_id(self) -> str:
@@ -101,39 +104,13 @@ class BackupService:
 
     async def list_backups(self, progress: Progress) -> BackupList:
         config = self._server.config
-        own = self.system_id
-
-        async def work() -> BackupList:
-            stanza = await read_stanza(config)
-            has_backups = stanza.backups_of(stanza.system_id)
-            spans = (
-                await restorable_spans(config, stanza.system_id, progress) if has_backups else []
-            )
-            return BackupList(
-                stanza=stanza.name,
-                system_id=own,
-                backups=stanza.backups,
-                restorable=tuple(spans),
-                tests=load_tests(config, own),
-            )
-
+        is_primary = self._node.serving
+        work = partial(list_backups, config, self.system_id, progress, is_primary=is_primary)
         return await in_own_loop(config.data_dir, work)
 
-    async def back_up(self, kind: str, progress: Progress) -> StoredBackup:
-        config = self._server.config
-        if not self._node.serving:
-            raise Refused(f"{config.name} is not a running primary", "not_primary")
+    async def _before_writing(self) -> None:
         await self.fetch_directories()
-        work = partial(take_backup, config, self.system_id, kind, progress)
-        backup = await in_own_loop(config.data_dir, work)
-        log.info("took the backup %s", backup.label)
-        if backup.has_checksum_errors:
-            log.warning(
-                "pgBackRest found pages with invalid checksums in this database: "
-                "`pgbackrest --stanza=NAME --set=%s info` names the files",
-                backup.label,
-            )
-        return backup
+        await self.require_own_archive()
 
     async def archive(self, progress: Progress) -> ArchivedWal:
         config = self._server.config

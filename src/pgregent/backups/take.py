@@ -1,18 +1,35 @@
-"""Takes a backup with pgBackRest, which then expires old ones. It works only on the primary."""
+"""The steps of a backup with pgBackRest. They block, and raise Refused, Unavailable.
+
+pgBackRest's lock is local to a host, so it does not keep a former primary out of the repository:
+
+- Its backup writes files in place. So only the primary that began a backup resumes it. Any other
+  removes it, and uses a new directory. A backup with --no-resume also saves little for its own
+  resumption, which is the price for each new primary's first backup.
+- Its backup cannot end, and so cannot rewrite backup.info, once its server has stopped.
+- `expire` removes every backup that is not in the backup.info that it has read, also a running
+  one. So it is a command of its own, which only a primary with a valid lease starts.
+
+A host that stalls in the midst of writing backup.info, or of expiring, can still remove its
+successor's backup. The next survey notices that, and the schedule replaces the backup.
+"""
+
+from contextlib import suppress
 
 from pgregent.adapters.postgres.datadir.recovery import Progress
 from pgregent.adapters.postgres.queries import archive as archive_queries
 from pgregent.adapters.postgres.server_config import ServerConfig
-from pgregent.backups.decisions.stanzas import StoredBackup
+from pgregent.backups.decisions import backup_plan
+from pgregent.backups.decisions.stanzas import Stanza, StoredBackup
+from pgregent.backups.decisions.usable import Assessment
 from pgregent.backups.repositories.mounts import remember_directory, require_new
 from pgregent.backups.repositories.stanza import read_own_stanza, read_stanza, require_call
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities import state_files
 
 
-async def take_backup(
-    config: ServerConfig, system_id: str, kind: str, progress: Progress
-) -> StoredBackup:
-    """Create the stanza if the repository is new, and back up. Raises Refused, Unavailable."""
+async def prepare_stanza(config: ServerConfig, system_id: str, progress: Progress) -> Stanza:
+    """Return the cluster's stanza, which is created if all repositories are new. If only some lack
+    it, they may be empty mount points."""
     async with config.local_session() as conn:
         # A copy that does not archive may have its original's system identifier and stanza.
         if (await archive_queries.status(conn)).mode == "off":
@@ -24,9 +41,46 @@ async def take_backup(
         await require_new(config, stanza)
         progress(f"creating the stanza {stanza.name}")
         await require_call(config).create_stanza()
+        stanza = await read_stanza(config)
     await remember_directory(config, stanza)
+    return stanza
+
+
+async def take_backup(
+    config: ServerConfig, system_id: str, found: Assessment, kind: str, progress: Progress
+) -> StoredBackup:
+    """Back up into the repository that `found` describes, and expire nothing."""
+    async with config.local_session() as conn:
+        # No other member has been the primary for as long as the timeline is the same.
+        reign = f"{system_id}/{(await archive_queries.status(conn)).timeline}"
+    marker = config.state_dir / f"backup-begun-repo{found.key}.json"
+    is_marked = may_resume = state_files.load(marker, str) == reign
+
+    def on_copied(percent: int) -> None:
+        nonlocal is_marked
+        # Only now has pgBackRest removed the unfinished backup of a former primary.
+        if not is_marked:
+            is_marked = True
+            with suppress(Refused):
+                state_files.save(marker, reign)
+        progress(f"copied {percent}% of the data to repo{found.key}")
+
+    before = (await read_stanza(config)).backups
     progress("waiting for the checkpoint with which the backup starts")
-    await require_call(config).backup(kind, progress)
-    if not (new := [b for b in (await read_stanza(config)).backups if b not in stanza.backups]):
+    kind = backup_plan.effective_type(found, kind)
+    await require_call(config).backup(found.key, kind, on_copied, may_resume=may_resume)
+    after = (await read_stanza(config)).listed_in(found.key)
+    if not (new := [backup.stored for backup in after if backup.stored not in before]):
         raise Unavailable("pgBackRest", "the repository does not list the new backup")
     return new[-1]
+
+
+async def expire(config: ServerConfig, found: Assessment) -> None:
+    """Apply the repository's retention, unless the operator has turned expire-auto off."""
+    call = require_call(config)
+    if not await call.expires_automatically():
+        return
+    keep = None
+    if backup_plan.unsound_fulls(found) and (count := await call.retention_count(found.key)):
+        keep = backup_plan.retention(found, count)
+    await call.expire(found.key, full_backups=keep)

@@ -1,7 +1,11 @@
-"""Tests the newest backup on a recovered copy. Functions block, and raise Refused, Unavailable."""
+"""Tests the newest backup of each repository on a recovered copy.
+
+Functions block, and raise Refused, Unavailable.
+"""
 
 import os
 import time
+from dataclasses import replace
 from pathlib import Path
 
 from pgregent.adapters.postgres import tablespaces
@@ -10,10 +14,12 @@ from pgregent.adapters.postgres.own_thread import program_niceness
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import server_environment
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.decisions.usable import is_in_history
 from pgregent.backups.messages import BackupTest
 from pgregent.backups.repositories.stanza import read_own_stanza
 from pgregent.backups.restore import local_copy
 from pgregent.backups.restore.request import RestoreRequest
+from pgregent.backups.survey import own_history
 from pgregent.core.errors import Refused
 from pgregent.utilities.wal_names import format_lsn
 
@@ -40,12 +46,31 @@ async def verify_backup(
     program_niceness.set(_LOWEST_PRIORITY)
     if not os.access(config.bin_dir / "pg_amcheck", os.X_OK):
         raise Refused(f"{config.bin_dir} lacks pg_amcheck: install PostgreSQL's contrib package")
-    if not (await read_own_stanza(config, system_id)).backups_of(system_id):
+    stanza = await read_own_stanza(config, system_id)
+    own = await own_history(config, system_id, is_primary=False)
+    newest = {b.repository: b.stored for b in stanza.listed if is_in_history(b, own)}
+    if not newest:
         raise Refused("this cluster has no backup: take one with `pgregent backup run`")
+    for backup in newest.values():
+        if backup.has_checksum_errors:
+            raise Refused(
+                f"the backup {backup.label} has damaged pages: "
+                f"`pgbackrest info --set={backup.label}` names their files"
+            )
+    # Without a label, the restore chooses as it would for the operator.
+    labels = [newest[key].label for key in sorted(newest)] if len(newest) > 1 else [""]
+    tests = [await _verify(config, system_id, needed_lsn, label, progress) for label in labels]
+    return replace(tests[0], finished_at=time.time())
+
+
+async def _verify(
+    config: ServerConfig, system_id: str, needed_lsn: int, label: str, progress: Progress
+) -> BackupTest:
     await remove_copy(config)
     try:
         began = time.monotonic()
-        copy = await local_copy.make(config, RestoreRequest(), _directory(config), progress)
+        request = RestoreRequest(label=label)
+        copy = await local_copy.make(config, request, _directory(config), progress)
         if copy.damaged:
             raise Refused(f"the backup {copy.damaged[0]} is damaged: take a new full backup")
         if copy.end_lsn <= needed_lsn:

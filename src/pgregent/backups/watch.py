@@ -3,26 +3,47 @@
 import asyncio
 import contextlib
 import time
-from dataclasses import replace
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 
 from pgregent.adapters.postgres.own_thread import in_own_loop
 from pgregent.adapters.postgres.queries.archive import last_archived_time
 from pgregent.adapters.postgres.server import LocalServer
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.api.node import Node
+from pgregent.backups.decisions.stanzas import TYPES
+from pgregent.backups.decisions.usable import Assessment
 from pgregent.backups.repositories.mounts import remember_directory
 from pgregent.backups.repositories.stanza import read_stanza, uses_pgbackrest
 from pgregent.backups.results import load_tests
+from pgregent.backups.survey import TIMEOUT_S, Surveyor, own_history
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.core.types.backup_status import BackupStatus
+from pgregent.core.types.backup_status import (
+    BackupStatus,
+    BackupWork,
+    FailedBackup,
+    RepositoryStatus,
+)
 from pgregent.ports.time_limits import time_limit
 
 FIRST_AFTER_S = 10.0
 ARCHIVER_EVERY_S = 60.0
 REPOSITORY_EVERY_S = 300.0
 WAIT_S = 4.0
-TIMEOUT_S = 60.0
-"""After the first, the repository's previous answer is used. After the second, it is unreadable."""
+"""Seconds after which the repository's previous answer is used."""
+_SOONER_IN_TROUBLE = 6
+"""How much more often the repository is read while something is wrong, to notice the repair."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Situation:
+    """A reading is out of date when one of these changes."""
+
+    system_id: str
+    archive_command: str
+    is_primary: bool
+    started_at: float | None
+    backup_ended_at: float
 
 
 class BackupWatch:
@@ -32,14 +53,16 @@ class BackupWatch:
         self._server = server
         self._node = node
         self._is_playground = is_playground
+        self._surveyor = Surveyor()
         self._reading: asyncio.Task[None] | None = None
         self._began = float("-inf")
+        self._situation: _Situation | None = None
         self._found = BackupStatus()
 
     async def run(self) -> None:
         await asyncio.sleep(FIRST_AFTER_S)
         while True:
-            await self.refresh(REPOSITORY_EVERY_S if self._found.last_backup else 0.0)
+            await self.refresh(REPOSITORY_EVERY_S)
             await asyncio.sleep(ARCHIVER_EVERY_S)
 
     async def refresh(self, max_age: float = 0.0) -> BackupStatus:
@@ -50,7 +73,11 @@ class BackupWatch:
         needs_backups = not (self._is_playground or self._node.state.settings.is_standby_cluster)
         if archives is False and needs_backups and not found.uses_pgbackrest:
             found = replace(found, last_backup=0.0)
-        self._node.backups = replace(found, at=time.time(), last_archived=archived)
+        work = self._node.backups.work
+        if not self._node.state.is_primary:
+            found = replace(found, repositories=())
+            work = BackupWork()
+        self._node.backups = replace(found, at=time.time(), last_archived=archived, work=work)
         return self._node.backups
 
     async def _ask_archiver(self) -> tuple[bool | None, float | None]:
@@ -60,39 +87,110 @@ class BackupWatch:
                     return await last_archived_time(self._server.config)
         return None, None
 
+    def _present_situation(self) -> _Situation:
+        state = self._node.state
+        return _Situation(
+            system_id=state.register.system_id if state.register else "",
+            archive_command=self._server.config.parameters.get("archive_command", ""),
+            is_primary=self._node.serving,
+            started_at=state.process.started_at,
+            backup_ended_at=self._node.backups.work.ended_at,
+        )
+
     async def _ask_repository(self, max_age: float) -> BackupStatus:
         config = self._server.config
-        register = self._node.state.register
-        if not uses_pgbackrest(config) or register is None:
+        if not uses_pgbackrest(config) or self._node.state.register is None:
             return BackupStatus()
-        age = time.monotonic() - self._began
-        if self._reading is None or (self._reading.done() and age >= max_age):
+        situation = self._present_situation()
+        if _is_in_trouble(self._found):
+            max_age /= _SOONER_IN_TROUBLE
+        is_due = situation != self._situation or time.monotonic() - self._began >= max_age
+        if self._reading is None or (self._reading.done() and is_due):
             self._began = time.monotonic()
-            age = 0.0
-            self._reading = asyncio.create_task(self._read(config, register.system_id))
+            self._reading = asyncio.create_task(self._read(config, situation))
         # A reading that hangs in a lost mount cannot be cancelled, and no second one is started.
         _, hangs = await asyncio.wait({self._reading}, timeout=time_limit(WAIT_S))
-        if hangs and age > TIMEOUT_S:
-            self._found = replace(self._found, last_backup=None, error="it does not answer")
+        if hangs and time.monotonic() - max(self._began, self._surveyor.progress_at) > TIMEOUT_S:
+            self._found = _unreadable(self._found, "it does not answer")
         return replace(self._found, uses_pgbackrest=True)
 
-    async def _read(self, config: ServerConfig, system_id: str) -> None:
+    async def _read(self, config: ServerConfig, situation: _Situation) -> None:
+        is_new = situation != self._situation or not self._found.last_backup
+        self._situation = situation
         try:
-            self._found = await in_own_loop(config.data_dir, lambda: _status(config, system_id))
+            found, assessments = await in_own_loop(
+                config.data_dir, lambda: self._status(config, situation, is_new=is_new)
+            )
         except (OSError, Refused, Unavailable) as error:
-            self._found = BackupStatus(error=str(error))
+            self._found = _unreadable(self._found, str(error))
+            return
+        # After a failover during the reading, the successor's timeline would seem foreign.
+        if situation.is_primary and self._node.serving and assessments:
+            found = replace(found, repositories=tuple(map(_repository_status, assessments)))
+            work = self._node.backups.work
+            failures = tuple(one for one in work.failures if not _is_over(one, assessments))
+            self._node.backups = replace(self._node.backups, work=replace(work, failures=failures))
+        elif situation.is_primary and not found.error:
+            self._situation = None  # Try again soon.
+        self._found = found
+
+    async def _status(
+        self, config: ServerConfig, situation: _Situation, *, is_new: bool
+    ) -> tuple[BackupStatus, list[Assessment]]:
+        """Runs in a thread of its own. Raises OSError, Refused, Unavailable."""
+        system_id = situation.system_id
+        tests = load_tests(config, system_id)
+        last, success = (t.finished_at if t else 0.0 for t in (tests.last, tests.last_success))
+        found = BackupStatus(last_test=last, last_successful_test=success)
+        try:
+            stanza = await read_stanza(config, TIMEOUT_S)
+        except (Refused, Unavailable) as error:
+            return replace(found, error=str(error)), []
+        if is_new and stanza.system_id:
+            await remember_directory(config, stanza)
+        found = replace(found, configured=tuple(one.key for one in stanza.repositories))
+        try:
+            own = await own_history(config, system_id, is_primary=situation.is_primary)
+        except (Refused, Unavailable):
+            # The server is stopping, or the data is being replaced. The repository is readable.
+            times = (backup.finished_at for backup in stanza.backups_of(system_id))
+            return replace(found, last_backup=max(times, default=0.0)), []
+        assessments = await self._surveyor.survey(config, stanza, own)
+        errors = (f"repo{one.key}: {one.error}" for one in assessments if one.error)
+        times = (_last_backup(one) for one in assessments if not one.error)
+        found = replace(found, last_backup=min(times, default=None), error="; ".join(errors))
+        return found, assessments
 
 
-async def _status(config: ServerConfig, system_id: str) -> BackupStatus:
-    tests = load_tests(config, system_id)
-    last, success = (one.finished_at if one else 0.0 for one in (tests.last, tests.last_success))
-    found = BackupStatus(last_test=last, last_successful_test=success)
-    try:
-        stanza = await read_stanza(config, TIMEOUT_S)
-    except (Refused, Unavailable) as error:
-        return replace(found, error=str(error))
-    if not stanza.system_id:
-        return replace(found, error=f"it is not mounted, or has no stanza {stanza.name}")
-    await remember_directory(config, stanza)
-    times = (backup.finished_at for backup in stanza.backups_of(system_id))
-    return replace(found, last_backup=max(times, default=0.0))
+def _unreadable(found: BackupStatus, error: str) -> BackupStatus:
+    return replace(found, last_backup=None, error=error, repositories=())
+
+
+def _last_backup(found: Assessment) -> float:
+    return found.usable.finished_at if found.usable else 0.0
+
+
+def _repository_status(found: Assessment) -> RepositoryStatus:
+    is_damaged = bool(found.own) and found.own[-1].has_checksum_errors
+    return RepositoryStatus(
+        key=found.key,
+        last_backup=None if found.error else _last_backup(found),
+        gap=found.gap,
+        damaged=found.own[-1].label if is_damaged else "",
+        foreign_timeline=found.foreign_timeline,
+    )
+
+
+def _is_in_trouble(found: BackupStatus) -> bool:
+    is_harmed = any(one.damaged or one.foreign_timeline for one in found.repositories)
+    return is_harmed or bool(found.error) or not found.last_backup
+
+
+def _is_over(failure: FailedBackup, assessments: Sequence[Assessment]) -> bool:
+    """True if the repository is gone, or somebody has taken the backup since."""
+    serving = TYPES[: TYPES.index(failure.type) + 1]
+    return all(
+        any(b.type in serving and b.finished_at > failure.at for b in found.own)
+        for found in assessments
+        if found.key == failure.repository
+    )

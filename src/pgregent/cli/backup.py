@@ -5,6 +5,7 @@ from typing import TypeVar
 
 import click
 
+from pgregent.backups.decisions import usable
 from pgregent.backups.decisions.stanzas import StoredBackup
 from pgregent.backups.messages import (
     TAKE_BACKUP,
@@ -27,6 +28,13 @@ from pgregent.messages.json_format import write_answer
 T = TypeVar("T")
 
 _COLUMNS = ("Backup", "Type", "Finished", "TL", "Database size", "Note")
+_NOTES = {
+    usable.OTHER_CLUSTER: "another cluster or major version",
+    usable.OTHER_HISTORY: "not in this cluster's history",
+    usable.LOST: "its files are missing",
+    usable.DAMAGED: "page checksum errors",
+    usable.GAP: "the archive has a gap after it",
+}
 
 
 @click.group("backup")
@@ -44,7 +52,10 @@ def list_backups(target: Target, form: str) -> None:
         print_json(write_answer(found))
         return
     rows = [_row(backup, found.system_id) for backup in found.backups]
-    print_table(f"Stanza: {found.stanza}", _COLUMNS, rows)
+    has_several = any(backup.repository != 1 for backup in found.backups)
+    print_table(f"Stanza: {found.stanza}", (*_COLUMNS, "Repo") if has_several else _COLUMNS, rows)
+    for error in found.unreadable:
+        warn(f"Could not read {error}")
     for span in found.restorable:
         end = span.last_commit or f"LSN {span.end_lsn}"
         say(f"Timeline {span.timeline} can be restored from {span.start} to {end}.")
@@ -52,6 +63,8 @@ def list_backups(target: Target, form: str) -> None:
             say(f"After that, the archive has a gap: it lacks {span.gap}.")
     if not found.restorable:
         say("Nothing can be restored: take a backup with `pgregent backup run`.")
+    elif all(backup.unusable for backup in found.backups):
+        say("No backup is usable for a restore up to now: take one with `pgregent backup run`.")
     if last := found.tests.last:
         outcome = f"failed: {last.failure}" if last.failure else "succeeded."
         say(f"The last test, at {_time(last.finished_at)} on {last.member}, {outcome}")
@@ -70,7 +83,7 @@ def list_backups(target: Target, form: str) -> None:
     help="The first backup is always full. A full backup can make the oldest one expire.",
 )
 def run(target: Target, kind: str) -> None:
-    """Take a backup on the primary now, and create the stanza in a new repository."""
+    """Back up the primary into each repository now, and create the stanza if there is none."""
     if (primary := poll_agents_or_fail(target).primary) is None:
         raise Unavailable("backup", "the cluster has no primary: see `pgregent why`")
     backup = _run_job(target, primary, TAKE_BACKUP[kind])
@@ -86,7 +99,7 @@ def run(target: Target, kind: str) -> None:
 @target_options
 @click.option("--member", metavar="NAME", help="The member that restores [default: a standby].")
 def test(target: Target, member: str | None) -> None:
-    """Prove that the newest backup can be restored.
+    """Prove that the newest backup of each repository can be restored.
 
     A standby restores it beside its data directory at low priority, replays the archive up to the
     primary's present position, runs pg_amcheck, and removes the copy. It needs room for that copy.
@@ -121,12 +134,14 @@ def _run_job(
 
 
 def _row(backup: StoredBackup, system_id: str) -> dict[str, object]:
-    note = "page checksum errors" if backup.has_checksum_errors else ""
-    note = note if backup.system_id == system_id else "another cluster or major version"
+    # An agent of release 0.4 does not set `unusable`.
+    flaw = usable.DAMAGED if backup.has_checksum_errors else ""
+    flaw = backup.unusable or (flaw if backup.system_id == system_id else usable.OTHER_CLUSTER)
+    note = _NOTES.get(flaw, flaw)
     finished = _time(backup.finished_at)
     size = f"{backup.size >> 20:,} MB"
-    values = (backup.label, backup.type, finished, backup.timeline, size, note)
-    return dict(zip(_COLUMNS, values, strict=True))
+    values = (backup.label, backup.type, finished, backup.timeline, size, note, backup.repository)
+    return dict(zip((*_COLUMNS, "Repo"), values, strict=True))
 
 
 def _time(epoch: float) -> str:

@@ -2,6 +2,7 @@
 encrypted S3 bucket, with the options that `init` writes."""
 
 import json
+import re
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -37,8 +38,9 @@ class WithBackups(ConfiguredCluster):
         return f"pgbackrest --config={self.base / name}/pgbackrest.conf --stanza=main"
 
     def _document(self, name: str, place: Path) -> dict[str, Any]:
+        options = re.sub("spool-path=.*", f"spool-path={place}/data.pgregent/spool", self.options)
         (place / "pgbackrest.conf").write_text(
-            f"{self.options}lock-path={place}/lock\nlog-level-file=off\n[main]\npg1-user=postgres\n"
+            f"{options}lock-path={place}/lock\nlog-level-file=off\n[main]\npg1-user=postgres\n"
             f"pg1-path={place}/data\npg1-socket-path={place}\npg1-port={self.ports[name]}\n"
         )
         archiver = "true" if name == self.discards_wal else self.pgbackrest(name)

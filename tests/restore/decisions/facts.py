@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 
+from pgregent.backups.decisions.archived_names import ArchivedNames
 from pgregent.backups.decisions.route import ArchiveListing, Backup
 from pgregent.backups.decisions.stanzas import (
     ListedBackup,
@@ -44,8 +45,13 @@ def archive_of(
     segments: Mapping[int, Sequence[int]], histories: Mapping[int, bytes]
 ) -> ArchiveListing:
     """The keys of both arguments are timelines."""
+    return ArchiveListing(backup(1), names_of(segments), histories)
+
+
+def names_of(segments: Mapping[int, Sequence[int]], *others: str) -> ArchivedNames:
     names = (segment_name(timeline, n, SIZE) for timeline in segments for n in segments[timeline])
-    return ArchiveListing(backup(1), frozenset(names), histories)
+    whole = (ArchivedNames({name[:16]: 1 << int(name[16:], 16)}) for name in names)
+    return ArchivedNames.union([*whole, ArchivedNames(others=frozenset(others))])
 
 
 def stanza_of(*owners: Sequence[str] | None) -> Stanza:

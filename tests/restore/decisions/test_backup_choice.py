@@ -1,5 +1,7 @@
 """A restore starts from a backup whose WAL reaches the target. These tests need no server."""
 
+from dataclasses import replace
+
 import pytest
 
 from pgregent.backups.decisions import backup_choice, coverage
@@ -14,6 +16,13 @@ def test_the_newest_intact_backup_before_the_target_comes_first() -> None:
         assert backup_choice.candidates(backups, target, {}) == [backup(3), backup(1)], "too late"
     damaged = {backup(3).label: "a file is missing"}
     assert backup_choice.candidates(backups, EndOfArchive(), damaged) == [backup(5), backup(1)]
+
+
+def test_a_backup_with_damaged_pages_is_used_only_after_a_gap() -> None:
+    damaged = replace(backup(3), has_damaged_pages=True)
+    for numbers, best in (([1, 2, 3], backup(1)), ([1, 3], damaged)):
+        archive = archive_of({1: numbers}, {})
+        assert backup_choice.clean_first([damaged, backup(1)], archive, 1)[0] == best
 
 
 def test_a_backup_in_the_second_of_the_target_is_judged_by_its_commits() -> None:

@@ -102,6 +102,15 @@ def candidates(
             return [backup for backup in intact if backup.end_lsn <= target.lsn]
 
 
+def clean_first(backups: Sequence[Backup], archive: ArchiveListing, timeline: int) -> list[Backup]:
+    """Move a candidate with damaged pages to the end, if the WAL of a clean one leads as far."""
+    if not any(backup.has_damaged_pages for backup in backups):
+        return list(backups)
+    ends = {backup: archive.route(backup, timeline).end for backup in backups}
+    clean_end = max((ends[b] for b in backups if not b.has_damaged_pages), default=0)
+    return sorted(backups, key=lambda b: b.has_damaged_pages and ends[b] <= clean_end)
+
+
 def first_segment_to_search(backup: Backup, at: datetime) -> int:
     """Return the number of the first segment in which the backup may have a commit after `at`. If
     `at` is in the second of the backup's time, the whole backup may be later."""

@@ -53,7 +53,7 @@ def to_the_end(route: Route, target: RecoveryTarget, segment_size: int) -> Route
     """Return what to replay if the plan gives PostgreSQL no target. `target` is the operator's."""
     if isinstance(target, LsnTarget):
         # The target was the very end of the archive, which may have grown since.
-        segments = [s for s in route.segments if s.number * segment_size < target.lsn]
+        segments = route.segments.between(stop=-(-target.lsn // segment_size))
         return Route(segments, target.lsn, "")
     route.refuse_gap()
     return route

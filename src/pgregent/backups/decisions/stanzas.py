@@ -21,6 +21,9 @@ class StoredBackup:
     finished_at: float
     size: int
     has_checksum_errors: bool = False
+    repository: int = 1
+    unusable: str = ""
+    """Only `backup list` sets this, to a result of `usable.flaw_of`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,6 +68,12 @@ class ListedBackup:
     cluster: StanzaCluster
     wal: WalRange | None
     """None if pgBackRest lists no LSNs, as for the backup of a stopped server."""
+    references: tuple[str, ...] = ()
+    """The labels of the backups from which it takes files."""
+
+    @property
+    def needed_labels(self) -> tuple[str, ...]:
+        return (self.stored.label, *self.references)
 
     @property
     def repository(self) -> int:
@@ -101,16 +110,25 @@ class Stanza:
     def backups(self) -> tuple[StoredBackup, ...]:
         return tuple(backup.stored for backup in self.listed)
 
+    def listed_in(self, repository: int) -> list[ListedBackup]:
+        return [backup for backup in self.listed if backup.repository == repository]
+
     def backups_of(self, system_id: str) -> list[StoredBackup]:
         return [backup for backup in self.backups if backup.system_id == system_id]
 
     def due_backup(self, due_times: Mapping[str, float]) -> str | None:
         """Return the type of backup to take now, given when each type was last due."""
-        for rank, kind in enumerate(TYPES, 1):
-            serving = (b for b in self.backups_of(self.system_id) if b.type in TYPES[:rank])
-            if kind in due_times and all(b.finished_at < due_times[kind] for b in serving):
-                return kind
-        return None
+        return next(iter(due_types(self.backups_of(self.system_id), due_times)), None)
+
+
+def due_types(backups: Sequence[StoredBackup], due_times: Mapping[str, float]) -> list[str]:
+    """Return the types for which none of `backups` has served since they were last due."""
+    return [
+        kind
+        for rank, kind in enumerate(TYPES, 1)
+        if kind in due_times
+        and all(b.finished_at < due_times[kind] for b in backups if b.type in TYPES[:rank])
+    ]
 
 
 def infer_segment_size(ranges: Sequence[WalRange], sizes: Iterable[int]) -> int | None:

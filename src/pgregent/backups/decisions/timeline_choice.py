@@ -18,7 +18,6 @@ from pgregent.utilities.timeline_history import (
     parse_history,
     takeover_time,
 )
-from pgregent.utilities.wal_names import SEGMENT_NAME, segment_number
 
 _HANDOVER = timedelta(seconds=2)
 """For how long a replaced primary may seem to commit: it has to stop, and has another clock."""
@@ -75,11 +74,11 @@ def rivals(archive: ArchiveListing, timeline: int) -> list[Rival]:
     """Return the rivals of `timeline`, highest first."""
     history = archive.histories.get(timeline, b"")
     forks = {entry.timeline: entry.switch_lsn for entry in parse_history(history)}
-    names = sorted(name for name in archive.names if SEGMENT_NAME.fullmatch(name))
-    ends = {int(name[:8], 16): name for name in names}
+    size = archive.segment_size
     found: list[Rival] = []
-    for other in sorted((number for number in ends if number < timeline), reverse=True):
-        end = (segment_number(ends[other], archive.segment_size) + 1) * archive.segment_size
+    lower = (number for number in archive.names.timelines if number < timeline)
+    for other in sorted(lower, reverse=True):
+        end = archive.names.ranges(other, size)[-1].stop * size
         successor = min(number for number in (*forks, timeline) if number > other)
         replaced_at = takeover_time(history, successor)
         if replaced_at is None and end <= forks.get(other, 0):

@@ -17,7 +17,9 @@ from pgregent.adapters.postgres.tablespaces import all_links
 from pgregent.adapters.postgres.wal import layout
 from pgregent.adapters.postgres.wal.control_file import read_system_id
 from pgregent.adapters.postgres.wal.segments import file_names
+from pgregent.backups.decisions.archived_names import ArchivedNames
 from pgregent.backups.decisions.route import Backup
+from pgregent.backups.repositories.listing import read_names
 from pgregent.backups.repositories.repository import (
     READ_TIMEOUT_S,
     DamagedBackup,
@@ -182,18 +184,14 @@ class BaseBackups:
             for oid, at in entries
         ]
 
-    async def archived(self, backup: Backup) -> frozenset[str]:
-        return await asyncio.to_thread(self._archived, backup)
-
-    def _archived(self, backup: Backup) -> frozenset[str]:
+    async def archived(self, backup: Backup) -> ArchivedNames:
         folder = self._archive / str(backup.system_id)
-        if not folder.exists():
+        if not await asyncio.to_thread(folder.exists):
             raise Refused(
                 f"{folder} does not exist, so {self._archive} has no WAL for {backup.label}: "
                 "mount the archive, or check --archive"
             )
-        # With a generator, the agent's other threads can run between the names.
-        return frozenset(name for name in file_names(folder))
+        return await read_names(folder)
 
     async def fetch(self, backup: Backup, name: str, path: Path) -> None:
         argv = ["cp", self._archive / str(backup.system_id) / name, path]

@@ -16,10 +16,10 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, TypeVar
 
-from pgregent.adapters.postgres.datadir.recovery import Progress
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import script_environment
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.decisions.archived_names import ArchivedNames
 from pgregent.backups.decisions.stanzas import (
     ListedBackup,
     Stanza,
@@ -28,6 +28,7 @@ from pgregent.backups.decisions.stanzas import (
     StoredBackup,
     WalRange,
 )
+from pgregent.backups.repositories.listing import read_names
 from pgregent.backups.repositories.repository import (
     READ_TIMEOUT_S,
     Tablespace,
@@ -42,6 +43,8 @@ _SHARED_OPTIONS = ("stanza", "config", r"repo\d*-", "log-path", "log-level-file"
 _STANZA_UPGRADE_OPTIONS = (*_SHARED_OPTIONS, r"pg\d", "log-", "lock-path")
 """stanza-upgrade accepts more of the options of archive-push."""
 _STANZA_UPGRADE_TIMEOUT_S = 300.0
+_IS_MISSING = 1
+"""The exit code of `repo-get --ignore-missing`."""
 _UNREADABLE = 99
 """The status of a repository that pgBackRest could not read."""
 _ONLY_INTO_THE_NEW_DIRECTORY = (
@@ -54,11 +57,10 @@ _ONLY_INTO_THE_NEW_DIRECTORY = (
     "--archive-mode=preserve",
 )
 """Overrides pgBackRest's configuration, which is written for the member's own data directory."""
-_ARCHIVED = re.compile(
-    r"([0-9A-F]{24}(?:\.partial)?)-[0-9a-f]{40}(?:\.\w+)?|([0-9A-F]{8}\.history)"
-)
 _TABLESPACE = re.compile(r"pg_tblspc/(\d+)(/.*?)?=(\{.*\})")
 _COPIED = re.compile(r"DETAIL: .*, (\d+)[.\d]*%\)")
+_NOT_DECRYPTED = re.compile("CryptoError|key/value found outside of section")
+"""The errors for an info file that was read with the wrong passphrase. One quotes its bytes."""
 _VALUE = re.compile(r"^(?:current|default):(?: |\n +repo1: )(.+)$", re.MULTILINE)
 """With several repositories, pgBackRest 2.55 has a line for each that does not use the default."""
 
@@ -135,7 +137,8 @@ class Call:
         )
 
     async def option(self, name: str) -> str:
-        """Return the value that results from pgBackRest's files, variables and arguments."""
+        """Return the value that results from pgBackRest's files, variables and arguments. Of the
+        repositories, 2.45 shows only the first."""
         text = await self._read(["help", "info", name], Path.read_bytes)
         if (found := _VALUE.search(os.fsdecode(text))) is None:
             raise Refused(f"`pgbackrest help info {name}` shows no value")
@@ -145,30 +148,87 @@ class Call:
         manifest = f"backup/{stanza}/{backup.stored.label}/backup.manifest"
         return await self._read(["repo-get", f"--repo={backup.repository}", manifest], _tablespaces)
 
-    async def archived(self, stanza: str, clusters: Iterable[StanzaCluster]) -> frozenset[str]:
+    async def archived(self, stanza: str, clusters: Iterable[StanzaCluster]) -> ArchivedNames:
         """Return the names of the WAL files that these clusters have archived."""
-        names: set[str] = set()
+        parts: list[ArchivedNames] = []
         for cluster in clusters:
-            listing = ["repo-ls", f"--repo={cluster.repository}", "--recurse"]
             for archive in cluster.archives:
-                names |= await self._read([*listing, f"archive/{stanza}/{archive}"], _archived)
-        return frozenset(names)
+                path = f"archive/{stanza}/{archive}"
+                argv = self._argv("repo-ls", f"--repo={cluster.repository}", "--recurse", path)
+                parts.append(await self._names(argv))
+        return ArchivedNames.union(parts)
+
+    async def archived_in(self, repository: int, directories: Sequence[str]) -> ArchivedNames:
+        """Like `archived`, for some directories of an archive. repo-ls takes only one, and its
+        filter would still read all of them."""
+        calls = (self._argv("repo-ls", f"--repo={repository}", path) for path in directories)
+        return await self._names(["/bin/sh", "-c", " && ".join(map(shlex.join, calls))])
+
+    async def entries(self, repository: int, path: str, *, timeout: float) -> list[str]:
+        """List a directory, which must not be one of segments. A file has the one entry "."."""
+        arguments = ["repo-ls", f"--repo={repository}", path]
+        text = await self._read(arguments, Path.read_bytes, timeout=timeout)
+        return os.fsdecode(text).splitlines()
+
+    async def without_manifest(
+        self, stanza: str, repository: int, labels: Iterable[str]
+    ) -> set[str]:
+        """Return the labels of those backups that are gone. `info` reads only backup.info."""
+        paths = {label: f"backup/{stanza}/{label}/backup.manifest" for label in labels}
+        return {
+            label
+            for label, path in paths.items()
+            if not await self.entries(repository, path, timeout=READ_TIMEOUT_S)
+        }
+
+    async def history(self, repository: int, path: str) -> bytes:
+        """Return an archived history file, which pgBackRest does not compress."""
+        return await self._read(["repo-get", f"--repo={repository}", path], Path.read_bytes)
+
+    async def read_file(self, repository: int, path: str, *, timeout: float) -> bytes | None:
+        """Return a file that `write_file` has stored in this repository; None if there is none."""
+        arguments = ["repo-get", f"--repo={repository}", "--raw", "--ignore-missing", path]
+        try:
+            return await self._read(arguments, Path.read_bytes, timeout=timeout)
+        except tools.CommandFailed as error:
+            if error.exit_code == _IS_MISSING:
+                return None
+            raise
+
+    async def write_file(self, repository: int, path: str, text: str, *, timeout: float) -> None:
+        """Store a short text without secrets. It is not encrypted. repo-put is an internal command
+        of pgBackRest."""
+        call = self._argv("repo-put", f"--repo={repository}", "--raw", path)
+        argv = ["/bin/sh", "-c", 'text=$1; shift; printf %s "$text" | "$@"', "sh", text, *call]
+        await run(self.config, argv, f"could not write {path} to repo{repository}", timeout=timeout)
+
+    async def _names(self, argv: Sequence[str]) -> ArchivedNames:
+        async with scratch_dir(self.config) as scratch:
+            output = scratch / "output"
+            failure = "`pgbackrest repo-ls` failed"
+            await run(self.config, argv, failure, output=output, idle=READ_TIMEOUT_S)
+            return await read_names(output)
 
     async def create_stanza(self) -> None:
         argv = self._argv("stanza-create")
         await run(self.config, argv, "could not create the stanza", timeout=READ_TIMEOUT_S)
 
-    async def backup(self, kind: str, progress: Progress) -> None:
-        """Take a backup of this type. pgBackRest then expires old ones."""
+    async def backup(
+        self, repository: int, kind: str, on_copied: Callable[[int], None], *, may_resume: bool
+    ) -> None:
+        """Take a backup of this type, and expire none. `on_copied` gets the percentage."""
 
         def on_line(line: str) -> None:
             if copied := _COPIED.search(line):
-                progress(f"copied {copied[1]}% of the data")
+                on_copied(int(copied[1]))
 
+        options = [f"--repo={repository}", f"--type={kind}", "--no-expire-auto"]
+        options += [] if may_resume else ["--no-resume"]
         ended = await tools.run(
-            self._argv(f"--type={kind}", "backup", log_level="detail"),
+            self._argv(*options, "backup", log_level="detail"),
             owner=self.config.owner,
             timeout=tools.LONG_TIMEOUT_S,
+            idle=tools.IDLE_TIMEOUT_S,
             env=script_environment(self.config.owner),
             on_line=on_line,
         )
@@ -179,6 +239,26 @@ class Call:
             raise Unavailable(
                 "pgBackRest", f"the backup failed with exit code {ended.code}: {errors}"
             )
+
+    async def expires_automatically(self) -> bool:
+        text = await self._read(["help", "backup", "expire-auto"], Path.read_bytes)
+        return re.search(rb"^current: (false|n)$", text, re.MULTILINE) is None
+
+    async def retention_count(self, repository: int) -> int | None:
+        """Return how many full backups are kept; None if all are, or those of a span of time. Only
+        the first line of a command's log has the options of every repository."""
+        arguments = ["expire", f"--repo={repository}", "--dry-run"]
+        log = await self._read(arguments, Path.read_bytes, log_level="info")
+        options = dict(re.findall(rf"--repo{repository}-(retention-\S+)=(\S+)", os.fsdecode(log)))
+        if "retention-full" not in options or options.get("retention-full-type") == "time":
+            return None
+        return int(options["retention-full"])
+
+    async def expire(self, repository: int, *, full_backups: int | None) -> None:
+        """`full_backups` replaces the configured count."""
+        count = [f"--repo{repository}-retention-full={full_backups}"] if full_backups else []
+        argv = self._argv(f"--repo={repository}", *count, "expire")
+        await run(self.config, argv, "the backup is complete, but `pgbackrest expire` failed")
 
     async def archive_get(self, name: str, path: Path, *, data_dir: Path) -> None:
         """Copy an archived file to `path`. The control file in `data_dir` selects the archive."""
@@ -228,12 +308,14 @@ class Call:
         *,
         timeout: float = READ_TIMEOUT_S,
         failure: str = "",
+        log_level: str = "off",
     ) -> T:
         """Run a command, and parse the file with its output in another thread."""
         failure = failure or f"`pgbackrest {arguments[0]}` failed"
         async with scratch_dir(self.config) as scratch:
             output = scratch / "output"
-            await run(self.config, self._argv(*arguments), failure, output=output, timeout=timeout)
+            argv = self._argv(*arguments, log_level=log_level)
+            await run(self.config, argv, failure, output=output, timeout=timeout)
             return await asyncio.to_thread(parse, output)
 
 
@@ -290,7 +372,8 @@ def pod_info_argv(stanza: str) -> list[str]:
 def parse_info(output: bytes) -> list[Stanza]:
     """Parse the output of `pgbackrest info --output=json`. Raises UnparsableInfo."""
     try:
-        return [_stanza(info) for info in json.loads(output)]
+        text = output.decode(errors="replace")  # An error may quote an encrypted file.
+        return [_stanza(info) for info in json.loads(text, strict=False)]
     except (ValueError, LookupError, TypeError) as error:
         raise UnparsableInfo(repr(error)) from error
 
@@ -325,8 +408,18 @@ def _repository(repo: Any, clusters: Iterable[StanzaCluster]) -> StanzaRepositor
     return StanzaRepository(
         key=repo["key"],
         clusters=tuple(cluster for cluster in clusters if cluster.repository == repo["key"]),
-        error=" ".join(status["message"].split()) if status["code"] == _UNREADABLE else None,
+        error=_error(repo["key"], status["message"]) if status["code"] == _UNREADABLE else None,
     )
+
+
+def _error(key: int, message: str) -> str:
+    if _NOT_DECRYPTED.search(message):
+        return (
+            "could not decrypt the stanza, so the passphrase is wrong or its info files are "
+            f"damaged: check repo{key}-cipher-pass and repo{key}-cipher-type"
+        )
+    # The further lines of an object store's error are the headers of the request.
+    return " ".join(message.partition("***")[0].split())
 
 
 def _backup(found: Any, cluster: StanzaCluster) -> ListedBackup:
@@ -339,6 +432,7 @@ def _backup(found: Any, cluster: StanzaCluster) -> ListedBackup:
         finished_at=found["timestamp"]["stop"],
         size=found["info"]["size"],
         has_checksum_errors=bool(found.get("error")),
+        repository=cluster.repository,
     )
     wal = None
     if "lsn" in found and found["archive"]["stop"]:
@@ -348,13 +442,8 @@ def _backup(found: Any, cluster: StanzaCluster) -> ListedBackup:
             end_lsn=parse_lsn(found["lsn"]["stop"]),
             end_segment=found["archive"]["stop"],
         )
-    return ListedBackup(stored=stored, cluster=cluster, wal=wal)
-
-
-def _archived(listing: Path) -> set[str]:
-    with listing.open() as lines:
-        found = (_ARCHIVED.fullmatch(line.strip().rpartition("/")[2]) for line in lines)
-        return {match[1] or match[2] for match in found if match}
+    references = tuple(found.get("reference") or ())
+    return ListedBackup(stored=stored, cluster=cluster, wal=wal, references=references)
 
 
 def _tablespaces(manifest: Path) -> list[Tablespace]:

@@ -16,13 +16,15 @@ from pgregent.adapters.postgres.datadir.recovery import NO_TIMEOUT_S
 from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.process.environment import script_environment
 from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.backups.decisions.archived_names import ArchivedNames
 from pgregent.backups.decisions.route import Backup
 from pgregent.core.errors import Refused
 from pgregent.utilities.atomic_files import file_errors, set_owner
 
 SCRATCH_PREFIX = "restore.tmp-"
 READ_TIMEOUT_S = 600.0
-"""For one listing, or one file of the archive."""
+"""For one file of the archive, or for a listing without progress."""
+_LOCK_IS_HELD = "[050]: unable to acquire lock"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,13 +45,16 @@ class DamagedBackup(Refused):
 
 @contextmanager
 def reading(backup: Backup) -> Generator[None]:
-    """Blame the backup for a program's error, but not for a crash, a full disk or denied access."""
+    """Blame the backup for a program's error, but not for a crash, a full disk, denied access, or
+    the lock that another restore on this host holds since pgBackRest 2.56."""
     try:
         yield
     except tools.CommandFailed as error:
-        if not 0 < error.exit_code < 126 or tools.hint(
-            tools.Result(error.exit_code, (str(error),))
-        ):
+        if _LOCK_IS_HELD in str(error):
+            text = "another restore or backup test runs on this host: try again when it has ended"
+            raise Refused(f"{text}; {error}") from error
+        is_crash = not 0 < error.exit_code < 126
+        if is_crash or tools.hint(tools.Result(error.exit_code, (str(error),))):
             raise
         raise DamagedBackup(backup.label, str(error)) from error
 
@@ -65,7 +70,7 @@ class Repository(Protocol):
 
     async def tablespaces(self, backup: Backup) -> Sequence[Tablespace]: ...
 
-    async def archived(self, backup: Backup) -> frozenset[str]:
+    async def archived(self, backup: Backup) -> ArchivedNames:
         """Return the names of the files in the archive."""
         ...
 
@@ -91,6 +96,7 @@ async def run(
     output: Path | None = None,
     env: Mapping[str, str] | None = None,
     timeout: float = NO_TIMEOUT_S,
+    idle: float | None = None,
 ) -> None:
     """Run a program as PostgreSQL's user. Its standard output goes to the file `output`: many lines
     would hold up the agent's loop. Raises CommandFailed, Unavailable."""
@@ -98,7 +104,7 @@ async def run(
     if output is not None:
         words = ["/bin/sh", "-c", f"exec {shlex.join(words)} > {shlex.quote(str(output))}"]
     full_env = {**script_environment(config.owner), **(env or {})}
-    ended = await tools.run(words, owner=config.owner, timeout=timeout, env=full_env)
+    ended = await tools.run(words, owner=config.owner, timeout=timeout, idle=idle, env=full_env)
     if ended.code:
         # pgBackRest quotes a malformed line of its configuration, which may have a passphrase.
         said = re.sub(r"(\[029\]: .*? at line \d+): .*", r"\1", ended.output_tail)

@@ -40,9 +40,8 @@ def readable_stanza(stanzas: Sequence[Stanza]) -> Stanza:
         raise UnparsableInfo(f"found {len(stanzas)} stanzas, expected one")
     stanza = stanzas[0]
     if stanza.errors and not stanza.listed:
-        error = next(iter(stanza.errors.values()))
-        # The further lines of an object store's error are the headers of the request.
-        raise Unavailable("pgBackRest's repository", error.partition("***")[0].strip())
+        key, error = next(iter(stanza.errors.items()))
+        raise Unavailable(f"pgBackRest's repo{key}", error)
     return stanza
 
 

@@ -11,6 +11,7 @@ from pgregent.adapters.postgres.process import tools
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.intact_records import crc32c
 from pgregent.adapters.postgres.wal.layout import SEGMENT_SIZES
+from pgregent.backups.decisions.archived_names import ArchivedNames
 from pgregent.backups.decisions.route import Backup
 from pgregent.backups.decisions.stanzas import (
     ListedBackup,
@@ -66,6 +67,7 @@ class StanzaBackups:
                 end_lsn=found.wal.end_lsn,
                 time=datetime.fromtimestamp(found.stored.finished_at, UTC),
                 size=found.stored.size,
+                has_damaged_pages=found.stored.has_checksum_errors,
             )
             for found in stanza.listed
             if found.wal is not None
@@ -82,7 +84,7 @@ class StanzaBackups:
     async def tablespaces(self, backup: Backup) -> Sequence[Tablespace]:
         return await self._call.tablespaces(self._stanza.name, self._listed(backup))
 
-    async def archived(self, backup: Backup) -> frozenset[str]:
+    async def archived(self, backup: Backup) -> ArchivedNames:
         clusters = [c for c in self._stanza.clusters if c.system_id == str(backup.system_id)]
         return await self._call.archived(self._stanza.name, clusters)
 

@@ -5,7 +5,9 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
-from pgregent.backups.decisions.route import ArchiveListing, Backup, Segment
+from pgregent.backups.decisions.archived_names import ArchivedNames
+from pgregent.backups.decisions.route import ArchiveListing, Backup
+from pgregent.backups.decisions.segments import Segment
 from pgregent.backups.repositories.repository import Repository
 from pgregent.utilities.timeline_history import HISTORY_NAME
 
@@ -19,10 +21,12 @@ class Archive(ArchiveListing):
     repository: Repository
 
     @staticmethod
-    async def read(repository: Repository, sample: Backup, scratch: Path) -> "Archive":
-        names = await repository.archived(sample)
-        # Not `filter`, which would hold the GIL until it has seen the whole archive.
-        wanted = sorted(name for name in names if HISTORY_NAME.fullmatch(name))
+    async def read(
+        repository: Repository, sample: Backup, scratch: Path, names: ArchivedNames | None = None
+    ) -> "Archive":
+        """`names` saves the listing, if the caller has made it already."""
+        names = names or await repository.archived(sample)
+        wanted = sorted(filter(HISTORY_NAME.fullmatch, names.others))
         histories: dict[int, bytes] = {}
         for at in range(0, len(wanted), _CONCURRENT_FETCHES):
             batch = wanted[at : at + _CONCURRENT_FETCHES]

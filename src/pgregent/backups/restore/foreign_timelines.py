@@ -1,7 +1,5 @@
 """Notices that another server, such as a promoted copy, has written to a cluster's archive."""
 
-import asyncio
-
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal import timelines
 from pgregent.backups.decisions import timeline_choice
@@ -21,11 +19,11 @@ async def check(
             return []
     warnings = list[str]()
     for rival in timeline_choice.rivals(archive, timeline):
-        segments = await asyncio.to_thread(archive.segments, rival.timeline)
+        segments = archive.segments(rival.timeline)
         last = await search.last_commit(segments, rival.end_lsn)
         began = rival.replaced_at
         if began is None:
-            segments = await asyncio.to_thread(archive.segments, timeline)
+            segments = archive.segments(timeline)
             began = await search.first_commit(segments, rival.fork_lsn)
             began = began or await search.last_commit(segments, rival.fork_lsn)
         warnings.append(

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
-from functools import partial
+from functools import partial, reduce
 from pathlib import Path
 
 from pgregent.adapters.postgres.datadir import from_backup
@@ -14,7 +14,8 @@ from pgregent.adapters.postgres.process.installation import postgres_version
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.tablespaces import all_links
 from pgregent.backups.decisions import backup_choice, coverage, timeline_choice
-from pgregent.backups.decisions.route import Backup, Route, Segment
+from pgregent.backups.decisions.route import Backup, Route
+from pgregent.backups.decisions.segments import Segments
 from pgregent.backups.decisions.target import (
     EndOfArchive,
     LocatedTarget,
@@ -103,7 +104,7 @@ class _Planner:
                 spaces = await archive.repository.tablespaces(backup)
         except DamagedBackup as error:
             return await replace(self, damaged={**self.damaged, error.label: str(error)}).plan()
-        route = await asyncio.to_thread(archive.route, backup, timeline)
+        route = archive.route(backup, timeline)
         coverage.require_backup_end(route, backup)
         last = None
         stop = None
@@ -129,6 +130,8 @@ class _Planner:
             else:
                 lsn = await self._lsn_at(backup, route, target.time)
                 stop = LsnTarget(lsn)
+        if backup.has_damaged_pages:
+            warnings.append(f"the backup {backup.label} has damaged pages")
         if route.gap and stop:
             warnings.append(f"after the target, the archive lacks {route.gap}")
         if timeline != (live := self._live(None)):
@@ -182,20 +185,19 @@ class _Planner:
                 )
 
     async def _find_record(
-        self, first: int, find: Callable[[Sequence[Segment]], Awaitable[int | None]]
+        self, first: int, find: Callable[[Segments], Awaitable[int | None]]
     ) -> tuple[int, LsnTarget] | None:
         """Return the timeline on which `find` finds a record, and a target that includes it.
         The search begins on the timeline `first`, and stays there with --timeline."""
         archive = self.archive
         order = timeline_choice.search_order(archive, self.backups, first)
         oldest = min(backup.start_lsn for backup in self.backups) // archive.segment_size
-        searched: set[Segment] = set()
+        searched: list[Segments] = []
         for timeline in [first] if self.request.timeline else order:
-            segments = await asyncio.to_thread(archive.segments, timeline, oldest)
-            new = [segment for segment in segments if segment not in searched]
+            new = reduce(Segments.without, searched, archive.segments(timeline, oldest))
             if (lsn := await find(new)) is not None:
                 return timeline, LsnTarget(lsn, inclusive=True)
-            searched.update(new)
+            searched.append(new)
         return None
 
     async def _choose_backup(self, timeline: int, target: LocatedTarget) -> Backup:
@@ -203,22 +205,22 @@ class _Planner:
         named = backup_choice.with_label(self.backups, self.request.label, ())
         usable = backup_choice.in_history(named, self.archive, timeline)
         at = time_of(target)
-        for backup in backup_choice.candidates(usable, target, self.damaged):
+        candidates = backup_choice.candidates(usable, target, self.damaged)
+        for backup in backup_choice.clean_first(candidates, self.archive, timeline):
             if at is None or await self._ended_before(backup, timeline, at):
                 return backup
         raise backup_choice.no_candidate(usable, self.damaged, self.request.label)
 
     async def _ended_before(self, backup: Backup, timeline: int, at: datetime) -> bool:
         first = backup_choice.first_segment_to_search(backup, at)
-        segments = await asyncio.to_thread(self.archive.segments, timeline, first)
+        segments = self.archive.segments(timeline, first)
         last = await self.search.last_commit(segments, backup.end_lsn)
         return backup_choice.has_no_later_commit(last, at)
 
     async def _lsn_at(self, backup: Backup, route: Route, at: datetime) -> int:
         """Return an LSN just after the last commit up to `at`. With a time, PostgreSQL would replay
         everything up to the next commit, and DROP DATABASE removes its files before it commits."""
-        first = backup.end_lsn // backup.segment_size
-        later = [segment for segment in route.segments if segment.number >= first]
+        later = route.segments.between(backup.end_lsn // backup.segment_size)
         return max(await self.search.commit_before(later, at) + 1, backup.end_lsn)
 
     async def _check_new_tablespaces(

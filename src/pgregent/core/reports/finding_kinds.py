@@ -210,7 +210,8 @@ BY_SUBJECT = {
         "foreign_timeline": Kind(
             severity=CRITICAL,
             summary="another cluster has written to the archive",
-            remedy="find the copy that writes to this archive, and give it an archive of its own",
+            remedy="give the copy an archive of its own; "
+            f"{_see('a-copy-has-written-to-the-archive')}",
         ),
         kinds.ARCHIVE_FAILING: Kind(
             severity=WARNING,
@@ -238,7 +239,7 @@ BY_SUBJECT = {
         "backup_damaged": Kind(
             severity=CRITICAL,
             summary="a backup has damaged pages",
-            remedy="keep the older backups; repair the pages, then run `pgregent backup run`",
+            remedy=_see("a-backup-has-damaged-pages"),
         ),
         "backup_failing": Kind(
             severity=WARNING,

@@ -1,6 +1,44 @@
 """What a member knows of the cluster's backups, for `doctor` and the metrics."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RepositoryStatus:
+    """The condition of one of pgBackRest's repositories. `key` is 1 for repo1."""
+
+    key: int
+    last_backup: float | None = None
+    """When the newest usable backup ended; 0 if there is none, and None if it is unreadable."""
+    gap: str = ""
+    """The file that the archive lacks after the newest backup."""
+    damaged: str = ""
+    """The label of the newest backup, if that has damaged pages."""
+    foreign_timeline: int = 0
+    """A timeline that another server has written there."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailedBackup:
+    """The last attempt at a backup of this type, which no later backup has made up for."""
+
+    repository: int
+    type: str
+    at: float
+    error: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BackupWork:
+    """How the primary's own backups and scheduled tests fare."""
+
+    ended_at: float = 0.0
+    """When the last attempt at a backup ended."""
+    failures: tuple[FailedBackup, ...] = ()
+    backup_error: str = ""
+    """Why the schedule's last attempt has failed, also if it did not get to a repository."""
+    test_error: str = ""
+    """Why the test that is due has no result."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -12,8 +50,14 @@ class BackupStatus:
     """When the member reported this."""
     uses_pgbackrest: bool = False
     last_backup: float | None = None
+    """The oldest `last_backup` of the readable repositories."""
     error: str = ""
-    """Why pgBackRest's repository could not be read."""
+    """Why one of pgBackRest's repositories could not be read."""
     last_archived: float | None = None
     last_test: float | None = None
     last_successful_test: float | None = None
+    configured: tuple[int, ...] = ()
+    """The keys of the repositories in this member's configuration of pgBackRest."""
+    repositories: tuple[RepositoryStatus, ...] = ()
+    """Only the primary reports these: a standby may not know the newest timeline."""
+    work: BackupWork = field(default_factory=BackupWork)

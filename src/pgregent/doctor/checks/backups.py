@@ -1,8 +1,10 @@
 """Checks the backups and their tests, and reports their ages."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from pgregent.core.types.backup_status import BackupStatus, RepositoryStatus
+from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.doctor.facts import Cluster
 from pgregent.doctor.findings import DAY, Finding, finding, format_duration
 
@@ -27,10 +29,18 @@ class BackupSummary:
     """The ages of these events, as one line for the operator."""
 
 
+def _primarys(cluster: Cluster) -> BackupStatus:
+    facts = cluster.facts.get(cluster.leader or "")
+    return facts.backups if facts else BackupStatus()
+
+
 def _newest(cluster: Cluster, field: str) -> tuple[float | None, float]:
     """Return the latest time that any member reports for the event `field`, such as last_backup,
     and its age in seconds. The time is 0 if the event never happened, and None if nobody knows."""
-    found = ((getattr(f.backups, field), f.backups.at) for f in cluster.facts.values())
+    statuses = [facts.backups for facts in cluster.facts.values()]
+    if field == "last_backup" and (primary := _primarys(cluster)).repositories:
+        statuses = [primary]
+    found = ((getattr(status, field), status.at) for status in statuses)
     return max(((at, max(0, now - at)) for at, now in found if at is not None), default=(None, 0))
 
 
@@ -53,8 +63,14 @@ def check_backups(cluster: Cluster) -> Iterator[Finding]:
             yield finding("repository_unreadable", name, text)
         elif one.last_backup is None:
             yield finding("not_checked", name, "the backup repository has not answered yet")
+    yield from _check_configured(readers)
+    primary = _primarys(cluster)
+    yield from _check_work(primary)
     last, age = _newest(cluster, "last_backup")
-    if last == 0 and readers:
+    if primary.repositories:
+        for repository in primary.repositories:
+            yield from _check_repository(repository, primary.at)
+    elif last == 0 and readers:
         yield finding("no_backup", None, "the repository has no backup of this cluster")
     elif last == 0:
         remedy = "see docs/backup.md; if dumps or snapshots are enough, use `--ignore no_backup`"
@@ -73,3 +89,43 @@ def check_backups(cluster: Cluster) -> Iterator[Finding]:
         yield finding("backup_test_failed", None, text)
     elif last and not tested:
         yield finding("backup_untested", None, "no test has shown that a backup can be restored")
+
+
+def _check_configured(readers: Mapping[str, BackupStatus]) -> Iterator[Finding]:
+    """While a member is the primary, a repository that it does not know gets no WAL."""
+    keys = {key for status in readers.values() for key in status.configured}
+    for name, status in readers.items():
+        if status.configured and (lacking := sorted(keys.difference(status.configured))):
+            text = f"its pgBackRest has no repo{lacking[0]}, which another member has"
+            remedy = "give pgBackRest the same repositories on all members"
+            yield finding("repository_unreadable", name, text, remedy=remedy)
+
+
+def _check_repository(repository: RepositoryStatus, now: float) -> Iterator[Finding]:
+    name = f"repo{repository.key}"
+    if repository.foreign_timeline:
+        text = f"another server has written timeline {repository.foreign_timeline} to {name}"
+        yield finding("foreign_timeline", None, text)
+    if repository.damaged:
+        text = f"the backup {repository.damaged} in {name} has damaged pages, so nothing expires"
+        yield finding("backup_damaged", None, text)
+    if repository.gap:
+        text = f"{name} lacks {repository.gap}, so none of its backups can be restored up to now"
+        yield finding(ARCHIVE_GAP, None, text)
+    elif repository.last_backup == 0:
+        yield finding("no_backup", None, f"{name} has no usable backup of this cluster")
+    elif repository.last_backup and (age := now - repository.last_backup) > MAX_BACKUP_AGE:
+        text = f"the last usable backup in {name} is {format_duration(age)} old"
+        yield finding("backup_old", None, text)
+
+
+def _check_work(primary: BackupStatus) -> Iterator[Finding]:
+    work = primary.work
+    for failure in work.failures:
+        text = f"the last {failure.type} backup into repo{failure.repository} failed"
+        yield finding("backup_failing", None, f"{text}: {failure.error}")
+    if work.backup_error and not work.failures and not primary.error:
+        yield finding("backup_failing", None, f"the scheduled backup failed: {work.backup_error}")
+    if work.test_error:
+        text = f"the scheduled backup test has no result: {work.test_error}"
+        yield finding("backup_test_overdue", None, text)

@@ -1,36 +1,74 @@
-"""Finds the spans of time to which the backups and the archive can restore a cluster."""
+"""Finds what `backup list` shows: the usable backups, and the spans of time that they restore."""
 
+from dataclasses import replace
 from datetime import timedelta
 
 from pgregent.adapters.postgres.datadir.recovery import Progress
 from pgregent.adapters.postgres.server_config import ServerConfig
 from pgregent.adapters.postgres.wal.timelines import newest_timeline
+from pgregent.backups.decisions.archived_names import ArchivedNames
 from pgregent.backups.decisions.target import format_time
-from pgregent.backups.messages import Span
+from pgregent.backups.decisions.usable import flaw_of
+from pgregent.backups.messages import BackupList, Span
 from pgregent.backups.repositories.repository import scratch_dir
+from pgregent.backups.repositories.stanza import read_stanza
 from pgregent.backups.restore import own_files, sources
 from pgregent.backups.restore.archive import Archive
 from pgregent.backups.restore.request import RestoreRequest
 from pgregent.backups.restore.wal_search import WalSearch
+from pgregent.backups.results import load_tests
+from pgregent.backups.survey import own_history, whole_contents
 from pgregent.utilities.timeline_history import live_timeline
 from pgregent.utilities.wal_names import format_lsn
 
 
-async def restorable_spans(config: ServerConfig, system_id: str, progress: Progress) -> list[Span]:
+async def list_backups(
+    config: ServerConfig, system_id: str, progress: Progress, *, is_primary: bool
+) -> BackupList:
     """Judge by the names of the archived files. Blocks. Raises Refused, Unavailable."""
+    stanza = await read_stanza(config)
+    own = await own_history(config, system_id, is_primary=is_primary)
+    contents = {
+        repository.key: await whole_contents(config, stanza, repository)
+        for repository in stanza.repositories
+    }
+    backups = [
+        replace(backup.stored, unusable=flaw_of(backup, own, contents[backup.repository]))
+        for backup in stanza.listed
+    ]
+    spans: list[Span] = []
+    if stanza.backups_of(stanza.system_id):
+        names = ArchivedNames.union(found.names for found in contents.values())
+        lost = {label for found in contents.values() for label in found.lost}
+        gone = {b.stored.label for b in stanza.listed if not lost.isdisjoint(b.needed_labels)}
+        spans = await _restorable_spans(config, stanza.system_id, names, gone, progress)
+    return BackupList(
+        stanza=stanza.name,
+        system_id=system_id,
+        backups=tuple(backups),
+        restorable=tuple(spans),
+        tests=load_tests(config, system_id),
+        unreadable=tuple(f"repo{key}: {error}" for key, error in stanza.errors.items()),
+    )
+
+
+async def _restorable_spans(
+    config: ServerConfig, system_id: str, names: ArchivedNames, lost: set[str], progress: Progress
+) -> list[Span]:
     async with scratch_dir(config) as scratch:
         repository = sources.repository(config, RestoreRequest(), scratch)
         spans = list[Span]()
         backups = [b for b in await repository.backups() if str(b.system_id) == system_id]
-        if not backups:
+        if not (backups := [backup for backup in backups if backup.label not in lost]):
             return []
-        archive = await Archive.read(repository, backups[-1], scratch)
+        archive = await Archive.read(repository, backups[-1], scratch, names)
         search = WalSearch(config, archive, scratch, progress)
         histories = archive.histories
         if own_files.system_id_of(config.data_dir) == backups[-1].system_id:
             # A later timeline is that of a promoted copy, and lacks this cluster's commits.
             own = newest_timeline(config.data_dir)[0]
             histories = {number: text for number, text in histories.items() if number <= own}
+            backups = [backup for backup in backups if backup.timeline <= own]
         # A timeline that a restore has abandoned can still be restored.
         moments = ((at, backup.timeline) for backup in backups for at in (backup.time, None))
         for timeline in sorted({live_timeline(histories, *moment) for moment in moments}):

@@ -1,0 +1,59 @@
+"""Decides which backup a repository gets, and how many it keeps."""
+
+from collections.abc import Mapping
+
+from pgregent.backups.decisions.stanzas import TYPES, StoredBackup, due_types
+from pgregent.backups.decisions.usable import Assessment
+
+_FIRST_PAUSE_S = 600.0
+
+
+def types_to_try(found: Assessment, due_times: Mapping[str, float], now: float) -> list[str]:
+    """Return the types of backup that are due. The next is tried only if one fails, so that a full
+    backup that keeps failing does not prevent the differential ones."""
+    types = due_types(found.own, due_times)
+    if now >= replacement_time(found, due_times) and "diff" not in types:
+        types = sorted([*types, "diff"], key=TYPES.index)
+    # Without a full backup, pgBackRest takes one whatever the type.
+    has_base = any(backup.type == "full" for backup in found.own)
+    return types if has_base and effective_type(found, "diff") == "diff" else types[:1]
+
+
+def replacement_time(found: Assessment, due_times: Mapping[str, float]) -> float:
+    """Return when to take a backup outside of the schedule, because none is usable. The cause may
+    last, so the pause doubles with each such backup until the next scheduled one."""
+    if found.usable is not None:
+        return float("inf")
+    since = max(due_times.values())
+    tried = [backup.finished_at for backup in found.own if backup.finished_at >= since]
+    return max(tried) + _FIRST_PAUSE_S * 2 ** min(len(tried) - 2, 16) if len(tried) > 1 else 0.0
+
+
+def effective_type(found: Assessment, wanted: str) -> str:
+    """pgBackRest builds on the newest backup, whichever history that belongs to. Return `wanted`,
+    or a more complete type that depends on no backup of another history."""
+    backups = sorted([*found.own, *found.strays], key=lambda backup: backup.finished_at)
+    fulls = [backup for backup in backups if backup.type == "full"]
+    if fulls and fulls[-1] in found.strays:
+        return "full"
+    return "diff" if wanted == "incr" and backups and backups[-1] in found.strays else wanted
+
+
+def may_expire(found: Assessment, new: str) -> bool:
+    """`new` is the label of the backup that was just taken. pgBackRest removes the WAL whose name
+    sorts before that of the oldest backup, so beside a copy's backup it could remove ours."""
+    return found.usable is not None and found.usable.label == new and not found.has_foreign_backup
+
+
+def unsound_fulls(found: Assessment) -> list[StoredBackup]:
+    """Return the full backups that must not count towards the retention."""
+    damaged = (backup for backup in found.own if backup.has_checksum_errors)
+    return [backup for backup in (*damaged, *found.strays) if backup.type == "full"]
+
+
+def retention(found: Assessment, configured: int) -> int:
+    """Return how many full backups pgBackRest must keep, so that `configured` of them are sound."""
+    unsound = unsound_fulls(found)
+    sound = [b.finished_at for b in found.own if b.type == "full" and b not in unsound]
+    oldest_kept = sound[-configured] if len(sound) >= configured else float("-inf")
+    return configured + sum(backup.finished_at >= oldest_kept for backup in unsound)

@@ -1,0 +1,137 @@
+"""Defines a usable backup: one from which its repository alone can restore the cluster up to now.
+
+`doctor`, the metrics, `backup list`, the schedule and the expiry all depend on `flaw_of`. It judges
+by the names of files. Only a test, or `pgbackrest verify`, finds damaged contents.
+"""
+
+from collections.abc import Mapping, Sequence, Set
+from dataclasses import dataclass, field
+
+from pgregent.backups.decisions.archived_names import ArchivedNames
+from pgregent.backups.decisions.lineage import Lineage
+from pgregent.backups.decisions.stanzas import ListedBackup, StoredBackup
+from pgregent.utilities.timeline_history import history_name, is_stub
+
+# These are values of `unusable` in `backup list --format json`.
+OTHER_CLUSTER = "other_cluster"
+OTHER_HISTORY = "other_history"
+LOST = "lost"
+DAMAGED = "damaged_pages"
+GAP = "archive_gap"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OwnHistory:
+    """What a backup has to lead to. It must be read before the archive is listed."""
+
+    system_id: str
+    lineage: Lineage
+    archived_below: int
+    """PostgreSQL takes all segments with a lower number for archived. Later ones may be missing or
+    arrive out of order, as after a failover or with asynchronous archiving."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Contents:
+    """What one repository has. `backups` are oldest first."""
+
+    backups: Sequence[ListedBackup]
+    lost: Set[str] = frozenset()
+    """The labels of the backups that pgBackRest still lists, but whose manifest is gone."""
+    names: ArchivedNames = field(default_factory=ArchivedNames)
+    """It must have all archived files from the start of a backup on for that to be judged."""
+    timelines: Set[int] = frozenset()
+    """Those of which the archive has WAL."""
+    later_histories: Mapping[int, bytes] = field(default_factory=dict[int, bytes])
+    """The history files of timelines above the cluster's."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Assessment:
+    """The condition of one repository. If it has an `error`, nothing else is known."""
+
+    key: int
+    error: str = ""
+    usable: StoredBackup | None = None
+    """The newest usable backup."""
+    gap: str = ""
+    """The missing file because of which none is usable."""
+    own: Sequence[StoredBackup] = ()
+    """The existing backups of the cluster's history, oldest first, also the unusable ones."""
+    strays: Sequence[StoredBackup] = ()
+    """The backups with the cluster's system identifier that are outside of its history."""
+    foreign_timeline: int = 0
+    has_foreign_backup: bool = False
+
+
+def flaw_of(backup: ListedBackup, own: OwnHistory, contents: Contents) -> str:
+    """Return why a backup is not usable; empty if it is."""
+    if flaw := _flaw_in_itself(backup, own, contents.lost):
+        return flaw
+    return GAP if _first_missing(backup, own, contents.names) else ""
+
+
+def is_in_history(backup: ListedBackup, own: OwnHistory) -> bool:
+    if backup.wal is None or backup.stored.system_id != own.system_id:
+        return False
+    return own.lineage.contains(backup.stored.timeline, backup.wal.end_lsn)
+
+
+def _flaw_in_itself(backup: ListedBackup, own: OwnHistory, lost: Set[str]) -> str:
+    if backup.stored.system_id != own.system_id:
+        return OTHER_CLUSTER
+    if not is_in_history(backup, own):
+        return OTHER_HISTORY
+    if not lost.isdisjoint(backup.needed_labels):
+        return LOST
+    # pgBackRest also flags a differential backup that takes a damaged file from its full backup.
+    return DAMAGED if backup.stored.has_checksum_errors else ""
+
+
+def _first_missing(backup: ListedBackup, own: OwnHistory, names: ArchivedNames) -> str:
+    assert backup.wal is not None
+    lineage = own.lineage
+    missing = lineage.whole_segments(names).first_missing(backup.wal.start_lsn // lineage.size)
+    if missing < own.archived_below or missing * lineage.size < backup.wal.end_lsn:
+        return lineage.name(missing)
+    # Without this file, recovery would end on the earlier timeline, and report no error.
+    history = history_name(lineage.timeline)
+    has_switched = backup.stored.timeline != lineage.timeline
+    if has_switched and own.archived_below > lineage.forks[-1] and history not in names:
+        return history
+    return ""
+
+
+def newest_candidate(own: OwnHistory, contents: Contents) -> ListedBackup | None:
+    """Return the newest backup that only a gap could make unusable. That gap would follow all older
+    backups too, so a regular check need not list the WAL before this one."""
+    candidates = (b for b in contents.backups if not _flaw_in_itself(b, own, contents.lost))
+    return max(candidates, key=lambda b: b.wal.start_lsn if b.wal else 0, default=None)
+
+
+def assess(key: int, own: OwnHistory, contents: Contents) -> Assessment:
+    flaws = {b: _flaw_in_itself(b, own, contents.lost) for b in contents.backups}
+    taken = [b.stored for b, flaw in flaws.items() if flaw in ("", DAMAGED)]
+    strays = [b.stored for b, flaw in flaws.items() if flaw == OTHER_HISTORY and b.wal]
+    foreign = [backup.timeline for backup in strays if _is_foreign(backup, own, taken)]
+    promoted = [number for number, text in contents.later_histories.items() if not is_stub(text)]
+    later = [number for number in (*contents.timelines, *promoted) if number > own.lineage.timeline]
+    newest = newest_candidate(own, contents)
+    return Assessment(
+        key=key,
+        usable=newest.stored if newest and not flaw_of(newest, own, contents) else None,
+        gap=_first_missing(newest, own, contents.names) if newest else "",
+        own=taken,
+        strays=strays,
+        foreign_timeline=max([*foreign, *later], default=0),
+        has_foreign_backup=bool(foreign),
+    )
+
+
+def _is_foreign(stray: StoredBackup, own: OwnHistory, taken: Sequence[StoredBackup]) -> bool:
+    """Tell a copy's backup from one that a restore or a failover has abandoned. The cluster's
+    timeline only rises, so it never backs up on a lower one again."""
+    return stray.timeline > own.lineage.timeline or any(
+        backup.timeline > stray.timeline and backup.finished_at < stray.started_at
+        for backup in taken
+    )

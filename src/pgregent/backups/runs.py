@@ -1,0 +1,157 @@
+"""Backs the primary up into each repository, and notes in `Node.backups` what has failed."""
+
+import asyncio
+import logging
+import math
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any, TypeVar
+
+from pgregent.adapters.postgres.datadir.recovery import Progress
+from pgregent.adapters.postgres.own_thread import in_own_loop
+from pgregent.adapters.postgres.server import LocalServer
+from pgregent.api.node import Node
+from pgregent.backups import take
+from pgregent.backups.decisions import backup_plan
+from pgregent.backups.decisions.stanzas import TYPES, StoredBackup
+from pgregent.backups.decisions.usable import Assessment
+from pgregent.backups.survey import Surveyor, own_history
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.backup_status import FailedBackup
+
+log = logging.getLogger("pgregent")
+
+T = TypeVar("T")
+
+_ROLE_EVERY_S = 0.5
+
+
+class BackupRuns:
+    """Methods raise Refused, Unavailable, OSError. `before_writing` raises these too, if the
+    cluster must not write to its repositories."""
+
+    def __init__(
+        self, node: Node, server: LocalServer, before_writing: Callable[[], Awaitable[None]]
+    ) -> None:
+        self._node = node
+        self._server = server
+        self._before_writing = before_writing
+        self._surveyor = Surveyor()
+        self._running = asyncio.Lock()
+
+    async def take(self, kind: str, progress: Progress) -> StoredBackup:
+        """Back up into every repository. Return the last backup, or else a damaged one."""
+        if self._running.locked():
+            raise Unavailable("backup", f"another one is running on {self._server.config.name}")
+        async with self._running:
+            taken: list[StoredBackup] = []
+            errors: list[str] = []
+            for found in await self._survey(progress):
+                try:
+                    taken.append(await self._attempt(found, kind, progress))
+                except Unavailable as error:
+                    errors.append(error.reason)
+            if errors:
+                done = (f"repo{one.repository} has the backup {one.label}" for one in taken)
+                raise Unavailable("pgBackRest", "; ".join((*errors, *done)))
+            return next((one for one in taken if one.has_checksum_errors), taken[-1])
+
+    async def take_due(self, due_times: Mapping[str, float]) -> float:
+        """Take what each repository lacks. Return the Unix time at which to look again."""
+        async with self._running:
+            errors: list[str] = []
+            again_at = math.inf
+            for found in await self._survey(lambda _: None):
+                types = backup_plan.types_to_try(found, due_times, time.time())
+                if not types:
+                    again_at = min(again_at, backup_plan.replacement_time(found, due_times))
+                for kind in types:
+                    try:
+                        await self._attempt(found, kind, lambda _: None)
+                        break
+                    except Unavailable as error:
+                        errors.append(error.reason)
+            if errors:
+                raise Unavailable("pgBackRest", "; ".join(errors))
+            return again_at
+
+    @property
+    def _system_id(self) -> str:
+        return self._node.state.register.system_id if self._node.state.register else ""
+
+    async def _survey(self, progress: Progress) -> list[Assessment]:
+        """The first repository comes last, because a restore takes the newest backup."""
+        await self._require_right_to_write()
+        config = self._server.config
+        system_id = self._system_id
+
+        async def work() -> list[Assessment]:
+            stanza = await take.prepare_stanza(config, system_id, progress)
+            own = await own_history(config, system_id, is_primary=True)
+            return await self._surveyor.survey(config, stanza, own)
+
+        return (await self._while_primary(work))[::-1]
+
+    async def _attempt(self, found: Assessment, kind: str, progress: Progress) -> StoredBackup:
+        """Raises only Unavailable, unless this member is no longer the primary."""
+        if found.error:
+            # Not noted: the repository may have the backup already.
+            raise Unavailable("pgBackRest", f"repo{found.key}: {found.error}")
+        try:
+            backup = await self._back_up(found, kind, progress)
+        except (Refused, Unavailable, OSError) as error:
+            if not self._node.state.is_primary:
+                raise Refused(_demoted(self._server), "not_primary") from error
+            why = error.reason if isinstance(error, Unavailable) else str(error)
+            failure = FailedBackup(repository=found.key, type=kind, at=time.time(), error=why)
+            self._note(found.key, (kind,), failure)
+            raise Unavailable("pgBackRest", f"repo{found.key}: {why}") from error
+        self._note(found.key, TYPES[TYPES.index(backup.type) :])
+        return backup
+
+    async def _back_up(self, found: Assessment, kind: str, progress: Progress) -> StoredBackup:
+        await self._require_right_to_write()
+        config = self._server.config
+        work = partial(take.take_backup, config, self._system_id, found, kind, progress)
+        backup = await self._while_primary(work)
+        log.info("took the backup %s in repo%d", backup.label, found.key)
+        # The survey also checks that this member still has the right to write.
+        now = next((one for one in await self._survey(progress) if one.key == found.key), found)
+        if backup_plan.may_expire(now, backup.label):
+            progress(f"expiring old backups in repo{found.key}")
+            await self._require_right_to_write()
+            await self._while_primary(partial(take.expire, config, now))
+        else:
+            log.warning("nothing expires after the backup %s: see `pgregent doctor`", backup.label)
+        return backup
+
+    def _note(self, key: int, replaced: tuple[str, ...], *new: FailedBackup) -> None:
+        work = self._node.backups.work
+        kept = [f for f in work.failures if f.repository != key or f.type not in replaced]
+        work = replace(work, ended_at=time.time(), failures=(*kept, *new))
+        self._node.backups = replace(self._node.backups, work=work)
+
+    async def _require_right_to_write(self) -> None:
+        if self._node.serving:
+            await self._before_writing()
+        if not self._node.serving:
+            raise Refused(f"{self._server.config.name} is not a running primary", "not_primary")
+
+    async def _while_primary(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+        """Run `work` in its own thread, and kill its programs when another member takes over. A
+        lease that lapses for a moment must not end a backup that takes a day."""
+        task = asyncio.create_task(in_own_loop(self._server.config.data_dir, work))
+        try:
+            while not (await asyncio.wait({task}, timeout=_ROLE_EVERY_S))[0]:
+                if not self._node.state.is_primary:
+                    raise Refused(_demoted(self._server), "not_primary")
+            return task.result()
+        finally:
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
+
+
+def _demoted(server: LocalServer) -> str:
+    return f"the backup was cancelled, because {server.config.name} is no longer the primary"

@@ -1,0 +1,158 @@
+"""Reads the facts by which `decisions/usable.py` judges each repository."""
+
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+
+from pgregent.adapters.postgres.archive import saved_state
+from pgregent.adapters.postgres.conf import wal_sizes
+from pgregent.adapters.postgres.queries import archive as archive_queries
+from pgregent.adapters.postgres.server_config import ServerConfig
+from pgregent.adapters.postgres.wal import timelines
+from pgregent.backups.decisions import usable
+from pgregent.backups.decisions.archived_names import ArchivedNames
+from pgregent.backups.decisions.lineage import Lineage
+from pgregent.backups.decisions.stanzas import ListedBackup, Stanza, StanzaRepository
+from pgregent.backups.decisions.usable import Assessment, Contents, OwnHistory
+from pgregent.backups.repositories.pgbackrest import Call
+from pgregent.backups.repositories.stanza import require_call
+from pgregent.core.errors import Refused, Unavailable
+from pgregent.utilities.timeline_history import HISTORY_NAME, is_stub
+
+TIMEOUT_S = 60.0
+"""Seconds without an answer after which a repository counts as unreadable."""
+_BATCH = 16
+_LISTED_AGAIN = 8
+"""How many complete directories of an archive each survey lists again, in turn."""
+_DIRECTORY_BYTES = 1 << 32
+_DIRECTORY_DIGITS = 16
+
+
+async def own_history(config: ServerConfig, system_id: str, *, is_primary: bool) -> OwnHistory:
+    """Blocks. Raises Refused, Unavailable."""
+    notes = saved_state.read(config.state_dir)
+    below = notes.watermark if str(notes.system_id) == system_id and not notes.guessed else 0
+    if is_primary:
+        async with config.local_session() as conn:
+            status = await archive_queries.status(conn)
+        size = status.segment_size
+        # For a moment after a restore, the watermark is that of the former data.
+        below = status.lsn // size if status.mode == "off" else min(below, status.lsn // size)
+        timeline = status.timeline
+        history = timelines.read_history(config.data_dir, timeline)
+    else:
+        size = wal_sizes.segment_size(config)
+        timeline, history = timelines.newest_timeline(config.data_dir)
+    lineage = Lineage(timeline=timeline, history=history, size=size)
+    return OwnHistory(system_id=system_id, lineage=lineage, archived_below=below)
+
+
+async def whole_contents(
+    config: ServerConfig, stanza: Stanza, repository: StanzaRepository
+) -> Contents:
+    """List all WAL of the stanza's present cluster, so that each of its backups can be judged.
+    Raises Refused, Unavailable."""
+    call = require_call(config)
+    backups = stanza.listed_in(repository.key)
+    labels = [backup.stored.label for backup in backups]
+    lost = await call.without_manifest(stanza.name, repository.key, labels)
+    clusters = [one for one in repository.clusters if one.system_id == stanza.system_id]
+    return Contents(backups=backups, lost=lost, names=await call.archived(stanza.name, clusters))
+
+
+class Surveyor:
+    """Lists only the WAL that follows the newest backups. It remembers the directories that were
+    complete, because a busy database fills a thousand in a day. Run one survey at a time."""
+
+    def __init__(self) -> None:
+        self._complete: dict[tuple[int, str], list[str]] = {}
+        """For each repository and archive; the one that was listed longest ago comes first."""
+        self.progress_at = 0.0
+        """When a call last returned, on the monotonic clock."""
+
+    async def survey(
+        self, config: ServerConfig, stanza: Stanza, own: OwnHistory
+    ) -> list[Assessment]:
+        """Raises Refused unless the member archives with pgBackRest."""
+        call = require_call(config)
+        found: list[Assessment] = []
+        for repository in stanza.repositories:
+            key = repository.key
+            if repository.error is not None:
+                found.append(Assessment(key=key, error=repository.error))
+            elif not repository.clusters:
+                error = f"it is not mounted, or has no stanza {stanza.name}"
+                found.append(Assessment(key=key, error=error))
+            else:
+                try:
+                    contents = await self._contents(call, stanza, repository, own)
+                    found.append(usable.assess(key, own, contents))
+                except (Refused, Unavailable) as error:
+                    found.append(Assessment(key=key, error=str(error)))
+        return found
+
+    async def _contents(
+        self, call: Call, stanza: Stanza, repository: StanzaRepository, own: OwnHistory
+    ) -> Contents:
+        key = repository.key
+        contents = Contents(backups=stanza.listed_in(key))
+        while (newest := usable.newest_candidate(own, contents)) is not None:
+            lost = await call.without_manifest(stanza.name, key, newest.needed_labels)
+            self.progress_at = time.monotonic()
+            if not lost:
+                break
+            contents = replace(contents, lost={*contents.lost, *lost})
+        parts: list[ArchivedNames] = []
+        with_wal: set[int] = set()
+        later: dict[int, bytes] = {}
+        clusters = (one for one in repository.clusters if one.system_id == own.system_id)
+        for archive in (archive for cluster in clusters for archive in cluster.archives):
+            path = f"archive/{stanza.name}/{archive}"
+            entries = await call.entries(key, path, timeout=TIMEOUT_S)
+            histories = sorted(filter(HISTORY_NAME.fullmatch, entries), reverse=True)
+            directories = [name for name in entries if _is_directory(name)]
+            with_wal.update(int(name[:8], 16) for name in directories)
+            later |= await _later_histories(call, key, path, histories, own.lineage.timeline)
+            wanted = _directories_after(newest, directories)
+            parts.append(ArchivedNames(others=frozenset(histories)))
+            parts.append(await self._segments(call, key, path, wanted, own.lineage.size))
+        names = ArchivedNames.union(parts)
+        return replace(contents, names=names, timelines=with_wal, later_histories=later)
+
+    async def _segments(
+        self, call: Call, key: int, path: str, wanted: set[str], size: int
+    ) -> ArchivedNames:
+        all_bits = (1 << _DIRECTORY_BYTES // size) - 1
+        known = [name for name in self._complete.get((key, path), ()) if name in wanted]
+        complete = self._complete[key, path] = known[_LISTED_AGAIN:]
+        parts = [ArchivedNames(dict.fromkeys(complete, all_bits))]
+        others = sorted(wanted.difference(complete))
+        for at in range(0, len(others), _BATCH):
+            self.progress_at = time.monotonic()
+            paths = [f"{path}/{name}" for name in others[at : at + _BATCH]]
+            parts.append(names := await call.archived_in(key, paths))
+            complete += [name for name, bits in names.directories.items() if bits == all_bits]
+        return ArchivedNames.union(parts)
+
+
+def _is_directory(name: str) -> bool:
+    return len(name) == _DIRECTORY_DIGITS and not name.strip("0123456789ABCDEF")
+
+
+def _directories_after(backup: ListedBackup | None, directories: Sequence[str]) -> set[str]:
+    if backup is None or backup.wal is None:
+        return set()
+    first = backup.wal.start_lsn // _DIRECTORY_BYTES
+    return {name for name in directories if int(name[8:], 16) >= first}
+
+
+async def _later_histories(
+    call: Call, key: int, path: str, names: Sequence[str], timeline: int
+) -> dict[int, bytes]:
+    """Read the history files above `timeline`, highest first, until one is no placeholder."""
+    found: dict[int, bytes] = {}
+    for name in (name for name in names if int(name[:8], 16) > timeline):
+        history = found[int(name[:8], 16)] = await call.history(key, f"{path}/{name}")
+        if not is_stub(history):
+            break
+    return found
