@@ -26,6 +26,7 @@ log = logging.getLogger("pgregent")
 T = TypeVar("T")
 
 _ROLE_EVERY_S = 0.5
+_LEASE_WAIT_S = 30.0
 
 
 class BackupRuns:
@@ -134,10 +135,17 @@ class BackupRuns:
         self._node.backups = replace(self._node.backups, work=work)
 
     async def _require_right_to_write(self) -> None:
-        if self._node.serving:
-            await self._before_writing()
-        if not self._node.serving:
-            raise Refused(f"{self._server.config.name} is not a running primary", "not_primary")
+        await self._require_serving()
+        await self._before_writing()
+        await self._require_serving()
+
+    async def _require_serving(self) -> None:
+        """Wait for a lease that has lapsed in a short network fault."""
+        until = time.monotonic() + _LEASE_WAIT_S
+        while not self._node.serving:
+            if not self._node.state.is_primary or time.monotonic() > until:
+                raise Refused(f"{self._server.config.name} is not a running primary", "not_primary")
+            await asyncio.sleep(_ROLE_EVERY_S)
 
     async def _while_primary(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Run `work` in its own thread, and kill its programs when another member takes over. A

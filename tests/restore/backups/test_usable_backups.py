@@ -16,22 +16,7 @@ pytestmark = [pytest.mark.postgresql(15), pytest.mark.needs("pgbackrest")]
 KINDS = ("backup", "repository", "archive_gap", "foreign_timeline")
 
 
-class TwoRepositories(WithBackups):
-    passphrase = "right"
-    further = ""
-
-    def _document(self, name: str, place: Path) -> dict[str, Any]:
-        self.options = (
-            f"[global]\nstart-fast=y\ncompress-type=lz4\n{self.further}\n"
-            f"repo2-cipher-type=aes-256-cbc\nrepo2-cipher-pass={self.passphrase}\n"
-        )
-        for key in (1, 2):
-            (path := self.base / f"repo{key}").mkdir(exist_ok=True)
-            own(path)
-            self.options += f"repo{key}-path={path}\nrepo{key}-retention-full=2\n"
-            self.options += f"repo{key}-bundle=y\n"
-        return super()._document(name, place)
-
+class Watched(WithBackups):
     def expect(self, *kinds: str) -> str:
         """Wait until these are the warnings about backups, and return their texts."""
 
@@ -49,12 +34,29 @@ class TwoRepositories(WithBackups):
         found = self.listing()["backups"]
         return [(one["type"], one["unusable"]) for one in found if one["repository"] == key]
 
-    def archive_a_segment(self) -> str:
-        self.sql("a", "SELECT pg_create_restore_point('point')")
-        [(name,)] = self.sql("a", "SELECT pg_walfile_name(pg_switch_wal())")
+    def archive_a_segment(self, primary: str) -> str:
+        self.sql(primary, "SELECT pg_create_restore_point('point')")
+        [(name,)] = self.sql(primary, "SELECT pg_walfile_name(pg_switch_wal())")
         query = f"SELECT last_archived_wal >= '{name}' FROM pg_stat_archiver"
-        self.wait_sql("a", query, [(True,)])
+        self.wait_sql(primary, query, [(True,)])
         return name
+
+
+class TwoRepositories(Watched):
+    passphrase = "right"
+    further = ""
+
+    def _document(self, name: str, place: Path) -> dict[str, Any]:
+        self.options = (
+            f"[global]\nstart-fast=y\ncompress-type=lz4\n{self.further}\n"
+            f"repo2-cipher-type=aes-256-cbc\nrepo2-cipher-pass={self.passphrase}\n"
+        )
+        for key in (1, 2):
+            (path := self.base / f"repo{key}").mkdir(exist_ok=True)
+            own(path)
+            self.options += f"repo{key}-path={path}\nrepo{key}-retention-full=2\n"
+            self.options += f"repo{key}-bundle=y\n"
+        return super()._document(name, place)
 
     def set_schedule(self, **schedule: str) -> None:
         self.schedule = schedule
@@ -76,7 +78,7 @@ def test_each_repository_gets_a_backup(cluster: TwoRepositories) -> None:
 
 
 def test_a_gap_in_one_repository_is_reported_and_healed(cluster: TwoRepositories) -> None:
-    name = cluster.archive_a_segment()
+    name = cluster.archive_a_segment("a")
     [file] = cluster.base.glob(f"repo2/archive/main/*/*/{name}-*")
     file.unlink()
     assert f"repo2 lacks {name}" in cluster.expect("archive_gap")
