@@ -198,18 +198,6 @@ def test_a_copy_and_the_cluster_are_restored(cluster: WithBackups) -> None:
     cluster.run("backup", "list")
 
 
-def test_scheduled_backups_expire_the_oldest(cluster: WithBackups) -> None:
-    oldest = cluster.listing()["backups"][0]["label"]
-    cluster.schedule["full"] = "* * * * *"
-    cluster.reload()
-    until(
-        "it has expired", lambda: oldest not in cluster.repository("info"), timeout=LONG_S, every=3
-    )
-    cluster.schedule["full"] = YEARLY
-    cluster.reload()
-    until("no backup runs", lambda: "running" not in cluster.repository("info"), every=1)
-
-
 def test_the_stanza_of_another_cluster_is_not_changed(cluster: WithBackups) -> None:
     before = cluster.repository("repo-ls", "--recurse", "--output=json", "backup")
     with WithBackups(cluster.bin_dir, ("other",)) as other:
@@ -218,3 +206,13 @@ def test_the_stanza_of_another_cluster_is_not_changed(cluster: WithBackups) -> N
         until("the cluster is created", lambda: other.status("other").get("serving"))
         assert "--original-is-gone" in other.run("backup", "run", "--type=full", code=2)
     assert cluster.repository("repo-ls", "--recurse", "--output=json", "backup") == before
+
+
+def test_scheduled_backups_expire_the_oldest(cluster: WithBackups) -> None:
+    """This comes last, because its backups go on."""
+    oldest = cluster.listing()["backups"][0]["label"]
+    cluster.schedule["full"] = "* * * * *"
+    cluster.reload()
+    until(
+        "it has expired", lambda: oldest not in cluster.repository("info"), timeout=LONG_S, every=3
+    )

@@ -73,7 +73,10 @@ def check_backups(cluster: Cluster) -> Iterator[Finding]:
     elif last == 0 and readers:
         yield finding("no_backup", None, "the repository has no backup of this cluster")
     elif last == 0:
-        remedy = "see docs/backup.md; if dumps or snapshots are enough, use `--ignore no_backup`"
+        remedy = (
+            "see docs/backup.md; if dumps or snapshots are enough, list no_backup in "
+            "pgregent.doctor.ignore"
+        )
         yield finding("no_backup", None, "no backups with a WAL archive are set up", remedy=remedy)
     elif age > MAX_BACKUP_AGE:
         yield finding("backup_old", None, f"the last backup is {format_duration(age)} old")
